@@ -52,6 +52,15 @@ pub(super) fn includes(wide: &[&Permits], narrow: &Permits) -> bool {
     })
 }
 
+/// Whether the permits give the access on a folder that contains everything below `directory`, which ends with a slash.
+pub(super) fn covers(permits: &Permits, directory: &str, access: Access) -> bool {
+    parents(directory).any(|path| {
+        permits
+            .get(&Target::Folder(path.to_owned()))
+            .is_some_and(|one| one.access.contains(&access))
+    })
+}
+
 fn parents(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
 }

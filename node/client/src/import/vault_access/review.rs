@@ -2,15 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use super::decision::Access;
+use super::document::Permits;
 use super::inventory::Mount;
 use super::pattern::Scope;
-use super::rules::Rule;
+use super::permits;
+use super::rules::{Limit, Rule};
 
+/// The endpoints of a version 2 mount for which Conclave uses the privileges on the data.
+const DERIVED_ENDPOINTS: [&str; 5] = ["metadata", "subkeys", "delete", "undelete", "destroy"];
+
+/// `granted` are the permits of the rule's policy.
 pub(super) fn differences(
     rule: &Rule,
+    granted: &Permits,
     mounts: &[&Mount],
     engines: &BTreeMap<String, String>,
 ) -> Vec<String> {
+    if mounts.iter().any(|mount| is_implied(rule, mount, granted)) {
+        return Vec::new();
+    }
     let touches = |directory: &str| rule.pattern.touches(Scope::Below(directory));
     let is_inside = |name: &str| {
         let directory = format!("{name}/");
@@ -43,9 +54,38 @@ pub(super) fn differences(
     found
 }
 
+/// Whether the rule only allows listing, metadata or deletion where the permits on the data allow it too.
+fn is_implied(rule: &Rule, mount: &Mount, granted: &Permits) -> bool {
+    let Some(inside) = rule.pattern.body.strip_prefix(format!("{}/", mount.name).as_str()) else {
+        return false;
+    };
+    let (endpoint, rest) = inside.split_once('/').unwrap_or((inside, ""));
+    let path = if mount.is_versioned && DERIVED_ENDPOINTS.contains(&endpoint) {
+        rest
+    } else if !mount.is_versioned && rule.capabilities.iter().all(|one| one == "list") {
+        inside
+    } else {
+        return false;
+    };
+    let directory =
+        format!("{}/{path}{}", mount.name, if rule.pattern.is_prefix { "" } else { "/" });
+    rule.limit == Limit::Nothing
+        && !rule.capabilities.is_empty()
+        && rule.capabilities.iter().all(|capability| {
+            let access = match capability.as_str() {
+                "read" | "list" => Access::Read,
+                "update" | "patch" | "delete" => Access::Update,
+                "create" => Access::Create,
+                _ => return false,
+            };
+            permits::covers(granted, &directory, access)
+        })
+}
+
 fn is_built_in(rule: &Rule) -> bool {
-    let own = ["sys/", "auth/token/", "identity/", "cubbyhole/"];
-    rule.policy == "default" && own.iter().any(|start| rule.pattern.body.starts_with(start))
+    let own = ["sys/", "auth/token/", "identity/", "cubbyhole/", "agent-registry/", "policy/"];
+    matches!(rule.policy.as_str(), "default" | "default-ceiling")
+        && own.iter().any(|start| rule.pattern.body.starts_with(start))
 }
 
 fn data_differences(rule: &Rule, mounts: &[&Mount]) -> Vec<String> {

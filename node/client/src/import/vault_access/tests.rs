@@ -356,3 +356,34 @@ fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     }
     assert!(imported.reports("auth/k/prod") && imported.reports("auth/k-prod"));
 }
+
+#[test]
+fn rules_for_listing_and_metadata_are_reported_only_if_the_permits_do_not_cover_them() {
+    for (path, capability, is_exact) in [
+        ("secret/metadata/x/*", "list", true),
+        ("secret/metadata/x", "list", true),
+        ("secret/metadata/x/", "list", true),
+        ("secret/metadata/x/a", "read", true),
+        ("secret/destroy/w/*", "update", true),
+        ("old/x/", "list", true),
+        ("old/x", "list", true),
+        ("old/", "list", false),
+        ("secret/metadata/*", "list", false),
+        ("secret/metadata/x*", "list", false),
+        ("secret/metadata/x/*", "delete", false),
+        ("secret/metadata/x/*", "deny", false),
+        ("secret/destroy/x/*", "update", false),
+    ] {
+        let text = format!(
+            r#"path "secret/data/x/*" {{ capabilities = ["read"] }}
+               path "secret/data/w/*" {{ policy = "write" }}
+               path "old/x/*" {{ capabilities = ["read"] }}
+               path "{path}" {{ capabilities = ["{capability}"] }}"#
+        );
+        let built_in = ("default-ceiling", r#"path "policy/default" { policy = "read" }"#);
+        let mut inventory = vault(&["x/a", "y/a"], &[("p", text.as_str()), built_in], vec![]);
+        inventory.mounts.push(Mount { name: "old".into(), ..Mount::default() });
+        let (_, report) = translate(&inventory);
+        assert_eq!(report.inexact.is_empty(), is_exact, "{capability} on {path}");
+    }
+}

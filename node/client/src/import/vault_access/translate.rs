@@ -23,12 +23,14 @@ pub(super) fn translate(inventory: &Inventory) -> (Document, Report) {
                 continue;
             }
         };
+        let translation = permits::translate(&mounts, &rules, &[]);
         for rule in &rules {
-            for message in review::differences(rule, &mounts, &inventory.engines) {
+            for message in
+                review::differences(rule, &translation.permits, &mounts, &inventory.engines)
+            {
                 report.add(&subject, format!("path \"{}\": {message}", rule.path));
             }
         }
-        let translation = permits::translate(&mounts, &rules, &[]);
         for message in translation.differences {
             report.add(&subject, message);
         }
