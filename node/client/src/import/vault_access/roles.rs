@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::lease::PERIOD_SECONDS_MAX;
 use serde_json::{Value, json};
 
 use super::document::{Document, Role, is_valid_id};
@@ -122,7 +123,13 @@ impl Login<'_> {
         if let Some(role_id) = role_id {
             host.annotations.insert("vault/role-id".to_owned(), role_id.to_owned());
         }
-        let period = number(settings, "token_period");
+        // A policy would resolve such a value as a relative path.
+        if let Some((name, _)) =
+            host.annotations.iter().find(|(_, value)| value.split('/').any(|part| part == ".."))
+        {
+            return Err(format!("the value of {name} contains the path segment .."));
+        }
+        let period = number(settings, "token_period").min(u64::from(PERIOD_SECONDS_MAX));
         if period > 0 && number(settings, "token_explicit_max_ttl") == 0 {
             host.annotations.insert("vault/token-period".to_owned(), period.to_string());
         }

@@ -332,11 +332,13 @@ fn a_folder_does_not_expose_a_key_with_a_slash_and_names_stay_text() {
 fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     let jwt = json!({
         "glob": {"role_type": "jwt", "bound_claims_type": "glob", "bound_claims": {"/a/b": "x*"},
-                 "token_bound_cidrs": ["10.1.2.3/16", "192.0.2.1"], "bound_cidrs": ["10.0.0.0/8"]},
+                 "token_bound_cidrs": ["10.1.2.3/16", "192.0.2.1"], "bound_cidrs": ["10.0.0.0/8"],
+                 "token_period": 31_536_000},
         "star": {"role_type": "jwt", "bound_claims": {"ref": "x*"}},
         "slash": {"role_type": "jwt", "bound_claims": {"a/b": "x"}},
         "once": {"role_type": "jwt", "bound_subject": "s", "token_num_uses": 1},
         "open": {"role_type": "jwt"},
+        "dots": {"role_type": "jwt", "bound_subject": "a/../b"},
     });
     let pods = json!({"r": {"bound_service_account_names": ["a"], "bound_service_account_namespaces": ["b"]}});
     let methods = vec![
@@ -349,9 +351,10 @@ fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     let [host] = document.roles.as_slice() else { panic!("{}", render(&document)) };
     assert_eq!(host.id, "conjur/authn-jwt/ci-main/roles/glob");
     assert_eq!(host.annotations["authn-jwt-match/ci-main/a/b"], r#"["x*"]"#);
+    assert_eq!(host.annotations["vault/token-period"], "2764800");
     assert_eq!(host.restricted_to, ["10.1.0.0/16"]);
     let imported = Imported::new(&inventory);
-    for role in ["star", "slash", "once", "open"] {
+    for role in ["star", "slash", "once", "open", "dots"] {
         assert!(imported.reports(&format!("auth/ci/main/role/{role}")), "{role}");
     }
     assert!(imported.reports("auth/k/prod") && imported.reports("auth/k-prod"));
