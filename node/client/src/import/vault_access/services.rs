@@ -45,10 +45,24 @@ impl<'a> Builder<'a> {
     fn kubernetes(&mut self) {
         self.annotate("authn-jwt/token_review", "only");
         self.copy("kubernetes/api-url", "kubernetes_host");
+        if self.field("kubernetes_host").contains("//kubernetes.default") {
+            self.note(
+                "kubernetes_host names the cluster in which Vault runs; unless Conclave runs in the \
+                 same cluster, set kubernetes/api-url to that cluster's external address",
+            );
+        }
+        // Vault in a pod uses the mounted certificate.
+        if self.field("kubernetes_ca_cert").is_empty() {
+            self.set("", "kubernetes/ca-cert", "-f KUBERNETES_CA_FILE");
+        }
         self.copy_certificate("kubernetes/ca-cert", "kubernetes_ca_cert");
         self.set("", "kubernetes/service-account-token", "-f REVIEWER_TOKEN_FILE");
         if self.method.config["disable_iss_validation"] == false {
-            self.copy("issuer", "issuer");
+            let issuer = match self.field("issuer") {
+                "" => "kubernetes/serviceaccount",
+                issuer => issuer,
+            };
+            self.set("", "issuer", &format!("-v {}", shell_word(issuer)));
         }
     }
 
@@ -81,8 +95,18 @@ impl<'a> Builder<'a> {
             "" => "({{.UserAttr}}={{.Username}})",
             filter => filter,
         };
-        let filter = filter.replace("{{.UserAttr}}", self.field("userattr"));
-        self.annotate("ldap-authn/filter_template", &filter.replace("{{.Username}}", "%s"));
+        let (attribute, login) = match self.field("upndomain") {
+            "" => (self.field("userattr"), "%s".to_owned()),
+            domain => ("userPrincipalName", format!("%s@{domain}")),
+        };
+        let filter = filter.replace("{{.UserAttr}}", attribute).replace("{{.Username}}", &login);
+        self.annotate("ldap-authn/filter_template", &filter);
+        if !self.method.roles.is_empty() && self.method.config["case_sensitive_names"] != true {
+            self.note(
+                "Vault ignores the case of group names, but Conclave does not; if the directory spells \
+                 a group differently, declare that name too, and grant it the imported group",
+            );
+        }
         if self.field("groupfilter") == DEFAULT_GROUP_FILTER && self.field("groupattr") == "cn" {
             self.annotate("ldap-authn/group_base_dn", self.field("groupdn"));
         } else {

@@ -390,3 +390,20 @@ fn rules_for_listing_and_metadata_are_reported_only_if_the_permits_do_not_cover_
         assert_eq!(report.inexact.is_empty(), is_exact, "{capability} on {path}");
     }
 }
+
+#[test]
+fn services_have_the_settings_that_vault_takes_from_its_defaults() {
+    let pods = json!({"r": {"bound_service_account_names": ["a"], "bound_service_account_namespaces": ["b"]}});
+    let mut cluster = method("k", "kubernetes", pods);
+    cluster.config = json!({"kubernetes_host": "https://kubernetes.default.svc", "disable_iss_validation": false});
+    let mut directory = method("ad", "ldap", json!({}));
+    directory.config = json!({"userattr": "cn", "upndomain": "example.com"});
+    let (document, report) = translate(&vault(&[], &[], vec![cluster, directory]));
+    assert_eq!(
+        document.services[0].variables,
+        ["kubernetes/api-url", "kubernetes/ca-cert", "kubernetes/service-account-token", "issuer"]
+    );
+    assert!(report.inexact.iter().any(|one| one.subject == "auth/k"));
+    let filter = &document.services[1].annotations["ldap-authn/filter_template"];
+    assert_eq!(filter, "(userPrincipalName=%s@example.com)");
+}
