@@ -12,6 +12,7 @@ mod read;
 mod render;
 mod report;
 mod review;
+mod revocations;
 mod roles;
 mod rules;
 mod services;
@@ -19,6 +20,7 @@ mod services;
 mod tests;
 mod translate;
 
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
@@ -29,7 +31,7 @@ use tempfile::NamedTempFile;
 
 use crate::api::HttpsClient;
 use crate::input;
-use crate::output::OutputFormat;
+use crate::output::{OutputFormat, shell_word};
 use crate::retry::IMPORT_WINDOW;
 
 pub(super) struct Options<'a> {
@@ -59,12 +61,14 @@ pub(super) async fn write_policy(
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
 
     let (document, found) = translate::translate(&inventory);
+    let earlier =
+        read_earlier(file).context(Exit::Failed, format!("cannot read {}", file.display()))?;
+    let (policy, revocations) = revocations::append(render::render(&document), &earlier);
     let inexact = found.inexact.len();
     let is_refused = options.is_strict && inexact > 0;
     let is_written = !options.is_check && !is_refused;
     if is_written {
-        replace(file, &render::render(&document))
-            .context(Exit::Failed, format!("cannot write {}", file.display()))?;
+        replace(file, &policy).context(Exit::Failed, format!("cannot write {}", file.display()))?;
     }
     let (mounts, groups, roles) =
         (document.mounts.len(), document.groups.len(), document.roles.len());
@@ -73,15 +77,25 @@ pub(super) async fn write_policy(
         "mounts": mounts,
         "groups": groups,
         "roles": roles,
+        "revocations": revocations,
         "general": report::GENERAL,
         "inexact": found.inexact,
         "commands": found.commands,
     });
     output.show(&result, || {
         let verb = if is_written { "Wrote" } else { "Did not write" };
-        found.to_text().then(format!(
-            "{verb} {}. Mounts: {mounts}. Groups: {groups}. Roles: {roles}. Inexact items: {inexact}.",
+        let summary = found.to_text().then(format!(
+            "{verb} {}. Mounts: {mounts}. Groups: {groups}. Roles: {roles}. Revocations: \
+             {revocations}. Inexact items: {inexact}.",
             file.display()
+        ));
+        if earlier.is_empty() || !is_written {
+            return summary;
+        }
+        summary.then(format!(
+            "To apply changed bounds and remove earlier access, load it with: conclave policy update \
+             -b root -f {}",
+            shell_word(&file.display().to_string())
         ))
     })?;
     if is_refused {
@@ -92,6 +106,14 @@ pub(super) async fn write_policy(
         return Err(Failure::new(Exit::Refused, text));
     }
     Ok(())
+}
+
+/// Empty if the file does not exist.
+fn read_earlier(file: &Path) -> io::Result<String> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        result => result,
+    }
 }
 
 fn replace(file: &Path, text: &str) -> io::Result<()> {

@@ -13,6 +13,7 @@ pub(super) fn render(document: &Document) -> String {
         "# Access to secrets, translated from Vault by `conclave import --write-policy`."
             .to_owned(),
         "# Review this file, and load it into root after you have imported the secrets.".to_owned(),
+        "# After a change in Vault, write to this file again, and load it with `conclave policy update`.".to_owned(),
     ];
     for (name, is_versioned) in &document.mounts {
         let version = if *is_versioned { "2" } else { "1" };
@@ -57,12 +58,14 @@ fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
         for (policy, path) in &permit.origins {
             lines.push(format!("# {policy}: path {}", json!(path)));
         }
-        let privileges: Vec<&str> = permit.access.iter().map(|one| one.privileges()).collect();
         let resource = match target {
             Target::Folder(path) => format!("!folder {}", json!(path)),
             Target::Variable(path) => format!("!variable {}", json!(path)),
         };
-        lines.push(permit_line(&role, &privileges.join(", "), &resource));
+        // Each kind of access has its own line, so that a later file can revoke it separately.
+        lines.extend(
+            permit.access.iter().map(|one| permit_line(&role, one.privileges(), &resource)),
+        );
     }
 }
 

@@ -6,13 +6,15 @@ use conclave_common::text::Text;
 use serde::Serialize;
 
 /// The differences that apply to every import, and that `--strict` therefore accepts.
-pub(super) const GENERAL: [&str; 5] = [
+pub(super) const GENERAL: [&str; 7] = [
     "A folder permit covers more future secrets than Vault's pattern: for PATH/*, a secret that is \
      later created at PATH itself; for an exact path, secrets that are later created below it.",
-    "A role that can read a secret can also list it and read its metadata.",
+    "A folder permit also covers secrets that exist only in Conclave.",
+    "A role that can read or update a secret can also list it and read its metadata.",
     "The update privilege includes deleting and destroying the secret.",
     "Token lifetimes, limits of individual secret IDs, and the default policy's rules for Vault's \
      own endpoints are not imported.",
+    "Login MFA and Sentinel policies are neither read nor enforced.",
     "Database users and certificates need their own permits; only KV access is imported.",
 ];
 

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use super::inventory::{Identity, Inventory, Method, Mount};
 use super::render::render;
 use super::report::Report;
-use super::rules;
 use super::translate::translate;
+use super::{revocations, rules};
 
 fn id(text: &str) -> Id {
     Id::parse(&format!("acme:{text}"), None).unwrap()
@@ -69,7 +69,7 @@ impl Imported {
     }
 
     fn load(&mut self, text: &str) {
-        let (policy, admin, mode) = (id("policy:root"), id("user:admin"), LoadMode::Append);
+        let (policy, admin, mode) = (id("policy:root"), id("user:admin"), LoadMode::Update);
         let (actor, rules) = (Subject::from(&admin), PolicyRules::default());
         let planned = plan(&self.state, &LoadRequest { policy: &policy, mode, text, actor, rules })
             .unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -406,4 +406,33 @@ fn services_have_the_settings_that_vault_takes_from_its_defaults() {
     assert!(report.inexact.iter().any(|one| one.subject == "auth/k"));
     let filter = &document.services[1].annotations["ldap-authn/filter_template"];
     assert_eq!(filter, "(userPrincipalName=%s@example.com)");
+}
+
+#[test]
+fn a_later_file_revokes_what_vault_no_longer_allows() {
+    let write = ("p", r#"path "secret/data/a/*" { policy = "write" }"#);
+    let read = ("p", r#"path "secret/data/a/*" { policy = "read" }"#);
+    let with = |policy: (&str, &str), roles: Value| {
+        vault(&["a/b"], &[policy], vec![method("approle", "approle", roles)])
+    };
+    let role = json!({"token_policies": ["p"]});
+    let wide = with(write, json!({"kept": role, "gone": role}));
+    let narrow = with(read, json!({"kept": role}));
+    let mut imported = Imported::new(&wide);
+    let mut file = imported.text.replace('\n', "\r\n");
+    for (inventory, expected) in
+        [(&narrow, [true, false, false]), (&wide, [true; 3]), (&Inventory::default(), [false; 3])]
+    {
+        // A file that is replaced before it was loaded must not lose its revocations.
+        for _ in 0..2 {
+            file = revocations::append(render(&translate(inventory).0), &file).0;
+        }
+        imported.load(&file);
+        let found = [("kept", "execute"), ("kept", "update"), ("gone", "execute")].map(
+            |(name, privilege)| {
+                imported.allows(&format!("host:vault/approle/{name}"), privilege, "secret/a/b/k")
+            },
+        );
+        assert_eq!(found, expected, "{file}");
+    }
 }
