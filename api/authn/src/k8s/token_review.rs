@@ -162,6 +162,10 @@ impl TokenReviewer {
         let permit = self.permits.try_acquire();
         let _permit = permit.map_err(|_| Denied::overloaded("the Kubernetes TokenReview API"))?;
         let cluster = KubernetesClient::read(call, webservice).await?;
+        // Without keys, nothing else would stop a token of this node's cluster at the service of another.
+        if Self::mode(call, webservice)? == ReviewMode::InsteadOfKeys {
+            cluster.check_url_is_used()?;
+        }
         let mut headers = cluster.headers()?;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let answer = self

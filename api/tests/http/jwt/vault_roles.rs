@@ -106,6 +106,29 @@ async fn role_names_select_hosts_whose_bounds_apply_on_every_route() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn own_cluster_does_not_verify_tokens_for_the_service_of_another() {
+    let own = MockKubernetes::start().await;
+    let mounted = tempfile::tempdir().unwrap();
+    std::fs::write(mounted.path().join("token"), "the-token").unwrap();
+    std::fs::write(mounted.path().join("ca.crt"), &own.ca_pem).unwrap();
+    let server = TestServer::with_outbound_calls(|settings| {
+        settings.authenticators = vec!["authn-jwt/kubernetes-prod".to_owned()];
+        settings.kubernetes.api_url = Some(own.url.clone());
+        settings.kubernetes.service_account = mounted.path().to_owned();
+    });
+    server.load_policy("demo", KUBERNETES).await;
+    let token = keys()[0].token(&json!({"sub": WEB, "aud": [CLUSTER], "exp": NOW + 600}));
+    own.issue_token(&token, WEB, &[CLUSTER]);
+    let api_url = "conjur/authn-jwt/kubernetes-prod/kubernetes/api-url";
+    server.set_variable(api_url, own.url.as_str()).await;
+    assert_eq!(log_in(&server, "kubernetes/prod", "shop", &token).await.status, StatusCode::OK);
+    let other = crate::mocks::ClosedPort::new();
+    server.set_variable(api_url, format!("https://{}", other.address()).as_str()).await;
+    let reply = log_in(&server, "kubernetes/prod", "shop", &token).await;
+    server.assert_vault_refused(&reply, "kubernetes/api-url");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_review_alone_verifies_projected_and_legacy_tokens() {
     let cluster = MockKubernetes::start().await;
     let server = TestServer::with_outbound_calls(|settings| {
