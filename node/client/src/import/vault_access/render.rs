@@ -47,8 +47,9 @@ pub(super) fn render(document: &Document) -> String {
     if lines.iter().all(|line| line.starts_with('#')) {
         lines.push("[]".to_owned());
     }
-    // `Text` escapes control characters in a way that YAML's quoted strings understand.
-    format!("{}\n", Text::lines(lines))
+    // `Text` escapes control characters in a way that YAML's quoted strings understand. YAML also forbids a
+    // literal byte order mark.
+    format!("{}\n", Text::lines(lines)).replace('\u{feff}', "\\ufeff")
 }
 
 fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {

@@ -317,7 +317,7 @@ fn unknown_policies_and_identities_can_take_access_away() {
 
 #[test]
 fn a_folder_does_not_expose_a_key_with_a_slash_and_names_stay_text() {
-    let name = "x\"\n- !user evil\u{2028}\u{85}x";
+    let name = "x\"\n- !user evil\u{2028}\u{85}\u{feff}x";
     let policy = (name, r#"path "secret/data/a/b/*" { capabilities = ["read"] }"#);
     let methods = vec![method("approle", "approle", json!({"r": {"token_policies": [name]}}))];
     let mut inventory = vault(&["a/b/c"], &[policy], methods);
