@@ -70,6 +70,8 @@ pub enum Row {
     SecretId(SecretIdKey, SecretId),
     /// The entry that last revoked a secret ID with this digest.
     SecretIdRevocation(SecretIdDigest, LogIndex),
+    /// The role against whose limit an extended periodic token counts.
+    PeriodicToken(TokenId, RoleId),
 }
 
 /// Key of a row.
@@ -112,6 +114,7 @@ pub enum RowKey {
     KvConfig(ResourceId),
     SecretId(SecretIdKey),
     SecretIdRevocation(SecretIdDigest),
+    PeriodicToken(TokenId),
 }
 
 impl Row {
@@ -157,6 +160,7 @@ impl Row {
             Self::KvConfig(mount, _) => RowKey::KvConfig(mount.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
+            Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),
             Self::SecretId(key, _) => RowKey::SecretId(key.clone()),
             Self::SecretIdRevocation(digest, _) => RowKey::SecretIdRevocation(*digest),
             Self::Level(_) => RowKey::Level,

@@ -231,4 +231,6 @@ pub enum LeaseEvent {
     TokenExtended(TokenId, Timestamp),
     /// An extended token has expired.
     TokenExpired(TokenId),
+    /// A periodic token counts against the limit of its role until it expires.
+    TokenCounted(TokenId, RoleId),
 }

@@ -496,6 +496,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
+        | Row::PeriodicToken(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
         | Row::Level(_) => return None,

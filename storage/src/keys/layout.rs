@@ -75,6 +75,7 @@ use conclave_domain::time::LogIndex;
 /// | 4d | settings of a KV mount | id of its policy | `KvSettings` |
 /// | 50 | secret ID | id of the host NUL accessor (16) | `SecretId` |
 /// | 51 | revocation of one | digest (32) | `LogIndex` |
+/// | 58 | role of a periodic token | token (16) | `RoleId` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -143,11 +144,12 @@ pub enum Table {
     KvConfig = 0x4d,
     SecretId = 0x50,
     SecretIdRevocation = 0x51,
+    PeriodicToken = 0x58,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 49] = [
+    pub const ROWS: [Self; 50] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -197,6 +199,7 @@ impl Table {
         Self::KvConfig,
         Self::SecretId,
         Self::SecretIdRevocation,
+        Self::PeriodicToken,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -253,6 +256,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::KvConfig(mount) => id_key(out, Table::KvConfig, mount),
         RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
         RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
+        RowKey::PeriodicToken(id) => out.extend([Table::PeriodicToken as u8].iter().chain(&id.0)),
         RowKey::SecretId(key) => {
             id_key(out, Table::SecretId, &key.host);
             out.push(0);

@@ -342,6 +342,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::KvConfig(_, settings) => put(out, settings),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
+        Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
         Row::SecretIdRevocation(_, entry) => put(out, entry),
         Row::RootKeys(keys) => put(out, keys),
@@ -644,6 +645,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::TokenExtension => {
             Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)
         }
+        Table::PeriodicToken => Row::PeriodicToken(TokenId(parser.array(key)?), parser.body(body)?),
         Table::SecretId => {
             let (host, accessor) = parser.split(key)?;
             let (host, accessor) = (parser.id(host)?, Accessor(parser.array(accessor)?));

@@ -360,6 +360,10 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows.extend(kv_lifecycle_rows());
     rows.extend(secret_id_rows());
+    rows.push((
+        Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),
+        RowKey::PeriodicToken(token),
+    ));
     rows
 }
 

@@ -7,7 +7,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
-use conclave_domain::lease::{EXTENSIONS_MAX, has_room_for_extension};
+use conclave_domain::lease::{EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, has_room_for_extension};
 use conclave_domain::lease_types::{LeaseCommand, TokenId};
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
@@ -150,12 +150,14 @@ fn due_ttl(
         if gain < (period / 10).clamp(1, PERIOD_SLACK_SECONDS) {
             return Ok(None);
         }
-        if call.with_view(|view, _| Ok(has_room_for_extension(view.state, token, now)))? {
+        if call
+            .with_view(|view, _| Ok(has_room_for_extension(view.state, &caller.role, token, now)))?
+        {
             return Ok(Some(period));
         }
         call.warn(format!(
-            "the token's period was not applied because the cluster has {EXTENSIONS_MAX} extended \
-             tokens; log in again before the token expires"
+            "the token's period was not applied because its role has {EXTENSIONS_PER_ROLE_MAX} \
+             extended tokens, or the cluster has {EXTENSIONS_MAX}; log in again before the token expires"
         ));
     }
     let is_due = (caller.expires_at * 1000 - now.0) * 2 < ttl * 1000

@@ -427,7 +427,7 @@ impl EffectWriter<'_> {
             Event::Cluster(event) => {
                 self.effects.extend(cluster::row_after(self.state, event).map(Effect::put));
             }
-            Event::Lease(event) => self.effects.push(lease::effect_of(event.clone())),
+            Event::Lease(event) => self.effects.extend(lease::effects_of_event(self.state, event)),
             Event::Keys(event) => {
                 self.effects.extend(keys::evolve(self.state, self.index, self.at, event));
             }
@@ -610,6 +610,7 @@ impl EffectWriter<'_> {
         self.put(Row::Credential(role.clone(), record));
         let secret_ids = self.state.secret_ids().of_host(role);
         self.effects.extend(secret_id::revocation_effects(self.state, self.index, &secret_ids));
+        self.effects.extend(lease::effects_of_new_api_key(self.state, role));
         if self.state.feature_level() >= feature_level::REVOCATION {
             let ended = self.state.service_cas().acme().keys_ending_with(role, Source::ApiKey);
             self.effects.extend(ended.into_iter().map(RowKey::ServiceCa).map(Effect::Delete));
@@ -777,6 +778,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
+        | Row::PeriodicToken(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
         | Row::Level(_)
@@ -818,6 +820,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::KvConfig(_)
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)
+        | RowKey::PeriodicToken(_)
         | RowKey::SecretId(_)
         | RowKey::SecretIdRevocation(_)
         | RowKey::Level

@@ -4,18 +4,39 @@ use super::decide::revoke;
 use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
+use crate::id::RoleId;
 use crate::issuer::issuer_variable;
 use crate::lease_types::{Lease, LeaseEvent, LeaseState, RevocationReason};
 use crate::outcome::Rejection;
+use crate::persistent::Set;
 use crate::state::State;
 use crate::time::Timestamp;
 
-pub(crate) fn effect_of(event: LeaseEvent) -> Effect {
+pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect> {
+    let mut effects = vec![effect_of(event.clone())];
+    if let LeaseEvent::TokenExpired(token) = event
+        && state.leases().is_periodic(*token)
+    {
+        effects.push(Effect::Delete(RowKey::PeriodicToken(*token)));
+    }
+    effects
+}
+
+/// A new API key invalidates the role's tokens, so they no longer count against its limit.
+pub(crate) fn effects_of_new_api_key(state: &State, role: &RoleId) -> Vec<Effect> {
+    let tokens = state.leases().periodic_tokens(role).into_iter().flat_map(Set::iter);
+    let keys =
+        tokens.flat_map(|token| [RowKey::TokenExtension(*token), RowKey::PeriodicToken(*token)]);
+    keys.map(Effect::Delete).collect()
+}
+
+fn effect_of(event: LeaseEvent) -> Effect {
     match event {
         LeaseEvent::Changed(id, lease) => Effect::put(Row::Lease(id, lease)),
         LeaseEvent::Removed(id) => Effect::Delete(RowKey::Lease(id)),
         LeaseEvent::TokenExtended(token, until) => Effect::put(Row::TokenExtension(token, until)),
         LeaseEvent::TokenExpired(token) => Effect::Delete(RowKey::TokenExtension(token)),
+        LeaseEvent::TokenCounted(token, role) => Effect::put(Row::PeriodicToken(token, role)),
     }
 }
 

@@ -184,7 +184,7 @@ fn extend_token(
     let leases = state.leases();
     let is_periodic = holder.groups.is_empty()
         && token_period(state, holder.role).is_some()
-        && has_room_for_extension(state, token, now);
+        && has_room_for_extension(state, holder.role, token, now);
     if !is_periodic && !leases.sustains(token, holder.role, now) {
         return Err(Rejection::LeaseNotFound);
     }
@@ -198,7 +198,8 @@ fn extend_token(
     let until = leases.token_extension(token).map_or(until, |promised| promised.max(until));
     let expired =
         leases.expired_extensions(now).take(EXPIRED_EXTENSIONS_MAX).map(LeaseEvent::TokenExpired);
-    Ok(expired.chain([LeaseEvent::TokenExtended(token, until)]).collect())
+    let counted = is_periodic.then(|| LeaseEvent::TokenCounted(token, holder.role.clone()));
+    Ok(expired.chain([LeaseEvent::TokenExtended(token, until)]).chain(counted).collect())
 }
 
 /// The leases that still exist, if the actor is permitted to change all of them.

@@ -8,7 +8,7 @@ mod token_period;
 mod user_name;
 
 pub use consequences::check_deletions;
-pub(crate) use consequences::{effect_of, effects_of_entry};
+pub(crate) use consequences::{effects_of_entry, effects_of_event, effects_of_new_api_key};
 pub(crate) use decide::decide;
 pub use decide::{
     BATCH_MAX, exposure_mark, is_entitled, is_exposed, may_forget, may_manage, step_applies,
@@ -18,7 +18,7 @@ pub use policy::{
     Terms, is_dynamic,
 };
 pub use token_period::{
-    EXTENSIONS_MAX, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX, has_room_for_extension,
-    parse_token_period, token_period,
+    EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX,
+    has_room_for_extension, parse_token_period, token_period,
 };
 pub use user_name::UserName;

@@ -12,6 +12,8 @@ pub const PERIOD_ANNOTATION: &str = "vault/token-period";
 pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
 /// With this many unexpired extensions in the cluster, no further token is extended because of its period.
 pub const EXTENSIONS_MAX: usize = 250_000;
+/// The share of [`EXTENSIONS_MAX`] that one role can take.
+pub const EXTENSIONS_PER_ROLE_MAX: usize = 10_000;
 
 /// Parses the value of [`PERIOD_ANNOTATION`].
 pub fn parse_token_period(text: &str) -> Option<u32> {
@@ -24,10 +26,26 @@ pub fn token_period(state: &State, role: &RoleId) -> Option<u32> {
     (state.feature_level() >= VAULT_MIGRATION).then_some(seconds)
 }
 
-/// Whether extending a periodic token stays within [`EXTENSIONS_MAX`]. An extension removes expired ones.
-pub fn has_room_for_extension(state: &State, token: TokenId, now: Timestamp) -> bool {
+/// Whether extending a periodic token stays within [`EXTENSIONS_MAX`] and [`EXTENSIONS_PER_ROLE_MAX`].
+pub fn has_room_for_extension(
+    state: &State,
+    role: &RoleId,
+    token: TokenId,
+    now: Timestamp,
+) -> bool {
     let leases = state.leases();
-    leases.extension_count() < EXTENSIONS_MAX
-        || leases.token_extension(token).is_some()
-        || leases.expired_extensions(now).next().is_some()
+    let is_unexpired =
+        |token: TokenId| leases.token_extension(token).is_some_and(|until| until >= now);
+    if leases.is_periodic(token) && is_unexpired(token) {
+        return true;
+    }
+    // An extension removes expired ones.
+    let has_expired = leases.expired_extensions(now).next().is_some();
+    let role_has_room = leases.periodic_tokens(role).is_none_or(|tokens| {
+        tokens.len() < EXTENSIONS_PER_ROLE_MAX
+            || has_expired
+                && tokens.iter().filter(|token| is_unexpired(**token)).count()
+                    < EXTENSIONS_PER_ROLE_MAX
+    });
+    role_has_room && (has_expired || leases.extension_count() < EXTENSIONS_MAX)
 }

@@ -23,6 +23,8 @@ pub struct Leases {
     by_token: Set<(TokenId, LeaseId)>,
     extensions: InlineMap<TokenId, Timestamp>,
     extensions_by_expiry: Set<(Timestamp, TokenId)>,
+    periodic: InlineMap<TokenId, RoleId>,
+    periodic_by_role: InlineMap<RoleId, Set<TokenId>>,
 }
 
 impl Leases {
@@ -113,6 +115,16 @@ impl Leases {
         self.extensions_by_expiry.len()
     }
 
+    /// Whether the token was extended because of its period.
+    pub(crate) fn is_periodic(&self, token: TokenId) -> bool {
+        self.periodic.get(&token).is_some()
+    }
+
+    /// The tokens of a role that were extended because of its period. Some may have expired.
+    pub(crate) fn periodic_tokens(&self, role: &RoleId) -> Option<&Set<TokenId>> {
+        self.periodic_by_role.get(role)
+    }
+
     pub(crate) fn expired_extensions(&self, now: Timestamp) -> impl Iterator<Item = TokenId> {
         self.extensions_by_expiry
             .iter()
@@ -128,6 +140,9 @@ impl Leases {
         let leases = self.all().map(|(id, lease)| Row::Lease(id, Box::new(lease.clone())));
         leases
             .chain(self.extensions.iter().map(|(token, until)| Row::TokenExtension(*token, *until)))
+            .chain(
+                self.periodic.iter().map(|(token, role)| Row::PeriodicToken(*token, role.clone())),
+            )
     }
 
     pub(super) fn put(&mut self, id: LeaseId, mut lease: Lease) {
@@ -167,6 +182,24 @@ impl Leases {
         self.by_holder.remove(&(lease.holder.clone(), id));
         if let Some(token) = lease.token {
             self.by_token.remove(&(token, id));
+        }
+    }
+
+    pub(super) fn put_periodic(&mut self, token: TokenId, role: &RoleId) {
+        self.delete_periodic(token);
+        let role =
+            self.periodic_by_role.get_key_value(role).map_or(role, |(shared, _)| shared).clone();
+        self.periodic_by_role.get_or_default(role.clone()).insert(token);
+        self.periodic.insert(token, role);
+    }
+
+    pub(super) fn delete_periodic(&mut self, token: TokenId) {
+        let Some(role) = self.periodic.remove(&token) else { return };
+        if let Some(tokens) = self.periodic_by_role.get_mut(&role) {
+            tokens.remove(&token);
+            if tokens.is_empty() {
+                self.periodic_by_role.remove(&role);
+            }
         }
     }
 

@@ -8,6 +8,7 @@ mod declared_cas;
 mod folder_writes;
 mod golden;
 mod key_rotation;
+mod periodic_tokens;
 mod properties;
 mod service_ca;
 mod sites;

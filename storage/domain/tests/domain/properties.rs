@@ -287,6 +287,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::KvConfig(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
+            | Row::PeriodicToken(..)
             | Row::SecretIdRevocation(..)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),

@@ -82,7 +82,7 @@ pub(super) fn folder_write() -> Command {
     Command::WriteFolder(FolderWrite { folder, values, overwrite: true, unchanged })
 }
 
-pub(super) fn events() -> [Event; 11] {
+pub(super) fn events() -> [Event; 12] {
     let lease = Lease {
         variable: id("variable:data/dynamic/db/rw"),
         issuer: "shop".into(),
@@ -110,5 +110,6 @@ pub(super) fn events() -> [Event; 11] {
         Event::Lease(LeaseEvent::Removed(LEASE)),
         Event::Lease(LeaseEvent::TokenExtended(TOKEN, Timestamp(9))),
         Event::Lease(LeaseEvent::TokenExpired(TOKEN)),
+        Event::Lease(LeaseEvent::TokenCounted(TOKEN, id("host:app"))),
     ]
 }

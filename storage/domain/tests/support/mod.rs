@@ -107,7 +107,7 @@ variants!(LEASE_COMMANDS, lease_command_name, LeaseCommand, "Lease":
     Create, Renew, Revoke, Forget, Advance, ExtendToken,
 );
 variants!(LEASE_EVENTS, lease_event_name, LeaseEvent, "Lease":
-    Changed, Removed, TokenExtended, TokenExpired,
+    Changed, Removed, TokenExtended, TokenExpired, TokenCounted,
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,

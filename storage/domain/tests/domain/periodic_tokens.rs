@@ -1,0 +1,83 @@
+//! The limit on the periodic tokens of one role.
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::effect::Row;
+use conclave_domain::event::Event;
+use conclave_domain::evolve::{evolve, execute};
+use conclave_domain::feature_level::VAULT_MIGRATION;
+use conclave_domain::lease::{EXTENSIONS_PER_ROLE_MAX, PERIOD_ANNOTATION};
+use conclave_domain::lease_types::{LeaseCommand, TokenId};
+use conclave_domain::records::{Annotation, RequestId};
+use conclave_domain::state::State;
+use conclave_domain::time::{LogIndex, Timestamp};
+
+use crate::support::{account, api_key, envelope, id, signing_key};
+
+struct Fixture {
+    state: State,
+    index: u64,
+}
+
+impl Fixture {
+    /// Two hosts with periodic tokens.
+    fn new() -> Self {
+        let mut fixture = Self { state: State::new(), index: 0 };
+        let (account, signing_key, admin_key) = (account("demo"), signing_key("k"), api_key(1));
+        fixture.apply(&Event::AccountCreated { account, signing_key, admin_key });
+        fixture.apply(&Event::LevelRaised { level: VAULT_MIGRATION });
+        for host in ["host:busy", "host:calm"] {
+            let (owner, name) = (id("user:admin"), PERIOD_ANNOTATION.to_owned());
+            let annotation = Annotation { value: "60".into(), policy: None };
+            fixture.apply(&Event::RoleAdded { role: id(host), policy: None });
+            fixture.apply(&Event::ResourceAdded { resource: id(host), owner, policy: None });
+            fixture.apply(&Event::AnnotationSet { resource: id(host), name, annotation });
+        }
+        fixture
+    }
+
+    fn apply(&mut self, event: &Event) {
+        for effect in evolve(&self.state, LogIndex(1), Timestamp(1), event) {
+            self.state.apply(&effect);
+        }
+    }
+
+    fn extends(&mut self, host: &str, token: u8, now: i64, until: i64) -> bool {
+        self.index += 1;
+        let command =
+            LeaseCommand::ExtendToken { token: TokenId([token; 16]), until: Timestamp(until) };
+        let mut envelope = envelope(Command::Lease { now: Timestamp(now), command });
+        envelope.actor = Actor::Role(id(host));
+        envelope.request_id = RequestId(u128::from(self.index).to_be_bytes());
+        execute(&mut self.state, LogIndex(self.index), &envelope).reply.is_ok()
+    }
+
+    fn counted(&self) -> usize {
+        self.state.rows().iter().filter(|row| matches!(row, Row::PeriodicToken(..))).count()
+    }
+}
+
+#[test]
+fn role_at_its_limit_waits_for_an_expiry_or_a_new_api_key_and_hinders_no_other() {
+    let mut fixture = Fixture::new();
+    let busy = id("host:busy");
+    for number in 1..EXTENSIONS_PER_ROLE_MAX {
+        let token = TokenId(u128::try_from(number).unwrap().to_be_bytes());
+        fixture.state.put(&Row::TokenExtension(token, Timestamp(1000)));
+        fixture.state.put(&Row::PeriodicToken(token, busy.clone()));
+    }
+    assert!(fixture.extends("host:busy", 1, 0, 10));
+    assert!(!fixture.extends("host:busy", 2, 0, 1000));
+    assert!(fixture.extends("host:busy", 1, 5, 100));
+    assert!(fixture.extends("host:calm", 3, 5, 20));
+    // Only the token of the other role has expired.
+    assert!(!fixture.extends("host:busy", 2, 50, 1000));
+    assert!(fixture.extends("host:busy", 2, 200, 1000));
+    assert_eq!(fixture.counted(), EXTENSIONS_PER_ROLE_MAX);
+    assert!(!fixture.extends("host:busy", 4, 200, 1000));
+
+    assert!(fixture.extends("host:calm", 5, 200, 1000));
+    fixture.apply(&Event::ApiKeyRotated { role: busy, key: api_key(2) });
+    assert_eq!(fixture.counted(), 1);
+    assert_eq!(fixture.state.leases().token_extension(TokenId([2; 16])), None);
+    assert!(fixture.extends("host:busy", 4, 200, 1000));
+}
