@@ -129,6 +129,30 @@ async fn own_cluster_does_not_verify_tokens_for_the_service_of_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_warns_about_bounds_that_are_malformed_or_ignored() {
+    let server = TestServer::new();
+    for (at, (kind, name, value, count)) in [
+        ("host", "ci/a/b", r#"["main"]"#, 0),
+        ("host", "ci/ref", "main", 1),
+        ("host", "ci/iss", r#"["me"]"#, 1),
+        ("host", "ref", r#"["main"]"#, 1),
+        ("layer", "ci/ref", r#"["main"]"#, 1),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let name = format!("authn-jwt-match/{name}");
+        let text = format!("- !{kind} {{id: r{at}, annotations: {{{name}: '{value}'}}}}");
+        let reply =
+            server.send_as("demo/admin", &Method::POST, "/policies/demo/policy/root", text).await;
+        assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+        let warnings = reply.json()["warnings"].as_array().cloned().unwrap_or_default();
+        let naming = warnings.iter().filter(|warning| warning.as_str().unwrap().contains(&name));
+        assert_eq!(naming.count(), count, "{}", reply.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_review_alone_verifies_projected_and_legacy_tokens() {
     let cluster = MockKubernetes::start().await;
     let server = TestServer::with_outbound_calls(|settings| {
