@@ -1,7 +1,7 @@
 """Users log in at an OpenID provider: with the strategy of PyPI `conjur-api`, at the follower while all voters are
-paused, and with `conclave login --oidc`, by a browser and by a device code. The provider is npm's `oidc-provider` with
-PKCE and a private CA; this script simulates the browser. Runs inside `conclave dev --run`, with the directory of the
-provider's packages."""
+paused, with `conclave login --oidc`, by a browser and by a device code, and with `vault` and `bao`. The provider is
+npm's `oidc-provider` with PKCE and a private CA; this script simulates the browser. Runs inside `conclave dev --run`,
+with the directory of the provider's packages."""
 
 import html
 import http.cookiejar
@@ -35,6 +35,7 @@ URL = os.environ["CONJUR_APPLIANCE_URL"]
 WORK = pathlib.Path(tempfile.mkdtemp())
 SECRET = "the client's: secret/+%"
 BACK = f"http://127.0.0.1:{free_port()}/callback"
+VAULT_BACK = urllib.parse.urljoin(BACK, "/oidc/callback")
 PORT = free_port()
 certificates(WORK)
 script = pathlib.Path(__file__).with_name("provider.mjs")
@@ -64,7 +65,7 @@ def log_in_as(person, address):
         except urllib.error.HTTPError as moved:
             assert moved.code in (302, 303), (address, moved.code, moved.read()[:500])
             address, form = urllib.parse.urljoin(address, moved.headers["Location"]), None
-            if address.startswith(BACK):
+            if address.startswith((BACK, VAULT_BACK)):
                 return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(address).query))
             continue
         action = re.search(r'<form[^>]*action="([^"]+)"', text)
@@ -244,6 +245,39 @@ def from_a_terminal():
     assert run("logout").returncode == 0 and run("whoami").returncode == 4
 
 
+def log_in_with(name):
+    """`login -method=oidc` of the unchanged command line, which stores the token."""
+    home = WORK / name
+    home.mkdir()
+    # A library in `vault` would start a D-Bus daemon and leave it running.
+    environment = {"HOME": str(home), "VAULT_ADDR": URL, "VAULT_CACERT": CERT, "DBUS_SESSION_BUS_ADDRESS": "disabled:"}
+    program = around.program(name)
+    words = [program, "login", "-method=oidc", "-path=idp", "skip_browser=true", "listenaddress=127.0.0.1",
+             "callbackhost=127.0.0.1", f"port={urllib.parse.urlsplit(BACK).port}"]
+    for person, code in (("dave", 2), ("carol", 0)):
+        with subprocess.Popen(words, env=environment, text=True, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT) as login:
+            try:
+                said = ""
+                while f"https://localhost:{PORT}/" not in said:
+                    line = login.stdout.readline()
+                    assert line, said
+                    said += line
+                visit(f"{VAULT_BACK}?{urllib.parse.urlencode(log_in_as(person, said.split()[-1]))}")
+                said, _ = login.communicate(timeout=60)
+            finally:
+                login.kill()
+        assert login.returncode == code and "WARNING" not in said, said
+    read = subprocess.run([program, "read", "-field=key", "conjur/team"], env=environment, text=True,
+                          capture_output=True, check=False, timeout=60)
+    assert read.stdout == "of the team", read
+
+
+def through_vault_and_bao():
+    for name in ("vault", "bao"):
+        log_in_with(name)
+
+
 def at_the_follower(admin):
     with paused_voters(f"/secrets/{ACCOUNT}/variable/shared", admin) as follower:
         by_hand(follower)
@@ -259,6 +293,7 @@ def everything():
         "client-secret": SECRET,
         "claim-mapping": "preferred_username",
         "redirect-uri": BACK,
+        "allowed-redirect-uris": VAULT_BACK,
         "name": "Acme",
     }
     terminal = {
@@ -273,7 +308,8 @@ def everything():
 - !user carol
 - !user dave
 - !variable shared
-- !permit {{role: !user carol, privileges: [read, execute], resource: !variable shared}}
+- !variable team/key
+- !permit {{role: !user carol, privileges: [read, execute], resources: [!variable shared, !variable team/key]}}
 - !policy
   id: conjur/authn-oidc/idp
   body:
@@ -292,8 +328,9 @@ def everything():
     values = {f"conjur/authn-oidc/idp/{name}": value for name, value in variables.items()}
     values |= {f"conjur/authn-oidc/terminal/{name}": value for name, value in terminal.items()}
     services = ["authn-oidc/terminal", "authn-oidc/idp"]
-    admin, _ = set_up(URL, policy, {"shared": "the value", **values}, services)
-    run_all([through_conjur_api, Case(by_hand, URL), from_a_terminal, Case(at_the_follower, admin)])
+    admin, _ = set_up(URL, policy, {"shared": "the value", "team/key": "of the team", **values}, services)
+    run_all([through_conjur_api, Case(by_hand, URL), from_a_terminal, through_vault_and_bao,
+             Case(at_the_follower, admin)])
 
 
 try:

@@ -1,6 +1,6 @@
 // An OpenID provider (npm's oidc-provider) for tests, with one client for authorization codes with PKCE and one for
 // device codes. It accepts every user name. Arguments: the directory of its packages, the directory of its certificate,
-// its port, the client secret, and the redirect URI.
+// its port, the client secret, and the redirect URI. Vault's callback path is also allowed at that address.
 
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
@@ -19,7 +19,7 @@ const provider = new Provider(`https://localhost:${port}`, {
     token_endpoint_auth_method: 'client_secret_basic',
     grant_types: ['authorization_code'],
     response_types: ['code'],
-    redirect_uris: [back],
+    redirect_uris: [back, new URL('/oidc/callback', back).href],
   }, {
     client_id: 'terminal',
     application_type: 'native',
