@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::secret_id_types::SECRET_IDS_MAX;
 use http::Method;
@@ -194,5 +195,34 @@ async fn undo_skips_values_that_were_registered_again_even_if_they_were_then_rev
     token(&fixture.log_in(ROLE_ID, kept).await);
     token(&fixture.log_in("host/mail", SECOND).await);
     assert_eq!(fixture.log_in(ROLE_ID, FIRST).await.status, 400);
+    assert!(!fixture.is_valid(&issued).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_outlives_the_expiry_of_its_secret_id_but_not_a_revocation() {
+    let fixture = Fixture::new(u32::MAX).await;
+    fixture.update_policy("- !host {id: shop, annotations: {vault/token-period: 100}}").await;
+    let added = fixture.try_add("shop", json!({"secret_ids": [FIRST], "ttl": 60})).await.json();
+    let parent = token(&fixture.log_in(ROLE_ID, FIRST).await);
+    for _ in 0..2 {
+        fixture.0.clock.advance(Duration::from_secs(70));
+        token(&fixture.vault(Method::POST, &parent, "token/renew-self", String::new()).await);
+    }
+    let child = token(&fixture.vault(Method::POST, &parent, "token/create", String::new()).await);
+    assert!(fixture.is_valid(&child).await);
+    fixture.revoke("shop", added[0]["accessor"].as_str().unwrap()).await;
+    assert!(!fixture.is_valid(&parent).await && !fixture.is_valid(&child).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secret_ids_are_deleted_with_their_account() {
+    let fixture = Fixture::new(u32::MAX).await;
+    fixture.add("shop", FIRST).await;
+    let issued = token(&fixture.log_in(ROLE_ID, FIRST).await);
+    let deletion = fixture.0.send_as("!/admin", &Method::DELETE, "/accounts/demo", "").await;
+    assert!(deletion.status.is_success(), "{}", deletion.text());
+    let rows = fixture.0.state.read(|view| view.state.rows());
+    assert!(!rows.iter().any(|row| matches!(row, Row::SecretId(..))));
+    assert!(fixture.log_in(ROLE_ID, FIRST).await.status.is_client_error());
     assert!(!fixture.is_valid(&issued).await);
 }

@@ -337,6 +337,19 @@ async fn periodic_token_ends_with_the_credentials_of_its_role() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_of_a_disabled_role_is_refused_and_not_extended() {
+    let fixture = Fixture::new().await;
+    let restrict = |range: &str| format!("- !host {{id: web, restricted_to: [{range}]}}");
+    assert_eq!(fixture.set_period("100").await, 201);
+    let token = fixture.log_in().await;
+    assert_eq!(fixture.renew_after(50, &token).await, Some(100));
+    assert_eq!(fixture.update_policy(restrict("0.0.0.0/32")).await, 201);
+    assert_eq!(fixture.renew_after(60, &token).await, None);
+    assert_eq!(fixture.update_policy(restrict("0.0.0.0/0")).await, 201);
+    assert_eq!(fixture.ttl(&token).await, Some(40));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocation_of_a_periodic_token_outlasts_extensions_before_and_after_it() {
     const DAY: Duration = Duration::from_hours(24);
     let fixture = Fixture::new().await;

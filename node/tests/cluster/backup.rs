@@ -2,9 +2,9 @@
 
 use reqwest::{Method, StatusCode};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::fixture::{DevCluster, LOOPBACK_NAMES, Machine, conclave, run, wait_until};
+use crate::fixture::{ACCOUNT, DevCluster, LOOPBACK_NAMES, Machine, conclave, run, wait_until};
 
 const POLICY: &str = "
 - !host shop
@@ -12,6 +12,7 @@ const POLICY: &str = "
 - !permit {role: !host shop, privileges: [read, execute], resource: !variable shop/token}
 ";
 const SECRET: &str = "shop/token";
+const SECRET_ID: &str = "the-secret-id-of-the-shop";
 /// The exit code for an invalid configuration or file.
 const EXIT_CONFIGURATION: i32 = 3;
 
@@ -22,6 +23,8 @@ async fn restored_cluster_accepts_old_api_keys_and_serves_the_secrets_of_the_bac
     let admin = cluster.admin().await;
     let keys = admin.load_policy(POLICY).await;
     admin.set_secret(SECRET, "in the backup").await;
+    let registration = admin.post(&format!("/secret-ids/{ACCOUNT}/host/shop"));
+    registration.json(&json!({"secret_ids": [SECRET_ID]})).wait_for_status(StatusCode::OK).await;
     cluster.back_up().await;
     let backup = cluster.backup_path();
     old_node.operator_cli(&["backup", "verify", &backup]).await.assert_success();
@@ -42,6 +45,9 @@ async fn restored_cluster_accepts_old_api_keys_and_serves_the_secrets_of_the_bac
     write.assert_status(StatusCode::FORBIDDEN);
     let later = restored.authenticate("host/later", &later_keys["host/later"]).send().await;
     later.assert_status(StatusCode::UNAUTHORIZED);
+    let login = restored.post("/v1/auth/approle/login").header("x-vault-namespace", ACCOUNT);
+    let login = login.json(&json!({"role_id": "host/shop", "secret_id": SECRET_ID}));
+    login.send().await.assert_status(StatusCode::OK);
 
     let admin = restored.login("admin", cluster.admin_key()).await;
     admin.set_secret(SECRET, "after the restore").await;

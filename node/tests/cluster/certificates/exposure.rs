@@ -115,6 +115,7 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
         "variable set url -v public",
         "hostfactory tokens create factory",
         "cert acme-binding shop",
+        "host secret-id add shop --generate",
         "connect ca leaf web",
         "cert ca request company",
         "keys exposed --check",
@@ -171,6 +172,7 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
     assert!(cas.contains("internal"), "its root is still exposed");
     for kind in [
         "host-factory-token",
+        "secret-id",
         "acme-binding",
         "acme-account",
         "password",
