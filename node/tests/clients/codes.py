@@ -3,7 +3,9 @@ paused, with `conclave login --oidc`, by a browser and by a device code, and wit
 npm's `oidc-provider` with PKCE and a private CA; this script simulates the browser. Runs inside `conclave dev --run`,
 with the directory of the provider's packages."""
 
+import contextlib
 import html
+import http.client
 import http.cookiejar
 import json
 import os
@@ -263,7 +265,10 @@ def log_in_with(name):
                     line = login.stdout.readline()
                     assert line, said
                     said += line
-                visit(f"{VAULT_BACK}?{urllib.parse.urlencode(log_in_as(person, said.split()[-1]))}")
+                back = log_in_as(person, said.split()[-1])
+                # The program can exit before it has sent its page.
+                with contextlib.suppress(http.client.IncompleteRead, ConnectionResetError):
+                    visit(f"{VAULT_BACK}?{urllib.parse.urlencode(back)}")
                 said, _ = login.communicate(timeout=60)
             finally:
                 login.kill()
