@@ -1,87 +1,200 @@
-"""A small application moves from OpenBao to Conclave with the examples of the migration page, and nothing else."""
+"""Two applications move from OpenBao to Conclave with the examples of `node/docs/migrate-from-vault.md`, and keep
+their credentials. A stand-in for Kubernetes reviews the service account tokens for both servers."""
 
+import base64
+import contextlib
+import http.server
+import json
 import os
 import re
 import shutil
+import ssl
 import sys
 import textwrap
+import threading
+import time
 from pathlib import Path
 
 import hvac
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "shipping"))
 from openbao import BAO, ROOT_CERTIFICATE, openbao
-from tools import CONCLAVE, NODE, SCRATCH, require, run, until
+from tools import CONCLAVE, NODE, SCRATCH, run, until
 
 # isort: split
 import databases
 
+URL = os.environ["CONJUR_APPLIANCE_URL"]
 SECRET = {"api_token": "example", "pool_size": 5, "prefix": ""}
 ACCESS = """
 path "secret/data/shop/*" { capabilities = ["read"] }
 path "database/creds/shop-rw" { capabilities = ["read"] }
 """
 CREATE_USER = """CREATE USER "{{name}}" PASSWORD '{{password}}' IN ROLE shop_ro"""
+REVIEWER_TOKEN = "token-of-the-reviewer"
+UID = "5b0c1c0e-6f55-4a5e-9d0b-0c7d3f6e2a11"
 
 
-def application(database, url, ca_file, role_id, secret_id):
-    """Returns its client and its database login."""
-    client = hvac.Client(url, token="", verify=ca_file, timeout=180)
-    client.auth.approle.login(role_id, secret_id)
-    assert client.read("secret/data/shop/db")["data"]["data"] == SECRET
-    lease = client.secrets.database.generate_credentials("shop-rw")
-    with database.connect(**lease["data"]) as connection:
-        assert connection.sql("SELECT id FROM orders") == [(1,)]
-    assert client.sys.renew_lease(lease["lease_id"])["lease_duration"] > 0
-    return client, lease["data"]
+def service_account_token(name):
+    """Only the review verifies a token, so the signature is arbitrary."""
+    now = int(time.time())
+    claims = {"iss": "kubernetes", "aud": ["kubernetes"], "iat": now, "nbf": now, "exp": now + 3600,
+              "sub": f"system:serviceaccount:shop:{name}",
+              "kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": name, "uid": UID}}}
+    parts = [json.dumps({"alg": "RS256", "kid": "1"}), json.dumps(claims), "signature"]
+    return ".".join(base64.urlsafe_b64encode(part.encode()).decode().rstrip("=") for part in parts)
 
 
-def configure_openbao(url, database):
-    """Returns the role ID and the secret ID of the application, and a token for the import."""
-    root = hvac.Client(url, token="root", verify=str(ROOT_CERTIFICATE), timeout=180)
-    environment = {"BAO_ADDR": url, "BAO_CACERT": str(ROOT_CERTIFICATE), "BAO_TOKEN": "root"}
+TOKENS = {name: service_account_token(name) for name in ("web", "other")}
+
+
+class TokenReview(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        review["status"] = {"authenticated": False}
+        for name, token in TOKENS.items():
+            if review["spec"]["token"] == token and self.headers["Authorization"] == f"Bearer {REVIEWER_TOKEN}":
+                user = {"username": f"system:serviceaccount:shop:{name}", "uid": UID}
+                review["status"] = {"authenticated": True, "user": user}
+        body = json.dumps(review).encode()
+        self.send_response(201)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+@contextlib.contextmanager
+def kubernetes():
+    """Yields the URL of the API server, which borrows the certificate of the running OpenBao."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    until("OpenBao has a certificate", (SCRATCH / "vault-key.pem").exists)
+    context.load_cert_chain(SCRATCH / "vault-cert.pem", SCRATCH / "vault-key.pem")
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), TokenReview) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"https://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def raises(kind, function, *arguments):
+    try:
+        function(*arguments)
+    except kind:
+        return True
+    return False
+
+
+def run_applications(database, url, ca_file):
+    """Returns a client and a database login. Only the address and the CA certificate differ between the servers."""
+    shop, web, other = (hvac.Client(url, token="", verify=ca_file, timeout=180) for _ in range(3))
+    shop.auth.approle.login(Path("shop.role-id").read_text(), Path("shop.secret-id").read_text())
+    web.auth.kubernetes.login("web", TOKENS["web"])
+    refusals = (hvac.exceptions.Forbidden, hvac.exceptions.InvalidRequest, hvac.exceptions.InvalidPath)
+    assert raises(refusals, other.auth.kubernetes.login, "web", TOKENS["other"])
+    for client in (shop, web):
+        assert client.read("secret/data/shop/db")["data"]["data"] == SECRET
+        assert raises(refusals, client.adapter.get, "/v1/secret/data/billing")
+        lease = client.secrets.database.generate_credentials("shop-rw")
+        with database.connect(**lease["data"]) as connection:
+            assert connection.sql("SELECT id FROM orders") == [(1,)]
+        assert client.sys.renew_lease(lease["lease_id"])["lease_duration"] > 0
+    return web, lease["data"]
+
+
+def configure_openbao(root, database, api_server):
+    environment = {"BAO_ADDR": root.url, "BAO_CACERT": str(ROOT_CERTIFICATE), "BAO_TOKEN": "root"}
     until("the mount is ready", lambda: run(BAO, "kv", "put", "secret/billing", "key=value", env=environment))
     root.write("secret/data/shop/db", data=SECRET)
     root.sys.enable_secrets_engine("database")
     root.write("database/config/shop", plugin_name="postgresql-database-plugin", allowed_roles="shop-rw",
                connection_url=f"postgresql://issuer:{databases.ISSUER_PASSWORD}@{database.url}")
-    root.write("database/roles/shop-rw", db_name="shop", creation_statements=CREATE_USER, default_ttl="1h")
+    root.write("database/roles/shop-rw", db_name="shop", creation_statements=CREATE_USER, default_ttl="1h",
+               revocation_statements='DROP USER "{{name}}"')
     root.sys.create_or_update_policy("shop", ACCESS)
-    root.sys.create_or_update_policy("import", 'path "secret/*" { capabilities = ["list", "read"] }')
     root.sys.enable_auth_method("approle")
     root.write("auth/approle/role/shop", token_policies="shop")
-    return (root.auth.approle.read_role_id("shop")["data"]["role_id"],
-            root.auth.approle.generate_secret_id("shop")["data"]["secret_id"],
-            root.auth.token.create(policies=["import"])["auth"]["client_token"])
+    root.sys.enable_auth_method("kubernetes")
+    root.write("auth/kubernetes/config", kubernetes_host=api_server, kubernetes_ca_cert=ROOT_CERTIFICATE.read_text(),
+               token_reviewer_jwt=REVIEWER_TOKEN, disable_local_ca_jwt=True)
+    root.write("auth/kubernetes/role/web", bound_service_account_names="web", bound_service_account_namespaces="shop",
+               token_policies="shop")
 
 
-def follow_page(source_url, token, database):
-    page = (NODE / "docs/migration.md").read_text().split("\n## Migrate from Vault or OpenBao\n")[1].split("\n## ")[0]
-    page = page.replace("https://vault.example.com:8200", source_url).replace("db.example.com:5432/shop", database.url)
-    page = page.replace("https://secrets.example.com", os.environ["CONJUR_APPLIANCE_URL"])
+def save_files(root, database):
+    """Creates the files that the page asks its reader to supply."""
+    secret_id, spare = (root.auth.approle.generate_secret_id("shop")["data"]["secret_id"] for _ in range(2))
+    Path("shop.role-id").write_text(root.auth.approle.read_role_id("shop")["data"]["role_id"])
+    Path("shop.secret-id").write_text(secret_id)
+    Path("shop.secret-ids").write_text(f"{spare}\n{secret_id}\n")
+    Path("reviewer.token").write_text(f"{REVIEWER_TOKEN}\n")
+    Path("web.token").write_text(TOKENS["web"])
     Path("password.txt").write_text("PASSWORD\n")
     shutil.copy(database.certificate, "db-ca.pem")
     shutil.copy(os.environ["CONJUR_CERT_FILE"], "ca.pem")
-    programs = f'conclave() {{ "{CONCLAVE}" "$@"; }}\nvault() {{ "{BAO}" "$@"; }}\n'
-    for text, language, indented in re.findall(r"(.*?)```(\w+)\n(.*?) *```", page, re.DOTALL):
-        block = textwrap.dedent(indented)
-        if language == "yaml":
-            Path(re.findall(r"`(\w+\.yml)`", text)[-1]).write_text(block)
-        elif language == "sql":
-            database.sql("DROP OWNED BY shop_rw", "DROP ROLE shop_rw", block)
-        else:
-            for commands in [block, block.replace("--check", "")] if "--check" in block else [block]:
-                run("bash", "-eo", "pipefail", "-c", programs + commands, input=token)
 
 
-require("jq")
+class Page:
+    def __init__(self, source, api_server, database):
+        self.database = database
+        self.environment = {"VAULT_ADDR": source, "VAULT_CACERT": str(ROOT_CERTIFICATE), "VAULT_TOKEN": "root"}
+        self.unread = (NODE / "docs/migrate-from-vault.md").read_text()
+        for example, actual in [("https://vault.example.com:8200", source), ("https://secrets.example.com", URL),
+                                ("https://kubernetes.example.com:6443", api_server),
+                                ("db.example.com:5432/shop", database.url)]:
+            self.unread = self.unread.replace(example, actual)
+
+    def follow(self, up_to=None):
+        """Runs the examples before a heading, or all that remain, and returns their output."""
+        end = self.unread.index(f"\n## {up_to}\n") if up_to else len(self.unread)
+        part, self.unread = self.unread[:end], self.unread[end:]
+        programs = f'conclave() {{ "{CONCLAVE}" "$@"; }}\nvault() {{ "{BAO}" "$@"; }}\n'
+        output = []
+        for text, language, indented in re.findall(r"(.*?)```(\w+)\n(.*?) *```", part, re.DOTALL):
+            block = textwrap.dedent(indented)
+            if language in ("yaml", "hcl"):
+                Path(re.findall(r"`(\w+\.(?:yml|hcl))`", text)[-1]).write_text(block)
+            elif language == "sql":
+                self.database.sql("DROP OWNED BY shop_rw", "DROP ROLE shop_rw", block)
+            else:
+                for commands in [block, block.replace("--check", "")] if "--check" in block else [block]:
+                    output.append(run("bash", "-eo", "pipefail", "-c", programs + commands, env=self.environment))
+        return "\n".join(output)
+
+
+def check_reported_commands(output, page):
+    """The page says that its commands are those of the report."""
+    commands = re.findall(r"^  (.*conclave .*)$", output.split("After you load the file, run:")[1], re.MULTILINE)
+    assert len(commands) == 5, output
+    for command in commands:
+        filled = command.replace("REVIEWER_TOKEN_FILE", "reviewer.token").replace("SECRET_IDS_FILE", "shop.secret-ids")
+        assert filled in " ".join(page.unread.split()), filled
+
+
 os.chdir(SCRATCH)
-with openbao() as source, databases.server("postgresql-15", tls=True) as postgresql:
-    *approle, import_token = configure_openbao(source, postgresql)
-    _, old_login = application(postgresql, source, str(ROOT_CERTIFICATE), *approle)
-    follow_page(source, import_token, postgresql)
-    api_key = Path("shop.key").read_text()
-    moved, _ = application(postgresql, os.environ["CONJUR_APPLIANCE_URL"], "ca.pem", "host/shop", api_key)
-    assert moved.read("secret/data/billing") is None
+with openbao() as source, databases.server("postgresql-15", tls=True) as postgresql, kubernetes() as api_server:
+    root = hvac.Client(source, token="root", verify=str(ROOT_CERTIFICATE), timeout=180)
+    configure_openbao(root, postgresql, api_server)
+    save_files(root, postgresql)
+    _, old_login = run_applications(postgresql, source, str(ROOT_CERTIFICATE))
+
+    page = Page(source, api_server, postgresql)
+    check_reported_commands(page.follow(up_to="Register the secret IDs"), page)
+    page.follow(up_to="Repeat the import")
+    moved, new_login = run_applications(postgresql, URL, "ca.pem")
+
+    root.write("secret/data/shop/db", data={"api_token": "changed"})
+    page.follow(up_to="Retire Vault")
+    assert moved.read("secret/data/shop/db")["data"]["data"] == {"api_token": "changed"}
+    assert moved.adapter.get("/v1/secret/data/shop/db?version=1")["data"]["data"] == SECRET
+
     run(CONCLAVE, "lease", "sweep", "shop")
     assert postgresql.accepts(**old_login)
+    page.follow()
+    assert not postgresql.accepts(**old_login)
+    assert postgresql.accepts(**new_login)
+    assert raises(hvac.exceptions.Forbidden, root.auth.token.lookup, Path("import.token").read_text())
