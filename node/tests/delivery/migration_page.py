@@ -55,7 +55,7 @@ class TokenReview(http.server.BaseHTTPRequestHandler):
         for name, token in TOKENS.items():
             if review["spec"]["token"] == token and self.headers["Authorization"] == f"Bearer {REVIEWER_TOKEN}":
                 user = {"username": f"system:serviceaccount:shop:{name}", "uid": UID}
-                review["status"] = {"authenticated": True, "user": user}
+                review["status"] = {"authenticated": True, "user": user, "audiences": ["kubernetes"]}
         body = json.dumps(review).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))
