@@ -90,6 +90,23 @@ async fn host_logs_in_with_its_api_key_as_documented() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn host_logs_in_with_its_vault_role_id_as_documented() {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    let policy = Example::read("approle.md", None).policy;
+    server.load_policy("demo", &policy).await;
+    let role_id = policy.split_whitespace().last().unwrap();
+    let secret_id = "a-secret-id-from-vault";
+    let body = json!({"secret_ids": [secret_id]}).to_string();
+    let reply =
+        server.send_as("demo/admin", &Method::POST, "/secret-ids/demo/host/shop", body).await;
+    assert_eq!(reply.status, StatusCode::OK, "{}", reply.text());
+    let login = json!({"role_id": role_id, "secret_id": secret_id});
+    let reply = server.post_vault_auth("approle/login", &login).await;
+    server.assert_logged_in("the documented login", &reply, "demo:host:shop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machine_enrols_itself_as_documented() {
     let server = TestServer::new();
     Example::read("host-factories.md", None).run(&server, &[]).await;

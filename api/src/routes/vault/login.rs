@@ -23,6 +23,8 @@ use crate::routes::authn::{attempted_role, authn_event, set_audit_user_if_known,
 const APPROLE: &str = "approle";
 /// The path that always takes the passwords that Conclave stores.
 const USERPASS: &str = "userpass";
+/// The path that never does.
+const DEFAULT_LDAP_PATH: &str = "ldap";
 const JWT: &str = "authn-jwt";
 /// The annotation of a webservice with the role for logins that name none.
 const DEFAULT_ROLE: &str = "vault/default-role";
@@ -108,8 +110,9 @@ fn is_directory(
 ) -> bool {
     let version = call.version();
     let state = version.view().state;
-    webservice(account, LDAP, Some(service))
-        .is_some_and(|id| state.resource(&id).is_some() || logins.is_enabled(state, &id))
+    service == DEFAULT_LDAP_PATH
+        || webservice(account, LDAP, Some(service))
+            .is_some_and(|id| state.resource(&id).is_some() || logins.is_enabled(state, &id))
 }
 
 /// Responds with a token, whose lifetime the authenticator may have limited.

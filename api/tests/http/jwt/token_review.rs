@@ -137,9 +137,9 @@ async fn tokens_rejected_by_token_review_are_refused() {
         "a setting that is none",
         &fixture.authenticate(&good).await,
         401,
-        "must be true or false",
+        "must be true, false or only",
     );
-    assert!(service_status(&fixture).await.contains("must be true or false"));
+    assert!(service_status(&fixture).await.contains("must be true, false or only"));
     fixture.patch_policy(&unclear.replace("maybe", "false")).await;
     fixture.cluster.take_requests();
     assert_eq!(fixture.authenticate(&good).await.status, StatusCode::OK);

@@ -31,6 +31,7 @@ const KUBERNETES: &str = r#"
   id: conjur/authn-jwt/kubernetes-prod
   body:
   - !webservice {annotations: {authn-jwt/token_review: only, vault/default-role: shop}}
+  - !webservice status
   - !variable kubernetes/api-url
   - !variable kubernetes/ca-cert
   - !variable kubernetes/service-account-token
