@@ -135,6 +135,14 @@ pub(super) async fn value(
     if let Some(SecretVersion { version, destroyed: true }) = requested {
         return Err(with_hint(&failure, format!("Version {version} was destroyed.")));
     }
+    // The server lists a deleted version, but withholds its value.
+    if let Some(SecretVersion { version, .. }) = requested {
+        let hint = format!(
+            "Version {version} exists, but may have been deleted with `vault kv delete`. To restore \
+             it, find the secret's version with `vault kv metadata get` and use `vault kv undelete`."
+        );
+        return Err(with_hint(&failure, hint));
+    }
     let hint = match (variable.as_ref().map(Resource::versions), version) {
         (None, _) if id.identifier().starts_with('/') => {
             "Specify the ID without the leading slash.".to_owned()
