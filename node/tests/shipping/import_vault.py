@@ -90,12 +90,13 @@ def check(url: str) -> None:
                  *(f'key "{key}" of secret/app: the secret is incomplete' for key in (*BAD_KEYS, "large")))
     report = imported(url)
     assert (report["values_set"], report["values_equal"], report["differences"]) == (12, 1, []), report
-    assert (report["not_copied"], report["warnings"]) == (preview["not_copied"], []), report
+    assert (report["not_copied"], report["warnings"]) == (preview["not_copied"], ["max_versions of secret changes from 0 to 12"]), report
 
     # The mount exists but is empty, as after a policy load that declares it.
     statement = imported(url, "--mount=team/old", "--check")["root_statement"]
     run(CONCLAVE, "policy", "load", "-b", "root", "-f", "-", input=statement)
-    assert imported(url, "--mount=team/old/")["warnings"] == []
+    named = [warning.split(":")[0] for warning in imported(url, "--mount=team/old/")["warnings"]]
+    assert named == ["secret team/old/a/b", "secret team/old/numbers"], named
     expected = {"secret/top/key": "new", "secret/app/my db/password": "ü\n\"x", "secret/app/my db/port": "5432",
                 "secret/app/my db/hosts": '["a"]', "secret/app/x/y": "inner", "secret/app/good": "kept",
                 "team/old/a/b/data": "version one", "team/old/numbers/account": "123456789012345678901234",
@@ -156,6 +157,7 @@ def check_later_deletions_are_reported(url: str) -> None:
     assert_noted(report["only_here"], "version 1 of secret/top: it is destroyed", "version 1 of secret/app/x: it is deleted",
                  "secret secret/burned:", "secret secret/planned:")
     assert_noted(report["not_copied"], "max_versions 21 of secret/top:")
+    assert "secret/app/x" not in str(report["not_copied"]), report
     assert kv_get(url, "secret/stub")["data"] == {"key": "filled"}
 
 
@@ -230,6 +232,52 @@ def check_namespace_and_versions(url: str) -> None:
     assert send(OWN_SERVER, "GET", "kv/data/db")[0] == 404
 
 
+def check_changes_in_conclave_are_kept_or_named(url: str) -> None:
+    def write(path: str, **body: Any) -> None:
+        assert send(OWN_SERVER, "POST", path, json.dumps(body))[0] < 300, path
+
+    bao(url, "POST", "sys/mounts/both", type="kv", options={"version": "2"})
+    until("the mount is ready", lambda: bao(url, "POST", "both/data/db", data={"key": "vault"}))
+    bao(url, "POST", "both/data/my%20app", data={"key": "vault"})
+    imported(url, "--mount=both")
+
+    write("both/data/own", data={"key": "conclave"})
+    bao(url, "POST", "both/config", max_versions=5, cas_required=True)
+    bao(url, "DELETE", "both/data/my%20app")
+    report = imported(url, "--mount=both", "--strict")
+    assert "but is readable in Conclave; to remove it, use `vault kv delete -versions=1 'both/my app'`" in str(report["only_here"][-1])
+    assert_noted(report["warnings"], "max_versions of both is not lowered to 5", "cas_required of both changes from false to true")
+    assert "`vault write both/config max_versions=5`" in report["warnings"][0], report
+    config = send(OWN_SERVER, "GET", "both/config")[1]["data"]
+    assert (config["max_versions"], config["cas_required"]) == (0, True), config
+
+    write("both/delete/my%20app", versions=[1])
+    assert imported(url, "--mount=both", "--check")["not_copied"] == []
+    assert "vault kv undelete" in refusal(6, CONCLAVE, "variable", "get", "-i", "both/my app/key", "--version", "1")
+
+    write("both/data/db", data={"key": "conclave"}, options={"cas": 1})
+    # Vault is first behind, then level, then ahead.
+    for current in (1, 2, 3):
+        assert "`vault kv metadata delete both/db`" in refusal(7, *import_command(url, "--mount=both"), input="root")
+        assert run(CONCLAVE, "variable", "get", "-i", "both/db/key") == "conclave"
+        bao(url, "POST", "both/data/db", data={"key": "later"}, options={"cas": current})
+    assert send(OWN_SERVER, "DELETE", "both/metadata/db")[0] == 204
+    imported(url, "--mount=both")
+    assert run(CONCLAVE, "variable", "get", "-i", "both/db/key") == "later"
+
+    write("early/data/db", data={"key": "conclave"})
+    assert_noted(imported(url, "--mount=early")["warnings"], "secret early/db: its values in Conclave are replaced")
+    assert run(CONCLAVE, "variable", "get", "-i", "early/db/key") == "value"
+
+    write("team/old/a/b", other="conclave")
+    assert send(OWN_SERVER, "DELETE", "team/old/numbers")[0] == 204
+    for options in (["--check"], []):
+        replaced, created = imported(url, "--mount=team/old", *options)["warnings"]
+        assert replaced.startswith("secret team/old/a/b:") and "cannot be recovered" in replaced, replaced
+        assert created.startswith("secret team/old/numbers: it is copied"), created
+    assert imported(url, "--mount=team/old")["warnings"] == []
+
+
 def check_reserved_mount_becomes_plain_variables(url: str) -> None:
     bao(url, "POST", "sys/mounts/connect", type="kv")
     bao(url, "POST", "connect/a", key="value")
@@ -270,5 +318,6 @@ with openbao() as address:
     check_repeated_import_deletes_nothing_and_its_advice_works(address)
     check_later_deletions_are_reported(address)
     check_existing_mount_keeps_its_way_of_deleting(address)
+    check_changes_in_conclave_are_kept_or_named(address)
     check_reserved_mount_becomes_plain_variables(address)
     check_namespace_and_versions(address)

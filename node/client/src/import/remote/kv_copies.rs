@@ -7,14 +7,12 @@ use futures::stream::{self, StreamExt};
 
 use super::contents::Contents;
 use super::kv_api::MountApi;
-use super::kv_model::{KvMount, KvSecret, KvVersion, includes};
+use super::kv_model::{KvMount, KvSecret, KvVersion, Settings, includes};
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT};
 use crate::kv_value::KvValue;
+use crate::output::shell_word;
 use crate::progress::Progress;
 use crate::session::Session;
-
-const RESET: &str =
-    "to copy the secret again, delete it in Conclave with `vault kv metadata delete`";
 
 #[derive(Default)]
 pub(super) struct Copies {
@@ -24,6 +22,10 @@ pub(super) struct Copies {
     pub(super) unreadable: BTreeMap<String, String>,
     /// The paths that the source does not have.
     others: BTreeSet<String>,
+    /// Whether the source also lacks a deleted secret that is not listed.
+    has_unlisted_others: bool,
+    /// Those of the mount; `None` if they are unknown or the import does not set them.
+    pub(super) settings: Option<Settings>,
 }
 
 /// Requests only what exists, because any other read would be audited as a failure.
@@ -45,7 +47,17 @@ pub(super) async fn read(
     let paths = mount.secrets.iter().map(|secret| secret.path.as_str());
     let paths: Vec<&str> =
         paths.filter(|path| listed.remove(*path) || unlisted.contains(path)).collect();
-    let mut copies = Copies { others: listed, ..Copies::default() };
+    let has_unlisted_others =
+        paths.iter().filter(|path| unlisted.contains(**path)).count() < unlisted.len();
+    let mut copies = Copies { others: listed, has_unlisted_others, ..Copies::default() };
+    if mount.settings_to_copy().is_some() {
+        match MountApi::of_target(session, &token, mount).config().await {
+            Ok(config) => copies.settings = Some(config.unwrap_or_default().settings()),
+            Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+            // The attempt to write the settings reports it.
+            Err(_) => {}
+        }
+    }
     let mut progress = Progress::new("secrets", paths.len());
     for chunk in paths.chunks(CHUNK_SIZE) {
         session.renew().await?;
@@ -115,7 +127,69 @@ pub(super) fn own_keys<'a>(
         .collect()
 }
 
+/// The current version of a versioned copy, if it did not come from the source.
+pub(super) fn own_version(source: &KvSecret, copy: &KvSecret) -> Option<u32> {
+    let number = copy.current_number();
+    let original = source.versions.get(&number).and_then(KvVersion::fields);
+    let differs =
+        original.zip(copy.current()).is_some_and(|(fields, copied)| !includes(copied, fields));
+    (number > source.current_number() || differs).then_some(number)
+}
+
+/// Whether an import leaves the secrets alone that were changed in Conclave.
+pub(super) fn is_protected(mount: &KvMount) -> bool {
+    mount.is_versioned && mount.has_vault_deletion
+}
+
+fn reset(path: &str) -> String {
+    format!(
+        "to copy the secret again, delete all of its versions in Conclave with \
+         `vault kv metadata delete {}`",
+        shell_word(path)
+    )
+}
+
 impl Copies {
+    /// The version written in Conclave because of which the secret is not imported.
+    pub(super) fn kept_version(&self, mount: &KvMount, source: &KvSecret) -> Option<u32> {
+        own_version(source, self.secrets.get(&source.path)?).filter(|_| is_protected(mount))
+    }
+
+    /// Whether the mount may have versions that the source does not have.
+    pub(super) fn has_own_data(&self, mount: &KvMount) -> bool {
+        let is_changed = |source: &KvSecret| {
+            self.secrets.get(&source.path).is_some_and(|copy| own_version(source, copy).is_some())
+        };
+        !self.others.is_empty()
+            || self.has_unlisted_others
+            || !self.unreadable.is_empty()
+            || mount.secrets.iter().any(is_changed)
+    }
+
+    /// The versions that were deleted in Vault before an import could copy them.
+    pub(super) fn lost_contents(&self, mount: &KvMount) -> Vec<String> {
+        let mut found = Vec::new();
+        for source in mount.secrets.iter().filter(|_| is_protected(mount)) {
+            let copy = self.secrets.get(&source.path);
+            for (number, version) in &source.versions {
+                let has_content = match copy.and_then(|copy| copy.versions.get(number)) {
+                    Some(KvVersion::Readable(fields)) => !fields.is_empty(),
+                    Some(KvVersion::Deleted) => true,
+                    Some(KvVersion::Destroyed) | None => false,
+                };
+                if *version == KvVersion::Deleted && !has_content {
+                    found.push(format!(
+                        "content of version {number} of {}/{}: the version is deleted, so it cannot \
+                         be read and is imported as destroyed; to keep it, undelete it in Vault \
+                         before the first import",
+                        mount.name, source.path
+                    ));
+                }
+            }
+        }
+        found
+    }
+
     /// What remains readable in Conclave although Vault does not have it, because an import deletes nothing.
     pub(super) fn only_here(&self, mount: &KvMount) -> Vec<String> {
         let name = &mount.name;
@@ -124,16 +198,18 @@ impl Copies {
             let command = if mount.is_versioned { "metadata delete" } else { "delete" };
             found.push(format!(
                 "secret {name}/{path}: if it was deleted in Vault, delete it in Conclave with \
-                 `vault kv {command}`"
+                 `vault kv {command} {}`",
+                shell_word(&format!("{name}/{path}"))
             ));
         }
         for source in &mount.secrets {
             let Some(copy) = self.secrets.get(&source.path) else { continue };
             let path = format!("{name}/{}", source.path);
+            let word = shell_word(&path);
             if !is_copied(mount, source) && copy.current().is_some() {
                 found.push(format!(
                     "secret {path}: it is deleted or empty in Vault; delete it in Conclave with \
-                     `vault kv delete`"
+                     `vault kv delete {word}`"
                 ));
             }
             let keys = own_keys(mount, source, copy).into_keys();
@@ -155,8 +231,8 @@ impl Copies {
                     ", after you set kv/deletion on the mount"
                 };
                 found.push(format!(
-                    "version {number} of {path}: it {state} in Vault, but readable in Conclave; to \
-                     remove it, use `vault kv {command} -versions={number}`{condition}"
+                    "version {number} of {path}: it {state} in Vault, but is readable in Conclave; to \
+                     remove it, use `vault kv {command} -versions={number} {word}`{condition}"
                 ));
             }
         }
@@ -173,6 +249,16 @@ impl Copies {
         for source in mount.secrets.iter().filter(|one| mount.is_versioned && is_copied(mount, one))
         {
             let Some(copy) = self.secrets.get(&source.path) else { continue };
+            let path = format!("{name}/{}", source.path);
+            if let Some(number) = self.kept_version(mount, source) {
+                found.push(format!(
+                    "secret {path}: it is left unchanged, because Vault does not have the version \
+                     {number} that Conclave has; if Conclave's value is correct, no action is \
+                     needed; {}",
+                    reset(&path)
+                ));
+                continue;
+            }
             for (number, fields) in source.readable() {
                 let reason = match copy.versions.get(&number).map(KvVersion::fields) {
                     None if number > copy.current_number() => continue,
@@ -183,8 +269,7 @@ impl Copies {
                         "clients that request this version receive a different value from Conclave"
                     }
                 };
-                found
-                    .push(format!("version {number} of {name}/{}: {reason}; {RESET}", source.path));
+                found.push(format!("version {number} of {path}: {reason}; {}", reset(&path)));
             }
         }
         found
@@ -194,6 +279,9 @@ impl Copies {
     pub(super) fn differences(&self, mount: &KvMount) -> Vec<String> {
         let mut found = self.conflicts(mount);
         for source in mount.secrets.iter().filter(|one| is_copied(mount, one)) {
+            if self.kept_version(mount, source).is_some() {
+                continue;
+            }
             let path = format!("{}/{}", mount.name, source.path);
             let Some(copy) = self.secrets.get(&source.path) else {
                 if !self.unreadable.contains_key(&source.path) {
@@ -220,7 +308,7 @@ impl Copies {
 
 /// Whether the mount in Conclave can hold the secret.
 pub(super) fn is_copied(mount: &KvMount, secret: &KvSecret) -> bool {
-    secret.current().is_some() || (mount.is_versioned && mount.has_vault_deletion)
+    secret.current().is_some() || is_protected(mount)
 }
 
 pub(super) fn has_metadata_of(copy: &KvSecret, source: &KvSecret) -> bool {

@@ -28,14 +28,6 @@ pub(super) fn apply(mount: &mut KvMount, notes: &mut Vec<String>) {
         remove_old_versions(secret, *settings, &path, notes);
         remove_keys(secret, &path, notes);
         if *is_versioned && *has_vault_deletion {
-            let deleted = secret.versions.iter().filter(|(_, one)| **one == KvVersion::Deleted);
-            notes.extend(deleted.map(|(number, _)| {
-                format!(
-                    "content of version {number} of {path}: the version is deleted, so it cannot be \
-                     read and is imported as destroyed; to keep it, undelete it in Vault before the \
-                     first import"
-                )
-            }));
             return true;
         }
         // Such a mount would treat a version without keys as a deletion.

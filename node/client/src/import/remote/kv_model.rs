@@ -45,6 +45,11 @@ pub(super) enum KvVersion {
 }
 
 impl KvMount {
+    /// `None` also if the target may be a server of an earlier release, which has no settings.
+    pub(super) fn settings_to_copy(&self) -> Option<Settings> {
+        self.settings.filter(|settings| *settings != Settings::default() || self.has_vault_deletion)
+    }
+
     /// The number of keys in the current versions.
     pub(super) fn value_count(&self) -> usize {
         self.secrets.iter().map(KvSecret::value_count).sum()

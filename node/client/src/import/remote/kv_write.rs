@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::kv_api::MountApi;
+use super::kv_changes::settings_to_write;
 use super::kv_copies::{Copies, has_metadata_of, is_copied, own_keys};
 use super::kv_limits::ENVELOPE_BYTES;
-use super::kv_model::{KvMount, KvSecret, KvVersion, Settings, includes};
+use super::kv_model::{KvMount, KvSecret, KvVersion, includes};
 use crate::api::ClientRequest;
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary};
 use crate::kv_value::{KvValue, string_len};
@@ -38,11 +39,12 @@ pub(super) async fn write_mount(
     session.renew().await?;
     let token = session.token.to_base64();
     let writer = Writer { api: MountApi::of_target(session, &token, mount), mount };
-    if let Err(failure) = writer.configure().await {
+    if let Err(failure) = writer.configure(copies).await {
         note_refusal(summary, &format!("{}/config", mount.name), failure)?;
     }
     let secrets: Vec<&KvSecret> = (mount.secrets.iter())
         .filter(|one| is_copied(mount, one) && !copies.unreadable.contains_key(&one.path))
+        .filter(|one| copies.kept_version(mount, one).is_none())
         .collect();
     let mut progress = Progress::new("secrets", secrets.len());
     for chunk in secrets.chunks(CHUNK_SIZE) {
@@ -84,13 +86,11 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    async fn configure(&self) -> Result<(), Failure> {
-        let Some(settings) = self.mount.settings else { return Ok(()) };
-        // A server of an earlier release does not have this endpoint.
-        if settings == Settings::default() && !self.mount.has_vault_deletion {
-            return Ok(());
-        }
-        if self.api.config().await?.unwrap_or_default().settings() == settings {
+    async fn configure(&self, copies: &Copies) -> Result<(), Failure> {
+        let Some(wanted) = self.mount.settings_to_copy() else { return Ok(()) };
+        let present = self.api.config().await?.unwrap_or_default().settings();
+        let settings = settings_to_write(self.mount, copies, wanted, present);
+        if settings == present {
             return Ok(());
         }
         let request = self.api.request_to(Method::POST, &format!("{}/config", self.mount.name));

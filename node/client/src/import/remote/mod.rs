@@ -8,6 +8,7 @@ mod conjur;
 mod contents;
 mod kv;
 mod kv_api;
+mod kv_changes;
 mod kv_copies;
 mod kv_limits;
 mod kv_model;
@@ -133,7 +134,9 @@ pub(super) async fn import(
         warnings.extend(kv::add_key_records(&mut contents, mount, &target));
         if kv::exists(mount, &target) {
             copies = Box::pin(kv_copies::read(&mut session, mount, &target)).await?;
+            warnings.extend(kv_changes::warnings(mount, &copies));
         }
+        contents.not_copied.extend(copies.lost_contents(mount));
     }
     let records = contents.records.len();
     let mut report = Report {
@@ -206,6 +209,12 @@ pub(super) async fn import(
     contents.records.extend(admin);
     let mut differences = compare::differences(&mut session, &contents, &values).await?;
     if let Some(mount) = &mount {
+        if !kv::exists(mount, &target)
+            && let Some(warning) = kv_changes::limit_warning(mount, &copies)
+        {
+            print_note(format_args!("warning: {warning}"));
+            report.warnings.push(warning);
+        }
         let written = Box::pin(kv_copies::read(&mut session, mount, &target)).await?;
         differences.extend(written.differences(mount));
     }
