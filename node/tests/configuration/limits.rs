@@ -85,12 +85,20 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
         ("Resource ID", vec![domain("id", "IDENTIFIER_BYTES_MAX")]),
+        (
+            "AppRole secret IDs",
+            ["SECRET_IDS_MAX", "SECRET_ID_CHARS_MIN", "SECRET_ID_CHARS_MAX"]
+                .map(|name| domain("secret_id_types", name))
+                .to_vec(),
+        ),
         ("Segments in the ID", vec![domain("folder_write", "SEGMENTS_MAX")]),
         ("Batch retrieval", vec![batch("IDS_MAX"), batch("VALUE_BYTES_MAX")]),
         ("Batch with dynamic", vec![batch("DYNAMIC_MAX"), batch("SMALL_BYTES_MAX")]),
         ("Keys in a", vec![kv_keys]),
         ("KV key name", vec![domain("kv/place", "KEY_BYTES_MAX")]),
         ("Values in one KV", vec![route("vault/kv/read", "VALUE_BYTES_MAX")]),
+        ("`max_versions`", vec![domain("records", "SECRET_VERSIONS_KEPT")]),
+        ("Versions in one KV", vec![route("vault/kv/deletion", "NUMBERS_MAX")]),
         ("Custom metadata", vec![domain("kv/write", "METADATA_BYTES_MAX")]),
         ("Objects merged", vec![patch_depth, kv_keys, defaults.body_bytes_max as u64]),
         ("Distinct words", vec![route("resources/words", "WORDS_MAX")]),
@@ -127,6 +135,12 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("ACME bindings", vec![domain("decide/pki/acme", "OF_HOST_MAX")]),
         ("[Leases]", vec![route("leases", "PAGE_MAX")]),
         ("Nested [child tokens]", vec![route("vault/token", "PARENTS_MAX")]),
+        (
+            "Extended [periodic",
+            ["EXTENSIONS_PER_ROLE_MAX", "EXTENSIONS_MAX"]
+                .map(|name| domain("lease/token_period", name))
+                .to_vec(),
+        ),
         ("Audience values", vec![route("spiffe/token", "AUDIENCE_BYTES_MAX")]),
         ("Service name", vec![route("connect/intentions", "NAME_BYTES_MAX")]),
         ("Events in a member", vec![constant("node/server/src/lost/list", "EVENTS_MAX")]),
