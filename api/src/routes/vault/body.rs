@@ -106,17 +106,21 @@ pub(super) fn has_no_fields(body: &[u8]) -> bool {
 
 /// As [`Fields::duration`], for any text.
 pub(super) fn parse_duration(name: &str, text: &str) -> Result<Option<Duration>, ApiError> {
+    to_duration(text).map(|parsed| (!parsed.is_zero()).then_some(parsed)).ok_or_else(|| {
+        refused(format!(
+            "{name} must be a number of seconds or a duration such as 72h, got {text:?}"
+        ))
+    })
+}
+
+/// Makes no error message, so the text can be a secret.
+pub(super) fn to_duration(text: &str) -> Option<Duration> {
     let seconds = text.parse().map(Duration::from_secs).ok();
     let days = || {
         let days: u64 = text.strip_suffix('d')?.parse().ok()?;
         days.checked_mul(86_400).map(Duration::from_secs)
     };
-    let parsed = seconds.or_else(|| duration::parse_go(text)).or_else(days);
-    parsed.map(|parsed| (!parsed.is_zero()).then_some(parsed)).ok_or_else(|| {
-        refused(format!(
-            "{name} must be a number of seconds or a duration such as 72h, got {text:?}"
-        ))
-    })
+    seconds.or_else(|| duration::parse_go(text)).or_else(days)
 }
 
 /// The fields of a form. Repeated ones become a list, as in Vault.

@@ -137,3 +137,28 @@ async fn large_paths_are_read_whole_and_audited_once() {
     kv.call("admin", "PATCH secret/data/wide", r#"{"data":{"more":1}}"#).await.is(400);
     assert_eq!(kv.get("wide").await, keys(1000));
 }
+
+#[tokio::test]
+async fn readable_ttl_key_is_the_lease_duration_in_a_version_1_mount_like_vaults() {
+    let kv = Kv::start().await;
+    let mount = "- !policy {id: moved, annotations: {kv/version: '1', kv/deletion: vault}}";
+    kv.load_policy("demo", mount).await;
+    for (path, body, seconds) in [
+        ("moved/text", r#"{"ttl":"1m30s","lease":"1h","a":"1"}"#, 90),
+        ("moved/number", r#"{"ttl":5}"#, 5),
+        ("moved/lease", r#"{"lease":"1d"}"#, 86_400),
+        ("moved/invalid", r#"{"ttl":"soon","lease":"1h"}"#, 0),
+        ("moved/huge", r#"{"ttl":99999999999}"#, 0),
+        ("moved/none", r#"{"a":"1"}"#, 0),
+        ("team/kv/text", r#"{"ttl":"5s"}"#, 0),
+    ] {
+        kv.call("admin", &format!("PUT {path}"), body).await.is(204);
+        let read = kv.call("admin", &format!("GET {path}"), "").await.is(200).json();
+        assert_eq!(read["lease_duration"], seconds, "{path}");
+    }
+    let permit =
+        "- !permit {role: !user partial, privilege: execute, resource: !variable moved/text/a}";
+    kv.load_policy("demo", permit).await;
+    let read = kv.call("partial", "GET moved/text", "").await.is(200).json();
+    assert_eq!(read["lease_duration"], 0);
+}

@@ -18,10 +18,10 @@ use serde_json::{Map, Value, json};
 
 use super::change::add_path_event;
 use super::json::subkeys;
-use super::target::{Endpoint, Target, descendants, response};
+use super::target::{Endpoint, Target, descendants, response, response_with_lease};
 use super::versions::{SeenPath, VersionMetadata, VersionState};
 use crate::routes::secrets::get::add_audit_event;
-use crate::routes::vault::body::refused;
+use crate::routes::vault::body::{refused, to_duration};
 
 /// Most bytes of all values in one response.
 const VALUE_BYTES_MAX: usize = 32 << 20;
@@ -30,6 +30,8 @@ const SMALL_BYTES_MAX: usize = 1 << 20;
 const SMALL_VARIABLES_MAX: usize = 256;
 /// Most omitted keys that are named. Warnings are also sent as headers.
 const NAMED_MAX: usize = 16;
+/// Some clients cannot parse a response with a greater `lease_duration`.
+const LEASE_SECONDS_MAX: u64 = (1 << 31) - 1;
 
 const FORBIDDEN: &str = "you do not have the execute privilege on it";
 const NOT_TEXT: &str = "its value is not valid UTF-8";
@@ -70,7 +72,8 @@ fn respond(
             return Ok(None);
         };
         let values = values.report(call, false)?.ok_or(ApiError::NOT_FOUND)?;
-        return Ok(Some(response(call, &values)));
+        let seconds = if target.deletes_like_vault { values.lease_seconds() } else { None };
+        return Ok(Some(response_with_lease(call, &values, seconds.unwrap_or(0))));
     }
     let requested = call.number("version", 0..=u32::MAX)?.filter(|number| *number > 0);
     let history = seen.history()?;
@@ -184,6 +187,14 @@ impl<'a> Values<'a> {
             }
         }
         Ok(Some(values))
+    }
+
+    /// The duration in the key `ttl` or, without that key, in `lease`.
+    fn lease_seconds(&self) -> Option<u64> {
+        let find = |key: &str| self.opened.iter().find(|opened| opened.key == key);
+        let opened = find("ttl").or_else(|| find("lease"))?;
+        let seconds = to_duration(str::from_utf8(opened.value.expose_secret()).ok()?)?.as_secs();
+        (seconds <= LEASE_SECONDS_MAX).then_some(seconds)
     }
 
     fn subkeys(&self, depth: u32) -> Map<String, Value> {

@@ -135,5 +135,14 @@ pub(super) fn descendants<'a>(
 
 /// It has no lease duration, for which consul-template would sleep.
 pub(super) fn response(call: &RequestContext, data: &impl Serialize) -> ApiResponse {
-    Frame { mount_type: "kv", ..Frame::default() }.around(call, data)
+    response_with_lease(call, data, 0)
+}
+
+/// Tells clients after how many seconds to read the secret again.
+pub(super) fn response_with_lease(
+    call: &RequestContext,
+    data: &impl Serialize,
+    lease_duration: u64,
+) -> ApiResponse {
+    Frame { mount_type: "kv", lease_duration, ..Frame::default() }.around(call, data)
 }
