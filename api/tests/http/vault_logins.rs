@@ -29,3 +29,13 @@ async fn any_path_takes_role_ids_and_passwords_unless_it_belongs_to_a_directory(
     let reply = server.post_vault_auth("token/roles/login", &json!({})).await;
     assert_eq!(reply.status, StatusCode::NOT_FOUND);
 }
+
+#[tokio::test]
+async fn login_metadata_has_the_role_name_of_a_host() {
+    let server = TestServer::with_settings(|_| {});
+    server.load_policy("demo", "- !host vault/approle/shop\n").await;
+    let login = "host/vault/approle/shop";
+    let body = json!({"role_id": login, "secret_id": server.api_key(&format!("demo/{login}"))});
+    let reply = server.post_vault_auth("approle/login", &body).await;
+    assert_eq!(reply.json()["auth"]["metadata"], json!({"role": login, "role_name": "shop"}));
+}

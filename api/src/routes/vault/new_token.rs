@@ -76,6 +76,14 @@ pub(super) fn accessor(token: &str) -> String {
     hex(&sha256(token.as_bytes())[..16])
 }
 
+/// A token's metadata. AppRole clients expect `role_name`, which is the last segment of a host's ID.
+pub(super) fn metadata(login: &str) -> Value {
+    match login.strip_prefix("host/").and_then(|id| id.rsplit('/').next()) {
+        Some(name) => json!({ "role": login, "role_name": name }),
+        None => json!({ "role": login }),
+    }
+}
+
 /// The field `auth` of a response.
 pub(super) fn describe(token: &str, role: &RoleId, seconds: i64, is_child: bool) -> Value {
     let login = role.to_login();
@@ -85,7 +93,7 @@ pub(super) fn describe(token: &str, role: &RoleId, seconds: i64, is_child: bool)
         "policies": [login],
         "token_policies": [login],
         "identity_policies": null,
-        "metadata": { "role": login },
+        "metadata": metadata(&login),
         "lease_duration": seconds,
         "renewable": !is_child,
         "entity_id": role.to_string(),

@@ -54,7 +54,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         "expire_time": ends.map(|ends| conclave_api_core::wire::time::whole_seconds(Timestamp(ends * 1000))),
         "explicit_max_ttl": 0,
         "id": token,
-        "meta": { "role": login },
+        "meta": new_token::metadata(&login),
         "num_uses": 0,
         "orphan": caller.parents.is_none(),
         "path": "auth/approle/login",
