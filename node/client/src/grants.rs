@@ -114,6 +114,9 @@ async fn add_permit(
         output.show(&json!({ "role": role, "resource": resource, "granted": names }), || {
             format!("Granted {} on {} to {}", names.join(", "), short(resource), short(role))
         })?;
+        if load.branch() != "root" {
+            print_note(format_args!("The permit was added to policy '{}'.", load.branch()));
+        }
     }
     id_hints::warn_if_empty(session, resource).await;
     if names.iter().any(|name| name == "execute") {

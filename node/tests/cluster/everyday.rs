@@ -171,7 +171,7 @@ async fn folder_access_is_explained(cluster: &DevCluster) {
     assert!(ok("history shop/dev/").await.contains("shop/api"));
 
     // Each warning contains the command that removes the next source of access.
-    ok("grant host:shop/api shop/prod/KEY").await;
+    says("grant host:shop/api shop/prod/KEY", 0, "added to policy 'shop/prod'").await;
     ok("grant group:shop/ops shop/").await;
     ok("role add-member shop/ops host:shop/api").await;
     let before = run_json(cluster, "diff --from 0s").await["to"].take();
