@@ -45,7 +45,12 @@ def reads_ordinary_variables_but_cannot_write_them(name):
 
 
 def puts_patches_deletes_and_rolls_back(name):
-    machine, path = Machine.logged_in(deploy), f"secret/versions/{name}"
+    """In a mount without `kv/deletion`, a deletion is a version."""
+    admin.load("""
+- !policy {id: plain, annotations: {kv/version: "2"}}
+- !permit {role: !host deploy, privileges: [read, execute, update, create], resource: !folder plain}
+""")
+    machine, path = Machine.logged_in(deploy), f"plain/versions/{name}"
 
     def kv(command, *pairs):
         return json.loads(machine.run(program(name), "kv", *command.split(), "-format=json", path, *pairs))["data"]
@@ -59,6 +64,21 @@ def puts_patches_deletes_and_rolls_back(name):
     assert (metadata["current_version"], deleted) == (4, {"1": False, "2": False, "3": True, "4": False}), metadata
     assert kv("get")["data"] == {"a": "1", "b": "2"}
     assert kv("get -version=2")["data"] == {"a": "1", "b": "3", "c": "4"}
+
+
+def deletes_and_undeletes(name):
+    machine, path = Machine.logged_in(deploy), f"secret/undeleted/{name}"
+
+    def kv(command, *pairs):
+        return machine.run(program(name), "kv", *command.split(), path, *pairs)
+
+    kv("put", "a=1")
+    kv("delete")
+    deleted = json.loads(kv("get -format=json"))["data"]
+    assert deleted["data"] is None and deleted["metadata"]["deletion_time"], deleted
+    kv("undelete -versions=1")
+    found = json.loads(kv("get -format=json"))["data"]
+    assert (found["data"], found["metadata"]["version"]) == ({"a": "1"}, 1), found
 
 
 def spring_starts_without_the_shared_path():
@@ -108,7 +128,8 @@ run_all([
     first_example_writes_and_reads_a_secret,
     *after_first_example(python_example_reads_the_secret, spring_starts_without_the_shared_path, *vault_logins.CASES),
     *(Case(case, name, name=f"{name}_{case.__name__}") for name in ("vault", "bao")
-      for case in (reads_ordinary_variables_but_cannot_write_them, puts_patches_deletes_and_rolls_back)),
+      for case in (reads_ordinary_variables_but_cannot_write_them, puts_patches_deletes_and_rolls_back,
+                   deletes_and_undeletes)),
     *vault_hvac.CASES,
     *vault_folders.CASES,
     *vault_differential.CASES,
