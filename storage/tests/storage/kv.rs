@@ -149,7 +149,7 @@ fn kept_versions_stay_readable_after_any_mix_of_writes() {
 }
 
 #[test]
-fn undoing_the_deletion_of_a_mount_restores_its_keys_as_version_1() {
+fn undo_at_an_earlier_level_restores_the_keys_of_a_mount_as_version_1() {
     let node = mounted();
     let deletion = node.delete("policy:app").unwrap();
     assert_eq!(stored_versions(&node), []);

@@ -9,4 +9,5 @@ mod metadata;
 mod policy_changes;
 mod reads;
 mod routing;
+mod undo;
 mod writes;

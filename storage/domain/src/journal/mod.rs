@@ -12,6 +12,7 @@ mod delta;
 mod destroy;
 mod execute;
 mod later;
+mod paths;
 mod record;
 pub mod rows;
 mod selection;

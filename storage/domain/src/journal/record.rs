@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::archive::{Archive, Decision, Write};
 use super::deleters;
 use super::delta::{Delta, Origin, RowChange, Scope, Summary};
+use super::paths::path_row;
 use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
 use crate::command::{Actor, Command, Envelope};
 use crate::effect::{Effect, Row, RowKey};
@@ -93,7 +94,7 @@ impl Applied<'_> {
             {
                 None
             } else {
-                attached_row(self.before, key)
+                attached_row(self.before, key).or_else(|| path_row(self.before, key))
             };
             if bytes > TRASH_BYTES_MAX {
                 return Ok(Err(trash_too_large()));

@@ -10,6 +10,7 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, RowChange, Summary};
 use super::later::{Later, added_since};
+use super::paths::{Branch, TrashedPaths};
 use super::rows::{
     anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
 };
@@ -350,7 +351,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn restore(&mut self, trash: Vec<Row>) {
+    fn restore(&mut self, mut trash: Vec<Row>) {
+        let paths = TrashedPaths::take_from(&mut trash);
         let base = self.next.clone();
         let Summary { index, at, .. } = self.plan.summary;
         // `keys exposed` could not list a password or token that was in the trash when the keys were stolen.
@@ -397,6 +399,25 @@ impl<'a> Planner<'a> {
             } else {
                 self.leave_in_trash(&row);
             }
+        }
+        let selected = paths.select(&base, &self.next, |policy| self.branch(&base, policy));
+        for (row, is_restored) in selected {
+            self.plan.taken_from_trash.push(row.key());
+            if is_restored {
+                self.write(Effect::put(row));
+            }
+        }
+    }
+
+    fn branch(&self, base: &State, policy: &ResourceId) -> Branch {
+        if self.selection.as_ref().is_none_or(|selection| selection.is_taken_over(policy)) {
+            return Branch::Withheld;
+        }
+        let change = self.delta.find(&RowKey::Resource(policy.clone()));
+        match change.filter(|one| one.after.is_none()).and_then(|one| one.before.as_deref()) {
+            None => Branch::Unaffected,
+            Some(row) if self.is_restorable(base, row) => Branch::Restored,
+            Some(_) => Branch::Withheld,
         }
     }
 

@@ -147,6 +147,14 @@ fn changes<'a>(
             _ => {}
         }
     }
+    // An undo that restores the history of a path has returned the path to a version that it already has.
+    for effect in effects {
+        if let Effect::Put(row) = effect
+            && let Row::KvHistory(path, _) = row.as_ref()
+        {
+            changes.remove(path);
+        }
+    }
     changes
 }
 
@@ -174,7 +182,7 @@ impl<'a> Change<'a> {
         path: &KvPath,
         at: Timestamp,
     ) -> Option<(KvHistory, Step<'a>)> {
-        // The trash does not keep custom metadata.
+        // Metadata and settings outlive the last variable, because a client can set them without one.
         let has_metadata = state.kv_history(path).is_some_and(|one| one.custom_metadata.is_some())
             || own_settings(state, path) != KvSettings::default();
         let remains =
