@@ -11,6 +11,8 @@ use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::folder;
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::kv;
+use conclave_domain::kv_types::KvPath;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::PermissionKey;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
@@ -220,10 +222,16 @@ impl Load<'_> {
         let (path, permit) =
             (resource.identifier(), || format!("The permit for {role} on {}", describe(resource)));
         for name in privileges.iter().filter(|name| !folder::PRIVILEGES.contains(name)) {
+            if kv::NARROW_PRIVILEGES.contains(name)
+                && KvPath::new(resource.account(), path)
+                    .is_ok_and(|path| kv::has_narrow_privileges(self.after(), &path))
+            {
+                continue;
+            }
             warnings.add(|| {
                 format!(
                     "{} has the unknown privilege '{name:.100}'. Use read, execute, update or \
-                     create.",
+                     create. In a mount with kv/deletion: vault, you can also use write and delete.",
                     permit()
                 )
             });

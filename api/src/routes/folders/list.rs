@@ -117,7 +117,9 @@ impl<'a> Contents<'a> {
         }
         for inner in reader.state.folders_in(folder) {
             reader.budget.check()?;
-            if folder::PRIVILEGES.iter().any(|privilege| reader.is_allowed(privilege, inner)) {
+            let mut privileges =
+                folder::PRIVILEGES.iter().chain(&conclave_domain::kv::NARROW_PRIVILEGES);
+            if privileges.any(|privilege| reader.is_allowed(privilege, inner)) {
                 contents.subfolders.extend(subfolder_of(folder, inner).map(str::to_owned));
             }
         }

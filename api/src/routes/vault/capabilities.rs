@@ -101,8 +101,11 @@ impl Inquiry<'_> {
         let on_folder =
             |privilege: &str| path.as_ref().is_some_and(|path| self.may(privilege, &path.folder()));
         let has_list = version == MountVersion::V1 || endpoint == "metadata";
+        let is_narrow =
+            path.as_ref().is_some_and(|path| kv::has_narrow_privileges(self.state, path));
         let lists = has_list
             && (["read", "execute", "update"].into_iter().any(on_folder)
+                || is_narrow && kv::NARROW_PRIVILEGES.into_iter().any(on_folder)
                 || self.sees_key_below(&name)?);
         let mut findings = vec![("list", lists)];
         let Some(path) = &path else { return Ok(findings) };
@@ -121,19 +124,22 @@ impl Inquiry<'_> {
         let sees = adds
             || on_folder("read")
             || keys().any(|id| is_visible(self.state, self.subject(), id));
-        let writes = [("create", adds), ("update", updates), ("delete", updates)];
+        let [sets, deletes] =
+            ["write", "delete"].map(|one| kv::may_change(self.state, self.subject(), one, path));
+        let writes = [("create", adds), ("update", sets), ("delete", deletes)];
         match (version, endpoint) {
             (MountVersion::V1, _) => {
                 findings.push(("read", reads));
                 findings.extend(writes.into_iter().filter(|_| !is_built_in));
             }
             (MountVersion::V2, "data") => {
-                findings.extend([("read", reads), ("patch", updates)]);
+                findings.extend([("read", reads), ("patch", sets)]);
                 findings.extend(writes);
             }
             (MountVersion::V2, "metadata") => {
                 findings.extend([("read", sees), ("delete", updates)]);
-                findings.extend([("create", adds), ("update", adds), ("patch", adds)]);
+                let edits = kv::may_write_metadata(self.state, self.subject(), path);
+                findings.extend([("create", edits), ("update", edits), ("patch", edits)]);
             }
             (MountVersion::V2, "subkeys") => findings.push(("read", reads)),
             (MountVersion::V2, "delete" | "undelete" | "destroy") => {

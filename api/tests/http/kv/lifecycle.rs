@@ -244,6 +244,71 @@ async fn version_changes_only_for_a_caller_who_may_update_all_of_its_keys() {
 }
 
 #[tokio::test]
+async fn write_and_delete_allow_only_their_own_requests_and_only_with_the_annotation() {
+    const DATA: &str = r#"{"data":{"k":"2"}}"#;
+    let kv = Kv::start().await;
+    kv.put("a", json!({"k": "1", "old": "1"})).await;
+    kv.put("empty", json!({})).await;
+    kv.call("admin", "PUT team/kv/a", r#"{"k":"1"}"#).await.is(204);
+    let permits = ["secret", "team/kv"].map(|mount| {
+        permit("user stranger", "write, create", mount) + &permit("user viewer", "delete", mount)
+    });
+    kv.load_policy("demo", &permits.concat()).await;
+    kv.refuses("stranger", "PUT secret/data/a", DATA, 403).await;
+    kv.refuses("viewer", "DELETE secret/data/a", "", 403).await;
+
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    let warnings =
+        kv.load_warnings("POST", &permit("user partial", "write, delete", "secret/a")).await;
+    assert!(!warnings.contains("unknown privilege"), "{warnings}");
+    for user in ["stranger", "viewer"] {
+        for path in ["a", "empty"] {
+            for action in ["delete", "undelete", "destroy"] {
+                kv.refuses(user, &format!("PUT secret/{action}/{path}"), FIRST, 403).await;
+            }
+            for body in [r#"{"cas_required":true}"#, r#"{"custom_metadata":{"a":"1"}}"#] {
+                kv.refuses(user, &format!("PUT secret/metadata/{path}"), body, 403).await;
+            }
+            kv.refuses(user, &format!("DELETE secret/metadata/{path}"), "", 403).await;
+        }
+        kv.refuses(user, "PUT secret/config", r#"{"max_versions":1}"#, 403).await;
+        kv.conjur_as(user, "POST /secrets/demo/variable/secret/a/k", "3").await.is(403);
+    }
+    for path in ["a", "empty"] {
+        kv.refuses("stranger", &format!("DELETE secret/data/{path}"), "", 403).await;
+        kv.refuses("viewer", &format!("PUT secret/data/{path}"), r#"{"data":{}}"#, 403).await;
+    }
+    for (user, expected) in
+        [("stranger", json!(["create", "patch", "update"])), ("viewer", json!(["delete"]))]
+    {
+        let reply =
+            kv.call(user, "POST sys/capabilities-self", r#"{"path":"secret/data/a"}"#).await;
+        assert_eq!(reply.is(200).json()["data"]["capabilities"], expected);
+    }
+    kv.call("stranger", "PUT secret/data/a", DATA).await.is(200);
+    kv.call("stranger", "PATCH secret/data/a", r#"{"data":{"k":"3"}}"#).await.is(200);
+    assert_eq!(kv.get("a").await, json!({"k": "3"}));
+    kv.call("viewer", "DELETE secret/data/a", "").await.is(204);
+    kv.call("admin", "GET secret/data/a", "").await.is(404);
+    kv.refuses("stranger", "DELETE team/kv/a", "", 403).await;
+    kv.call("viewer", "DELETE team/kv/a", "").await.is(204);
+    assert!(!is_stored(&kv, "team/kv/a/k", 1));
+}
+
+#[tokio::test]
+async fn declared_permit_on_a_key_outlives_the_deletion_of_its_path() {
+    let kv = start().await;
+    kv.put("a", json!({"k": "1"})).await;
+    let statement =
+        "- !permit {role: !user viewer, privilege: execute, resource: !variable secret/a/k}";
+    kv.load_policy("demo", statement).await;
+    kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
+    assert!(!is_stored(&kv, "secret/a/k", 1));
+    kv.put("a", json!({"k": "2"})).await;
+    assert_eq!(kv.data("viewer", "GET secret/data/a").await["data"], json!({"k": "2"}));
+}
+
+#[tokio::test]
 async fn deletion_in_a_version_1_mount_destroys_all_values() {
     let kv = start().await;
     for body in [r#"{"k":"1"}"#, r#"{"k":"2","trashed":"1"}"#] {

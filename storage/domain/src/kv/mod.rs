@@ -14,7 +14,10 @@ pub use paths::{
     deletes_like_vault, has_value, heir, keys, mount, mount_policy, mount_settings, own_settings,
     requires_check_and_set, variables,
 };
-pub use place::{KEY_BYTES_MAX, is_valid_key, may_add_keys, may_configure, may_write};
+pub use place::{
+    KEY_BYTES_MAX, NARROW_PRIVILEGES, has_narrow_privileges, is_valid_key, may_add_keys,
+    may_change, may_configure, may_write, may_write_metadata,
+};
 pub use versions::{deleted_keys_at, history, keys_at};
 pub use write::METADATA_BYTES_MAX;
 pub(crate) use write::decide;

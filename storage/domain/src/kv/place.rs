@@ -1,10 +1,10 @@
 //! Who may add variables to a path, and what adding one does. Writes to KV paths and to folders share these rules.
 
 use super::convention;
-use super::paths::{mount, mount_policy, variables};
+use super::paths::{deletes_like_vault, mount, mount_policy, variables};
 use crate::ca_policy::annotations::Annotations;
 use crate::event::Event;
-use crate::feature_level::FOLDERS;
+use crate::feature_level::{FOLDERS, VAULT_MIGRATION};
 use crate::folder::nearest_policy;
 use crate::id::{ResourceId, ResourceKind};
 use crate::issuer::DYNAMIC_PREFIX;
@@ -17,12 +17,19 @@ use crate::state::{CERTIFICATE_ANNOTATION, State};
 
 /// Maximum length of a key that a write adds.
 pub const KEY_BYTES_MAX: usize = 512;
+/// The parts of `update` that can be permitted separately where [`has_narrow_privileges`] holds.
+pub const NARROW_PRIVILEGES: [&str; 2] = ["write", "delete"];
 /// The settings of authenticators, issuers and CAs are below this path.
 const SETTINGS_PREFIX: &str = "conjur/";
 const CA_VARIABLE_ANNOTATIONS: [&str; 3] =
     ["ca/private-key", "ca/private-key-password", "ca/certificate-chain"];
 
-/// Whether a subject may add keys to a path and write its metadata.
+/// Whether the [`NARROW_PRIVILEGES`] have a meaning in a path. Elsewhere, they are custom privileges.
+pub fn has_narrow_privileges(state: &State, path: &KvPath) -> bool {
+    state.feature_level() >= VAULT_MIGRATION && deletes_like_vault(state, path)
+}
+
+/// Whether a subject may add keys to a path.
 pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
     Place::of(state, path).allows_adding(subject)
 }
@@ -30,8 +37,20 @@ pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool 
 /// Whether a subject may change anything in a path.
 pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
     may_add_keys(state, subject, path)
-        || is_allowed(state, subject, "update", &path.folder())
-        || variables(state, path).any(|(_, id)| is_allowed(state, subject, "update", id))
+        || NARROW_PRIVILEGES.into_iter().any(|one| may_change(state, subject, one, path))
+}
+
+/// Whether a subject has `update`, or the given part of it, on the folder or on any variable of a path.
+pub fn may_change(state: &State, subject: Subject<'_>, privilege: &str, path: &KvPath) -> bool {
+    let place = Place::of(state, path);
+    place.allows(subject, privilege, &path.folder())
+        || variables(state, path).any(|(_, id)| place.allows(subject, privilege, id))
+}
+
+/// Whether a subject may write the metadata and settings of a path.
+pub fn may_write_metadata(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    let place = Place::of(state, path);
+    place.allows_adding(subject) && place.allows_managing(subject, "update")
 }
 
 /// Whether a subject may change the settings of the mount that has this path.
@@ -85,13 +104,33 @@ pub(crate) struct Place<'a> {
     path: &'a KvPath,
     policy: ResourceId,
     pub(crate) is_mounted: bool,
+    has_narrow_privileges: bool,
 }
 
 impl<'a> Place<'a> {
     pub(crate) fn of(state: &'a State, path: &'a KvPath) -> Self {
         let policy = nearest_policy(state, &path.folder());
         let is_mounted = mount(state, path.account(), path.as_str()).is_some();
-        Self { state, path, policy, is_mounted }
+        let has_narrow_privileges = has_narrow_privileges(state, path);
+        Self { state, path, policy, is_mounted, has_narrow_privileges }
+    }
+
+    /// Whether a subject has `update`, or the given part of it, on a variable or folder.
+    pub(super) fn allows(&self, subject: Subject<'_>, privilege: &str, id: &ResourceId) -> bool {
+        is_allowed(self.state, subject, "update", id)
+            || self.has_narrow_privileges && is_allowed(self.state, subject, privilege, id)
+    }
+
+    /// Whether a subject may delete a path or change its metadata. The checks on each key come in addition, but a path
+    /// can have no keys.
+    pub(super) fn allows_managing(&self, subject: Subject<'_>, privilege: &str) -> bool {
+        may_change(self.state, subject, privilege, self.path)
+            || if self.has_narrow_privileges {
+                is_allowed(self.state, subject, "update", &self.policy)
+                    || convention::is_writer(self.state, subject, &self.policy)
+            } else {
+                self.allows_adding(subject)
+            }
     }
 
     pub(crate) fn allows_adding(&self, subject: Subject<'_>) -> bool {
@@ -103,9 +142,9 @@ impl<'a> Place<'a> {
     }
 
     /// Whether a subject may change a key whose variable, and with it the permits, has been deleted.
-    pub(super) fn allows_updating_deleted(&self, subject: Subject<'_>) -> bool {
+    pub(super) fn allows_changing_deleted(&self, subject: Subject<'_>, privilege: &str) -> bool {
         is_allowed(self.state, subject, "update", &self.policy)
-            || is_allowed(self.state, subject, "update", &self.path.folder())
+            || self.allows(subject, privilege, &self.path.folder())
     }
 
     /// The variable gets the owner that a declaration in the nearest policy would give it.

@@ -7,7 +7,8 @@ use super::paths::{
     requires_check_and_set, variables,
 };
 use super::place::{
-    KEY_BYTES_MAX, Place, is_valid_key, may_configure, may_write, set_value, shown,
+    KEY_BYTES_MAX, Place, is_valid_key, may_change, may_configure, may_write_metadata, set_value,
+    shown,
 };
 use super::versions::{deleted_keys_at, history, keys_at};
 use crate::event::Event;
@@ -17,7 +18,7 @@ use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction};
 use crate::outcome::reason;
 use crate::outcome::{Outcome, Rejection};
-use crate::rbac::{Subject, is_allowed, is_visible};
+use crate::rbac::{Subject, is_visible};
 use crate::records::{NewValue, SECRET_VERSIONS_KEPT, Version};
 use crate::state::State;
 
@@ -38,12 +39,18 @@ pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> 
     if !place.is_mounted {
         return Err(Rejection::NotFound { resource: path.0.clone() });
     }
-    let writer = Writer { state, actor, path, may_add: place.allows_adding(actor), place };
+    let (may_add, privilege) = (place.allows_adding(actor), privilege_for(state, path, command));
+    let writer = Writer { state, actor, path, may_add, privilege, place };
     // Even a command that names no key changes the path, and reveals its version.
-    writer.require(if matches!(command, KvCommand::Configure(..)) {
-        may_configure(state, actor, path)
-    } else {
-        may_write(state, actor, path)
+    writer.require(match command {
+        KvCommand::Write { .. } => may_add || may_change(state, actor, privilege, path),
+        KvCommand::Purge(_) | KvCommand::Delete(_) | KvCommand::ChangeVersions(..) => {
+            writer.place.allows_managing(actor, privilege)
+        }
+        KvCommand::SetMetadata(..) | KvCommand::ChangeMetadata { .. } => {
+            may_write_metadata(state, actor, path)
+        }
+        KvCommand::Configure(..) => may_configure(state, actor, path),
     })?;
     match command {
         KvCommand::Write { values, replace, check_and_set, as_version, .. } => {
@@ -60,6 +67,28 @@ pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> 
     }
 }
 
+/// The narrowest privilege that allows a command to change a key.
+fn privilege_for(state: &State, path: &KvPath, command: &KvCommand) -> &'static str {
+    match command {
+        KvCommand::Write { .. } => "write",
+        KvCommand::Delete(_) => "delete",
+        KvCommand::Purge(_) if !is_versioned(state, path) => "delete",
+        KvCommand::Purge(_)
+        | KvCommand::ChangeVersions(..)
+        | KvCommand::SetMetadata(..)
+        | KvCommand::ChangeMetadata { .. }
+        | KvCommand::Configure(..) => "update",
+    }
+}
+
+/// Whether a policy declares a variable or, from the level that keeps those, a permit or annotation on it.
+fn is_declared(state: &State, id: &ResourceId) -> bool {
+    state.resource(id).is_none_or(|variable| variable.policy.is_some())
+        || state.feature_level() >= VAULT_MIGRATION
+            && (state.permissions(id).iter().any(|(_, permit)| permit.policy.is_some())
+                || state.annotations(id).any(|(_, annotation)| annotation.policy.is_some()))
+}
+
 fn changed(before: KvSettings, change: SettingsChange) -> Result<KvSettings, Rejection> {
     let settings = change.applied_to(before);
     if usize::try_from(settings.max_versions).is_ok_and(|count| count <= SECRET_VERSIONS_KEPT) {
@@ -73,6 +102,7 @@ struct Writer<'a> {
     actor: Subject<'a>,
     path: &'a KvPath,
     may_add: bool,
+    privilege: &'static str,
     place: Place<'a>,
 }
 
@@ -133,7 +163,7 @@ impl Writer<'_> {
             if values.get(*key).map_or(replace, Option::is_none)
                 && is_visible(state, self.actor, id)
             {
-                self.require(self.may_update(id))?;
+                self.require(self.may_change_key(id))?;
                 events.extend(set_value(state, id, None, as_version));
                 removed += 1;
             }
@@ -146,7 +176,7 @@ impl Writer<'_> {
             }
             let id = self.variable(key)?;
             if state.resource(&id).is_some() {
-                self.require(self.may_update(&id))?;
+                self.require(self.may_change_key(&id))?;
             } else {
                 self.require(self.may_add)?;
                 events.extend(self.place.add_variable(self.actor, &id)?);
@@ -170,7 +200,6 @@ impl Writer<'_> {
     }
 
     fn set_metadata(&self, metadata: &BTreeMap<String, String>) -> Decision {
-        self.require(self.may_add)?;
         self.require_versioned()?;
         let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
         if bytes > METADATA_BYTES_MAX {
@@ -189,7 +218,6 @@ impl Writer<'_> {
         is_patch: bool,
     ) -> Decision {
         let (state, path) = (self.state, self.path);
-        self.require(self.may_add)?;
         self.require_versioned()?;
         if is_patch && history(state, path).is_none() {
             return Err(self.not_found());
@@ -198,7 +226,7 @@ impl Writer<'_> {
         let settings = changed(before, change)?;
         if settings.max_versions != before.max_versions {
             // The limit destroys values.
-            self.require(variables(state, path).all(|(_, id)| self.may_update(id)))?;
+            self.require(variables(state, path).all(|(_, id)| self.may_change_key(id)))?;
             self.place.require_unmanaged()?;
         }
         let mut events = vec![Event::Kv(KvEvent::SettingsSet(path.clone(), settings))];
@@ -235,7 +263,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A version changes as a whole, so this needs `update` even on the keys that the actor cannot see.
+    /// A version changes as a whole, so this needs the privilege even on the keys that the actor cannot see.
     fn change_versions(&self, action: VersionAction, numbers: &BTreeSet<u32>) -> Decision {
         let (state, path) = (self.state, self.path);
         self.require_versioned()?;
@@ -250,9 +278,9 @@ impl Writer<'_> {
         }
         for number in &numbers {
             let mut contained = keys_at(state, path, &history, *number);
-            self.require(contained.all(|(_, id, _)| self.may_update(id)))?;
+            self.require(contained.all(|(_, id, _)| self.may_change_key(id)))?;
             self.require(
-                self.place.allows_updating_deleted(self.actor)
+                self.place.allows_changing_deleted(self.actor, self.privilege)
                     || deleted_keys_at(state, path, &history, *number).is_empty(),
             )?;
         }
@@ -270,17 +298,17 @@ impl Writer<'_> {
                 is_complete = false;
                 continue;
             }
-            self.require(self.may_update(id))?;
+            self.require(self.may_change_key(id))?;
             let values = secret.versions.iter().filter(|(_, record)| record.is_stored());
             events.extend(
                 values.map(|(version, _)| {
                     Event::Journal(JournalEvent::Destroyed(id.clone(), *version))
                 }),
             );
-            if state.resource(id).is_some_and(|variable| variable.policy.is_none()) {
-                deletions.push(Event::ResourceRemoved { resource: id.clone() });
-            } else {
+            if is_declared(state, id) {
                 deletions.extend(set_value(state, id, None, None));
+            } else {
+                deletions.push(Event::ResourceRemoved { resource: id.clone() });
             }
         }
         self.place.require_unmanaged()?;
@@ -306,8 +334,8 @@ impl Writer<'_> {
         Rejection::NotFound { resource: self.path.0.clone() }
     }
 
-    fn may_update(&self, id: &ResourceId) -> bool {
-        is_allowed(self.state, self.actor, "update", id)
+    fn may_change_key(&self, id: &ResourceId) -> bool {
+        self.place.allows(self.actor, self.privilege, id)
     }
 
     /// The rejection names only the path, because the key may be invisible.

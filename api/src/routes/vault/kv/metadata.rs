@@ -69,7 +69,7 @@ pub(super) async fn update(
     let found = authorize(call, path, |seen| {
         let stored = seen.state.kv_history(path).is_some_and(|one| one.custom_metadata.is_some());
         let imported = if stored { None } else { seen.custom_metadata() };
-        kv::may_add_keys(seen.state, seen.caller, path)
+        kv::may_write_metadata(seen.state, seen.caller, path)
             .then(|| (seen.history().is_ok(), imported, kv::mount_settings(seen.state, path)))
     });
     let (exists, imported, of_mount) = found.await?.ok_or(ApiError::FORBIDDEN)?;
