@@ -12,9 +12,11 @@ from openbao import ROOT_CERTIFICATE, openbao
 from tools import CONCLAVE, SCRATCH, inside_dev_cluster, refusal, run, until
 
 FILE = SCRATCH / "vault-access.yml"
-CAPABILITIES = [["read"], ["read"], ["read", "update"], ["create", "read", "update"], ["update"], ["list"], ["deny"]]
-STARTS = ["secret/data/", "secret/data/", "secret/+/", "+/data/", "team/old/", "team/+/"]
+CAPABILITIES = [["read"], ["read"], ["read", "update"], ["create", "read", "update"], ["update"], ["list"], ["deny"],
+                ["delete"], ["create", "read", "update", "delete"]]
+STARTS = ["secret/data/", "secret/data/", "secret/+/", "+/data/", "team/old/", "team/+/", "secret/destroy/"]
 WRAPPED = 'path "secret/data/a/*"\n{\n  "capabilities" = ["read", "update"]\n  min_wrapping_ttl = "1s"\n}\n'
+MANAGER = 'path "secret/*" { policy = "write" }\npath "secret/destroy/a" { policy = "deny" }\n'
 
 
 class Server:
@@ -62,9 +64,11 @@ def fill(bao: Server, rng: random.Random) -> tuple[dict[str, str], list[str]]:
         bao.vault("POST", f"team/old/{old}", {"k": "v"})
         secrets |= {f"secret/{new}/k": f"secret/data/{new}", f"team/old/{old}/k": f"team/old/{old}"}
     policies = {f"p{number}": generate_policy(rng, number % 2 == 0) for number in range(10)} | {"wrapped": WRAPPED}
+    policies["manager"] = MANAGER
     for name, text in policies.items():
         bao.vault("PUT", f"sys/policies/acl/{name}", {"policy": text})
     roles = {f"r{number}": rng.sample(sorted(policies), rng.randint(1, 4)) for number in range(12)}
+    roles["manager"] = ["manager"]
     for name, held in roles.items():
         bao.vault("POST", f"auth/apps/prod/role/{name}", {"token_policies": held})
     return secrets, list(roles)
@@ -101,6 +105,28 @@ def import_all(url: str) -> None:
     run(CONCLAVE, "policy", "load", "-b", "root", "-f", FILE)
 
 
+def probe(bao: Server, token: dict[str, str], path: str) -> dict[str, bool]:
+    """Returns for each privilege whether OpenBao allows all of its requests. The secret exists again afterward."""
+    data = {"data": {"k": "v"}}
+
+    def allows(method: str, target: str, body: Any = None) -> bool:
+        status, response = bao.send(method, f"/v1/{target}", token, body)
+        assert status in (200, 204, 403), (method, target, status, response)
+        return status != 403
+
+    found = {"execute": allows("GET", path), "write": allows("POST", path, data), "delete": allows("DELETE", path)}
+    found["update"] = found["write"] and found["delete"]
+    if found["update"] and path.startswith("secret/"):
+        name, versions = path.removeprefix("secret/data/"), {"versions": [1]}
+        custom = {"custom_metadata": {"a": "b"}}
+        requests = [("POST", "delete", versions), ("POST", "undelete", versions), ("POST", "destroy", versions),
+                    ("POST", "metadata", custom), ("DELETE", "metadata", None), ("POST", "metadata", custom)]
+        found["update"] = all(allows(method, f"secret/{endpoint}/{name}", body) for method, endpoint, body in requests)
+    if found["delete"]:
+        bao.vault("POST", path, data)
+    return found
+
+
 def compare(bao: Server, secrets: dict[str, str], roles: list[str]) -> None:
     """Without templates, access to existing secrets is equal."""
     conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"])
@@ -108,7 +134,7 @@ def compare(bao: Server, secrets: dict[str, str], roles: list[str]) -> None:
     admin = {"Authorization": run(CONCLAVE, "authn", "authenticate", "-H").split(": ", 1)[1]}
     holders = {}
     for variable in secrets:
-        for privilege in ("execute", "update"):
+        for privilege in ("execute", "write", "delete", "update"):
             query = f"permitted_roles=true&privilege={privilege}"
             path = f"/resources/{account}/variable/{quote(variable, safe='')}?{query}"
             status, holders[variable, privilege] = conclave.send("GET", path, admin)
@@ -121,13 +147,13 @@ def compare(bao: Server, secrets: dict[str, str], roles: list[str]) -> None:
                  "secret_id": bao.vault("POST", f"{base}/secret-id", {})["data"]["secret_id"]}
         token = {"X-Vault-Token": bao.vault("POST", "auth/apps/prod/login", login)["auth"]["client_token"]}
         for variable, path in secrets.items():
-            for privilege, method, body in (("execute", "GET", None), ("update", "POST", {"data": {"k": "v"}})):
-                status, response = bao.send(method, f"/v1/{path}", token, body)
-                assert status in (200, 204, 403), (path, status, response)
-                is_allowed = f"{account}:host:vault/apps/prod/{role}" in holders[variable, privilege]
-                assert is_allowed == (status != 403), (role, privilege, path, status, FILE.read_text())
+            host = f"{account}:host:vault/apps/prod/{role}"
+            for privilege, expected in probe(bao, token, path).items():
+                is_allowed = host in holders[variable, privilege]
+                is_allowed |= privilege != "execute" and host in holders[variable, "update"]
+                assert is_allowed == expected, (role, privilege, path, FILE.read_text())
                 outcomes.add((privilege, is_allowed))
-    assert len(outcomes) == 4, outcomes
+    assert len(outcomes) == 8, outcomes
 
 
 inside_dev_cluster(voters=1, followers=0)

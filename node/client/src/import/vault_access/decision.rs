@@ -8,18 +8,33 @@ use super::rules::{Limit, Rule};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
     Read,
+    Write,
+    Delete,
+    /// Includes writing and deleting, and in a version 2 mount the [`MANAGING_ENDPOINTS`].
     Update,
     /// Includes updating, because Conclave's `create` also adds keys to existing secrets.
     Create,
 }
 
-impl Access {
-    pub(super) const ALL: [Self; 3] = [Self::Read, Self::Update, Self::Create];
+/// The endpoints besides `data` that Conclave's `update` opens, with the capabilities that Vault requires for them.
+pub(super) const MANAGING_ENDPOINTS: [(&str, &[&str]); 4] = [
+    ("delete", &["update"]),
+    ("undelete", &["update"]),
+    ("destroy", &["update"]),
+    ("metadata", &["create", "update", "delete"]),
+];
 
-    fn capabilities(self) -> &'static [&'static str] {
+impl Access {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Read, Self::Write, Self::Delete, Self::Update, Self::Create];
+
+    /// Those that it requires on the data.
+    pub(super) fn capabilities(self) -> &'static [&'static str] {
         match self {
             Self::Read => &["read"],
-            Self::Update => &["update"],
+            Self::Write => &["update"],
+            Self::Delete => &["delete"],
+            Self::Update => &["update", "delete"],
             Self::Create => &["create", "update"],
         }
     }
@@ -27,18 +42,21 @@ impl Access {
     pub(super) fn privileges(self) -> &'static str {
         match self {
             Self::Read => "read, execute",
+            Self::Write => "write",
+            Self::Delete => "delete",
             Self::Update => "update",
             Self::Create => "create",
         }
     }
 }
 
-/// The rules of a token, for one kind of access to one mount.
+/// The rules of a token, for one kind of access to one endpoint of a mount.
 pub(super) struct Acl<'a> {
     pub(super) certain: Vec<&'a Rule>,
     /// Templates, and rules that only some callers have. They can take access away, but give none.
     pub(super) possible: Vec<&'a Rule>,
     pub(super) access: Access,
+    pub(super) capabilities: &'static [&'static str],
     pub(super) is_versioned: bool,
 }
 
@@ -100,11 +118,11 @@ impl<'a> Acl<'a> {
     }
 
     fn mentions(&self, rule: &Rule) -> bool {
-        self.access.capabilities().iter().any(|capability| rule.has(capability))
+        self.capabilities.iter().any(|capability| rule.has(capability))
     }
 
     fn grants(&self, rules: &[&Rule]) -> bool {
-        let mut needed = self.access.capabilities().iter();
+        let mut needed = self.capabilities.iter();
         needed.all(|capability| rules.iter().any(|rule| rule.has(capability)))
             && !rules.iter().any(|rule| self.forbids(rule))
     }
@@ -113,7 +131,7 @@ impl<'a> Acl<'a> {
         let tolerated = match self.access {
             Access::Read if self.is_versioned => Limit::Writes,
             Access::Read => Limit::ReadsOfVersions,
-            Access::Update | Access::Create => Limit::Nothing,
+            Access::Write | Access::Delete | Access::Update | Access::Create => Limit::Nothing,
         };
         rule.has("deny") || rule.limit > tolerated
     }

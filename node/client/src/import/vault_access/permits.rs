@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::decision::{Access, Acl};
+use super::decision::{Access, Acl, MANAGING_ENDPOINTS};
 use super::document::{Permits, Target, is_valid_id};
 use super::inventory::Mount;
 use super::pattern::Scope;
@@ -19,21 +19,20 @@ pub(super) struct Translation {
 pub(super) fn translate(mounts: &[&Mount], rules: &[&Rule], possible: &[&Rule]) -> Translation {
     let mut result = Translation::default();
     for &mount in mounts {
-        let prefix = mount.data_prefix();
-        let applies = |rule: &&Rule| rule.pattern.touches(Scope::Below(&prefix));
-        let (mut uncertain, certain): (Vec<&Rule>, Vec<&Rule>) =
-            rules.iter().copied().filter(applies).partition(|rule| rule.pattern.is_template);
-        uncertain.extend(possible.iter().copied().filter(applies));
-        let named: BTreeSet<String> =
-            certain.iter().map(|rule| named_path(rule, &prefix)).collect();
         for access in Access::ALL {
-            let acl = Acl {
-                certain: certain.clone(),
-                possible: uncertain.clone(),
-                access,
-                is_versioned: mount.is_versioned,
+            let at = |prefix: String, capabilities: &'static [&'static str]| {
+                Walk::new(mount, prefix, (rules, possible), access, capabilities)
             };
-            Walk { mount, prefix: &prefix, acl, named: &named }.visit("", false, &mut result);
+            let mut walk = at(mount.data_prefix(), access.capabilities());
+            if access == Access::Update && mount.is_versioned {
+                for (endpoint, capabilities) in MANAGING_ENDPOINTS {
+                    walk.others.push(at(format!("{}/{endpoint}/", mount.name), capabilities));
+                }
+                // On the mount itself, `update` and `create` together allow changing its settings.
+                let settings = at(format!("{}/", mount.name), &["update"]);
+                walk.may_cover_mount = settings.allows("config").is_some();
+            }
+            walk.visit("", false, &mut result);
         }
     }
     result
@@ -77,12 +76,36 @@ fn named_path(rule: &Rule, prefix: &str) -> String {
 
 struct Walk<'a> {
     mount: &'a Mount,
-    prefix: &'a str,
+    prefix: String,
     acl: Acl<'a>,
-    named: &'a BTreeSet<String>,
+    named: BTreeSet<String>,
+    /// The other endpoints that must allow a path too.
+    others: Vec<Self>,
+    may_cover_mount: bool,
 }
 
 impl<'a> Walk<'a> {
+    fn new(
+        mount: &'a Mount,
+        prefix: String,
+        (rules, possible): (&[&'a Rule], &[&'a Rule]),
+        access: Access,
+        capabilities: &'static [&'static str],
+    ) -> Self {
+        let applies = |rule: &&Rule| rule.pattern.touches(Scope::Below(&prefix));
+        let (mut uncertain, certain): (Vec<&Rule>, Vec<&Rule>) =
+            rules.iter().copied().filter(applies).partition(|rule| rule.pattern.is_template);
+        uncertain.extend(possible.iter().copied().filter(applies));
+        let named = certain.iter().map(|rule| named_path(rule, &prefix)).collect();
+        let is_versioned = mount.is_versioned;
+        let acl = Acl { certain, possible: uncertain, access, capabilities, is_versioned };
+        Self { mount, prefix, acl, named, others: Vec::new(), may_cover_mount: true }
+    }
+
+    fn at_all_endpoints(&self, holds: impl Fn(&Self) -> bool) -> bool {
+        holds(self) && self.others.iter().all(holds)
+    }
+
     /// The empty path is the mount itself. `is_reported` says that a folder above was reported as expanded.
     fn visit(&self, path: &str, is_reported: bool, result: &mut Translation) {
         let (directory, id) = if path.is_empty() {
@@ -90,19 +113,26 @@ impl<'a> Walk<'a> {
         } else {
             (format!("{path}/"), format!("{}/{path}", self.mount.name))
         };
-        let (own, below) = (self.request(path), self.request(&directory));
-        if !self.acl.may_allow(Scope::Path(&own)) && !self.acl.may_allow(Scope::Below(&below)) {
+        if !self.at_all_endpoints(|one| {
+            one.acl.may_allow(Scope::Path(&one.request(path)))
+                || one.acl.may_allow(Scope::Below(&one.request(&directory)))
+        }) {
             return;
         }
         if !is_valid_id(&id) {
             result.differences.insert(format!("{id} is left out, because it is not a valid ID"));
             return;
         }
-        if let Some(rule) = self.folder_rule(path, &directory) {
+        if let Some(rule) = self.folder_rule(path, &directory)
+            && self.others.iter().all(|one| one.folder_rule(path, &directory).is_some())
+            && (self.may_cover_mount || !path.is_empty())
+        {
             self.add(Target::Folder(id), rule, result);
             return;
         }
-        let is_expanded = self.acl.allows_with_exceptions(Scope::Below(&below)).is_some();
+        let is_expanded = self.at_all_endpoints(|one| {
+            one.acl.allows_with_exceptions(Scope::Below(&one.request(&directory))).is_some()
+        });
         if is_expanded && !is_reported {
             result.differences.insert(format!(
                 "{id}/ contains paths that are not allowed, so permits cover only the allowed paths \
@@ -112,7 +142,8 @@ impl<'a> Walk<'a> {
         if !path.is_empty() {
             self.add_keys(path, &id, result);
         }
-        let known = self.secrets_below(&directory).chain(self.named.iter().map(String::as_str));
+        let named = self.named.iter().chain(self.others.iter().flat_map(|one| &one.named));
+        let known = self.secrets_below(&directory).chain(named.map(String::as_str));
         let children: BTreeSet<&str> = known
             .filter_map(|other| other.strip_prefix(directory.as_str())?.split('/').next())
             .filter(|name| !name.is_empty())
@@ -156,18 +187,28 @@ impl<'a> Walk<'a> {
 
     fn add_keys(&self, path: &str, id: &str, result: &mut Translation) {
         let keys = self.mount.secrets.get(path);
-        let own = self.request(path);
         if (keys.is_none() && !self.named.contains(path))
-            || self.acl.allows_with_exceptions(Scope::Path(&own)).is_none()
+            || !self.at_all_endpoints(|one| {
+                one.acl.allows_with_exceptions(Scope::Path(&one.request(path))).is_some()
+            })
         {
             return;
         }
-        let Some(rule) = self.allows(path) else {
+        let is_allowed = self.at_all_endpoints(|one| one.allows(path).is_some());
+        let Some(rule) = self.allows(path).filter(|_| is_allowed) else {
             result.differences.insert(format!(
                 "access to {id} is reduced, because a template or another policy could restrict it"
             ));
             return;
         };
+        if keys.is_none() {
+            if !rule.pattern.is_prefix {
+                result.differences.insert(format!(
+                    "{id} is left out, because it does not exist and a folder permit would cover other secrets"
+                ));
+            }
+            return;
+        }
         result.differences.insert(format!(
             "a folder permit on {id} would cover other secrets, so permits cover only its current keys"
         ));

@@ -6,6 +6,7 @@ use conclave_common::text::Text;
 use conclave_domain::state::KV_ANNOTATION;
 use serde_json::json;
 
+use super::decision::Access;
 use super::document::{Document, Group, Role, Service, Target};
 
 pub(super) fn render(document: &Document) -> String {
@@ -64,9 +65,12 @@ fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
             Target::Variable(path) => format!("!variable {}", json!(path)),
         };
         // Each kind of access has its own line, so that a later file can revoke it separately.
-        lines.extend(
-            permit.access.iter().map(|one| permit_line(&role, one.privileges(), &resource)),
-        );
+        let updates = permit.access.contains(&Access::Update);
+        let needed = permit
+            .access
+            .iter()
+            .filter(|one| !(updates && matches!(one, Access::Write | Access::Delete)));
+        lines.extend(needed.map(|one| permit_line(&role, one.privileges(), &resource)));
     }
 }
 

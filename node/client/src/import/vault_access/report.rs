@@ -10,8 +10,8 @@ pub(super) const GENERAL: [&str; 7] = [
     "A folder permit covers more future secrets than Vault's pattern: for PATH/*, a secret that is \
      later created at PATH itself; for an exact path, secrets that are later created below it.",
     "A folder permit also covers secrets that exist only in Conclave.",
-    "A role that can read or update a secret can also list it and read its metadata.",
-    "The update privilege includes deleting and destroying the secret.",
+    "A role that can read, write or delete a secret can also list it and read its metadata.",
+    "The credentials of an AppRole work at every authentication path, not only at its own.",
     "Token lifetimes, limits of individual secret IDs, and the default policy's rules for Vault's \
      own endpoints are not imported.",
     "Login MFA and Sentinel policies are neither read nor enforced.",

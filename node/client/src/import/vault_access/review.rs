@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::decision::Access;
-use super::document::Permits;
+use super::decision::{Access, MANAGING_ENDPOINTS};
+use super::document::{Permits, Target};
 use super::inventory::Mount;
 use super::pattern::Scope;
 use super::permits;
@@ -11,6 +11,9 @@ use super::rules::{Limit, Rule};
 
 /// The endpoints of a version 2 mount for which Conclave uses the privileges on the data.
 const DERIVED_ENDPOINTS: [&str; 5] = ["metadata", "subkeys", "delete", "undelete", "destroy"];
+
+const UPDATE_CONDITION: &str = "changing versions or metadata needs the update privilege, which is \
+                                granted only where Vault allows every such change";
 
 /// `granted` are the permits of the rule's policy.
 pub(super) fn differences(
@@ -38,13 +41,20 @@ pub(super) fn differences(
     }
     if mounts.iter().any(|mount| touches(&mount.data_prefix())) {
         found.extend(data_differences(rule, mounts));
+        if mounts.iter().any(|mount| loses_management(rule, mount, granted)) {
+            found.push(format!(
+                "only writing or deleting the current version is imported; {UPDATE_CONDITION}"
+            ));
+        }
     } else if mounts.iter().any(|mount| is_inside(&mount.name)) {
         found.push(if rule.has("deny") {
-            "this deny is not enforced: a role that can read the data can list it and read its \
-             metadata, and a role that can update the data can delete and destroy it"
+            "this deny is enforced only for changes: a role with access to the data can list it and \
+             read its metadata"
                 .to_owned()
+        } else if ["create", "update", "patch", "delete"].into_iter().any(|one| rule.has(one)) {
+            format!("changes are left out; {UPDATE_CONDITION}")
         } else {
-            "left out, because it matches no secret data; listing, metadata and deletion follow \
+            "left out, because it matches no secret data; listing and reading metadata follow \
              the access to the data"
                 .to_owned()
         });
@@ -52,6 +62,24 @@ pub(super) fn differences(
         found.push("left out, because it is outside the imported KV mounts".to_owned());
     }
     found
+}
+
+/// Whether a rule for the data also matches endpoints that only `update` opens, but results in less.
+fn loses_management(rule: &Rule, mount: &Mount, granted: &Permits) -> bool {
+    let origin = (rule.policy.clone(), rule.path.clone());
+    mount.is_versioned
+        && MANAGING_ENDPOINTS.iter().any(|(endpoint, capabilities)| {
+            rule.pattern.touches(Scope::Below(&format!("{}/{endpoint}/", mount.name)))
+                && capabilities.iter().any(|one| rule.has(one))
+        })
+        && granted.iter().any(|(target, permit)| {
+            let (Target::Folder(id) | Target::Variable(id)) = target;
+            let directory = format!("{id}/");
+            directory.starts_with(&format!("{}/", mount.name))
+                && permit.origins.contains(&origin)
+                && !permit.access.contains(&Access::Update)
+                && !permits::covers(granted, &directory, Access::Update)
+        })
 }
 
 /// Whether the rule only allows listing, metadata or deletion where the permits on the data allow it too.
@@ -72,13 +100,15 @@ fn is_implied(rule: &Rule, mount: &Mount, granted: &Permits) -> bool {
     rule.limit == Limit::Nothing
         && !rule.capabilities.is_empty()
         && rule.capabilities.iter().all(|capability| {
-            let access = match capability.as_str() {
-                "read" | "list" => Access::Read,
-                "update" | "patch" | "delete" => Access::Update,
-                "create" => Access::Create,
+            let needed: &[Access] = match capability.as_str() {
+                "read" | "list" => &[Access::Read],
+                "create" | "update" | "patch" if endpoint == "metadata" => {
+                    &[Access::Update, Access::Create]
+                }
+                "create" | "update" | "patch" | "delete" => &[Access::Update],
                 _ => return false,
             };
-            permits::covers(granted, &directory, access)
+            needed.iter().all(|access| permits::covers(granted, &directory, *access))
         })
 }
 
@@ -116,8 +146,7 @@ fn data_differences(rule: &Rule, mounts: &[&Mount]) -> Vec<String> {
             rule.conditions.join(", ")
         ));
     }
-    let implied =
-        [("list", "read"), ("create", "update"), ("patch", "update"), ("delete", "update")];
+    let implied = [("list", "read"), ("create", "update"), ("patch", "update")];
     for (capability, needed) in implied {
         if rule.has(capability) && !rule.has(needed) {
             found.push(format!("{capability} without {needed} is left out"));

@@ -140,6 +140,11 @@ impl Random {
 
     fn rule(&mut self) -> Generated {
         let start = self.pick(&["secret/data/", "secret/data/", "secret/+/", "+/data/"]);
+        let start = if self.below(8) == 0 {
+            self.pick(&["secret/destroy/", "secret/metadata/"])
+        } else {
+            start
+        };
         let middle = self.path(&["a", "a", "ab", "b", "+"]);
         let path = match self.below(12) {
             0 => format!("{start}*"),
@@ -151,6 +156,9 @@ impl Random {
             "read",
             "read update",
             "create read update",
+            "create read update delete",
+            "create update delete",
+            "delete",
             "create",
             "update",
             "list",
@@ -203,10 +211,31 @@ fn reference_allows(rules: &[&Generated], entity: &str, capability: &str, path: 
         && !merged.iter().any(|(_, rule)| rule.capabilities == "deny" || rule.is_wrapped)
 }
 
+/// Each privilege, with the endpoints and capabilities of the requests that it allows.
+const REQUESTS: [(&str, &[(&str, &str)]); 5] = [
+    ("execute", &[("data", "read")]),
+    ("create", &[("data", "create")]),
+    ("write", &[("data", "update")]),
+    ("delete", &[("data", "delete")]),
+    (
+        "update",
+        &[
+            ("data", "update"),
+            ("data", "delete"),
+            ("delete", "update"),
+            ("undelete", "update"),
+            ("destroy", "update"),
+            ("metadata", "create"),
+            ("metadata", "update"),
+            ("metadata", "delete"),
+        ],
+    ),
+];
+
 #[test]
 fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
     let names = ["default", "p1", "p2", "p3"];
-    let mut allowed = 0;
+    let (mut allowed, mut updatable) = (0, 0);
     for seed in 0..150 {
         let mut random = Random(seed);
         let secrets: BTreeSet<String> = (0..12).map(|_| random.path(&["a", "ab", "b"])).collect();
@@ -235,15 +264,22 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
                 || imported.reports(source)
                 || held.iter().any(|&one| imported.reports(&format!("policy {}", names[one])));
             for secret in &secrets {
-                let (variable, path) =
-                    (format!("secret/{secret}/k"), format!("secret/data/{secret}"));
-                for (privilege, capability) in
-                    [("execute", "read"), ("update", "update"), ("create", "create")]
-                {
-                    let here = imported.allows(role, privilege, &variable);
+                let variable = format!("secret/{secret}/k");
+                let updates = imported.allows(role, "update", &variable);
+                updatable += usize::from(updates);
+                for (privilege, requests) in REQUESTS {
+                    let here = imported.allows(role, privilege, &variable)
+                        || (updates && matches!(privilege, "write" | "delete"));
                     allowed += usize::from(here);
                     for entity in ["a", "b/a", "nobody"] {
-                        let there = reference_allows(&rules, entity, capability, &path);
+                        let there = requests.iter().all(|(endpoint, capability)| {
+                            reference_allows(
+                                &rules,
+                                entity,
+                                capability,
+                                &format!("secret/{endpoint}/{secret}"),
+                            )
+                        });
                         let may_be_less = is_reported && (!is_exact || privilege == "create");
                         assert!(
                             here == there || (there && may_be_less),
@@ -255,7 +291,30 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
             }
         }
     }
-    assert!(allowed > 300, "{allowed}");
+    assert!(allowed > 300 && updatable > 0, "{allowed} {updatable}");
+}
+
+#[test]
+fn update_on_a_whole_mount_needs_access_to_its_settings() {
+    for (path, covers_mount) in [("secret/*", true), ("secret/+/*", false)] {
+        let text = format!(r#"path "{path}" {{ policy = "write" }}"#);
+        let imported = Imported::new(&vault(&["a"], &[("p", text.as_str())], vec![]));
+        let role = "group:vault/policies/p";
+        assert!(imported.allows(role, "update", "secret/a/k"));
+        assert_eq!(
+            is_allowed(&imported.state, &id(role), "update", &id("folder:secret")),
+            covers_mount
+        );
+        assert_eq!(imported.reports("policy p"), !covers_mount);
+    }
+}
+
+#[test]
+fn a_denied_folder_is_not_reported_as_a_secret() {
+    let deny = r#"path "secret/data/hr/*" { capabilities = ["deny"] }"#;
+    let text = format!("{}\n{deny}", READ_ALL.1);
+    let (_, report) = translate(&vault(&["a", "hr/a"], &[("p", text.as_str())], vec![]));
+    assert!(report.inexact.iter().all(|one| !one.message.contains("secret/hr")));
 }
 
 #[test]
@@ -367,7 +426,7 @@ fn rules_for_listing_and_metadata_are_reported_only_if_the_permits_do_not_cover_
         ("secret/metadata/x", "list", true),
         ("secret/metadata/x/", "list", true),
         ("secret/metadata/x/a", "read", true),
-        ("secret/destroy/w/*", "update", true),
+        ("secret/destroy/w/*", "update", false),
         ("old/x/", "list", true),
         ("old/x", "list", true),
         ("old/", "list", false),
@@ -428,7 +487,7 @@ fn a_later_file_revokes_what_vault_no_longer_allows() {
             file = revocations::append(render(&translate(inventory).0), &file).0;
         }
         imported.load(&file);
-        let found = [("kept", "execute"), ("kept", "update"), ("gone", "execute")].map(
+        let found = [("kept", "execute"), ("kept", "write"), ("gone", "execute")].map(
             |(name, privilege)| {
                 imported.allows(&format!("host:vault/approle/{name}"), privilege, "secret/a/b/k")
             },
