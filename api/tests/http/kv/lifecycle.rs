@@ -304,6 +304,8 @@ async fn declared_permit_on_a_key_outlives_the_deletion_of_its_path() {
     kv.load_policy("demo", statement).await;
     kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
     assert!(!is_stored(&kv, "secret/a/k", 1));
+    kv.load_policy("demo", &permit("user stranger", "write", "secret")).await;
+    kv.refuses("stranger", "PUT secret/data/a", r#"{"data":{"k":"2"}}"#, 403).await;
     kv.put("a", json!({"k": "2"})).await;
     assert_eq!(kv.data("viewer", "GET secret/data/a").await["data"], json!({"k": "2"}));
 }

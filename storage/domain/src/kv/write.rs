@@ -150,11 +150,13 @@ impl Writer<'_> {
         as_version: Option<u32>,
     ) -> Decision {
         let (state, path) = (self.state, self.path);
-        // `update` on its folder does not create a path, not even one without keys.
+        // `update` on its folder does not create a path, not even one without keys. It can fill a declared variable,
+        // which `write` cannot.
         self.require(
             self.may_add
+                || history(state, path).is_some()
                 || variables(state, path).next().is_some()
-                || state.kv_history(path).is_some(),
+                    && may_change(state, self.actor, "update", path),
         )?;
         let present: BTreeMap<_, _> = keys(state, path).map(|(key, id, ..)| (key, id)).collect();
         let mut events = Vec::new();
