@@ -156,7 +156,7 @@ def operator_renews_a_certificate_restarts_the_workload_and_revokes():
 
     def verified(secret):
         leaf, *above = certificates(secret["tls.crt"])
-        assert verify(secret["tls.crt"], root.public_bytes(serialization.Encoding.PEM).decode()) is None
+        assert verify(secret["tls.crt"] + "\n", root.public_bytes(serialization.Encoding.PEM).decode()) is None
         assert above and root not in above
         assert serialization.load_pem_private_key(secret["tls.key"].encode(), None).public_key() == leaf.public_key()
         assert sans(leaf) == ["shop.corp.example", "web.corp.example"]
