@@ -271,7 +271,9 @@ def check_changes_in_conclave_are_kept_or_named(url: str) -> None:
 
     write("team/old/a/b", other="conclave")
     assert send(OWN_SERVER, "DELETE", "team/old/numbers")[0] == 204
-    for options in (["--check"], []):
+    assert "--overwrite" in refusal(7, *import_command(url, "--mount=team/old"), input="root")
+    assert run(CONCLAVE, "variable", "get", "-i", "team/old/a/b/other") == "conclave"
+    for options in (["--check"], ["--overwrite"]):
         replaced, created = imported(url, "--mount=team/old", *options)["warnings"]
         assert replaced.startswith("secret team/old/a/b:") and "cannot be recovered" in replaced, replaced
         assert created.startswith("secret team/old/numbers: it is copied"), created

@@ -56,6 +56,18 @@ pub(super) fn warnings(mount: &KvMount, copies: &Copies) -> Vec<String> {
     found
 }
 
+/// How many secrets would lose a value for good. A version 1 mount has no history that tells which side is newer.
+pub(super) fn irreversible_count(mount: &KvMount, copies: &Copies) -> usize {
+    let replaces_value = |source: &&KvSecret| {
+        let present = copies.secrets.get(&source.path).and_then(KvSecret::current);
+        present.zip(source.current()).is_some_and(|(present, fields)| {
+            fields.iter().any(|(key, value)| present.get(key).is_some_and(|own| own != value))
+        })
+    };
+    let destroys_replaced = !mount.is_versioned && mount.has_vault_deletion;
+    mount.secrets.iter().filter(|_| destroys_replaced).filter(replaces_value).count()
+}
+
 /// Describes a write that may reverse a change that was made in Conclave.
 fn change_of(mount: &KvMount, source: &KvSecret, copy: Option<&KvSecret>) -> Option<&'static str> {
     const CREATED: &str =

@@ -70,6 +70,10 @@ pub(super) struct RemoteArgs {
     #[arg(long, value_name = "FILE", requires = "from_vault")]
     #[arg(conflicts_with_all = ["mount", "from_conjur", "folder", "values", "resume_schedules"])]
     write_policy: Option<PathBuf>,
+    /// In a version 1 mount with `kv/deletion: vault`, replace values that differ from those in Vault. They cannot be
+    /// recovered.
+    #[arg(long, requires = "from_vault", conflicts_with = "write_policy")]
+    overwrite: bool,
     /// Source account in Conjur. Defaults to the name of the current account.
     #[arg(long, value_name = "NAME", requires = "from_conjur")]
     source_account: Option<String>,
@@ -178,6 +182,15 @@ pub(super) async fn import(
         return if is_refused { Err(Failure::new(Exit::Refused, text)) } else { Ok(()) };
     }
 
+    let irreversible =
+        mount.as_ref().map_or(0, |mount| kv_changes::irreversible_count(mount, &copies));
+    if irreversible > 0 && !args.overwrite {
+        let text = format!(
+            "nothing was imported because {irreversible} of the secrets in the warnings would lose \
+             values that cannot be recovered; if Vault has the correct values, add --overwrite"
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
     ensure_appendable(keys_file)?;
     let mut summary = ImportSummary::default();
     let sent = async {
