@@ -52,6 +52,14 @@ def refused(*_):
     return Answer(400, None)
 
 
+def refused_unless_missing(server, request, folder):
+    """A patch of missing metadata changes nothing, so both servers can answer it."""
+    is_patch = (request.method, request.endpoint) == ("PATCH", "metadata")
+    if is_patch and server.send(Request("GET", "metadata", request.path), folder).status == 404:
+        return server.send(request, folder)
+    return refused()
+
+
 def keeping_20_versions(server, request, folder):
     """Raises the mount's limit for one write, if the path is about to reach OpenBao's default."""
     metadata = server.send(Request("GET", "metadata", request.path), folder).data
@@ -93,7 +101,7 @@ def reads_data(request):
 
 DIFFERENCES = [
     Difference("Conclave keeps at most 20 versions.",
-               lambda request: '"max_versions":21' in request.body, ask=refused),
+               lambda request: '"max_versions":21' in request.body, ask=refused_unless_missing),
     Difference("Conclave does not delete versions on a schedule.",
                lambda request: '"delete_version_after":"1h"' in request.body, ask=refused),
     Difference("In a version 2 mount, OpenBao rounds numbers to 64-bit floating point. Conclave keeps their digits.",
@@ -103,7 +111,7 @@ DIFFERENCES = [
     Difference("OpenBao stores null in place of the keys, and then fails to patch it. Conclave requires an object.",
                lambda request: request.endpoint == "data" and request.body == '{"data":null}', ask=refused),
     Difference("Conclave checks the options of a patch before it looks for the secret. OpenBao can answer 404 first.",
-               lambda request: request.method == "PATCH" and re.search('"cas":("x"|-1)', request.body), ask=refused),
+               lambda request: request.method == "PATCH" and '"cas":"x"' in request.body, ask=refused),
     Difference("If neither the path nor the mount sets max_versions, Conclave keeps 20 versions, and OpenBao 10.",
                lambda request: request.endpoint == "data" and request.body, ask=keeping_20_versions),
     Difference("An empty patch of missing metadata gets 204 from OpenBao, and 404 from Vault.",
