@@ -124,16 +124,16 @@ impl Inquiry<'_> {
         let sees = adds
             || on_folder("read")
             || keys().any(|id| is_visible(self.state, self.subject(), id));
-        let [sets, deletes] =
+        let [writes_data, deletes] =
             ["write", "delete"].map(|one| kv::may_change(self.state, self.subject(), one, path));
-        let writes = [("create", adds), ("update", sets), ("delete", deletes)];
+        let writes = [("create", adds), ("update", writes_data), ("delete", deletes)];
         match (version, endpoint) {
             (MountVersion::V1, _) => {
                 findings.push(("read", reads));
                 findings.extend(writes.into_iter().filter(|_| !is_built_in));
             }
             (MountVersion::V2, "data") => {
-                findings.extend([("read", reads), ("patch", sets)]);
+                findings.extend([("read", reads), ("patch", writes_data)]);
                 findings.extend(writes);
             }
             (MountVersion::V2, "metadata") => {
