@@ -234,7 +234,8 @@ def check_namespace_and_versions(url: str) -> None:
 
 def check_changes_in_conclave_are_kept_or_named(url: str) -> None:
     def write(path: str, **body: Any) -> None:
-        assert send(OWN_SERVER, "POST", path, json.dumps(body))[0] < 300, path
+        status, document = send(OWN_SERVER, "POST", path, json.dumps(body))
+        assert status < 300, (path, status, document)
 
     bao(url, "POST", "sys/mounts/both", type="kv", options={"version": "2"})
     until("the mount is ready", lambda: bao(url, "POST", "both/data/db", data={"key": "vault"}))
@@ -269,6 +270,8 @@ def check_changes_in_conclave_are_kept_or_named(url: str) -> None:
     assert_noted(imported(url, "--mount=early")["warnings"], "secret early/db: its values in Conclave are replaced")
     assert run(CONCLAVE, "variable", "get", "-i", "early/db/key") == "value"
 
+    # An earlier replacement of the root policy has deleted this mount.
+    imported(url, "--mount=team/old")
     write("team/old/a/b", other="conclave")
     assert send(OWN_SERVER, "DELETE", "team/old/numbers")[0] == 204
     assert "--overwrite" in refusal(7, *import_command(url, "--mount=team/old"), input="root")
