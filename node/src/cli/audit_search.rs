@@ -33,7 +33,7 @@ const OPERATIONS: &str = "\
 const EVENT_TYPES: &str = "\
     account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
     host-factory, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
-    policy, public-keys, resource, role, seed, status, update";
+    policy, public-keys, resource, role, secret-id, seed, status, update";
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
