@@ -137,7 +137,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Nested [child tokens]", vec![route("vault/token", "PARENTS_MAX")]),
         (
             "Extended [periodic",
-            ["EXTENSIONS_PER_ROLE_MAX", "EXTENSIONS_MAX"]
+            ["EXTENSIONS_PER_ROLE_MAX", "EXTENSIONS_MAX", "EXTENSIONS_RESERVED"]
                 .map(|name| domain("lease/token_period", name))
                 .to_vec(),
         ),

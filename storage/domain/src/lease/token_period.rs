@@ -10,10 +10,12 @@ use crate::time::Timestamp;
 pub const PERIOD_ANNOTATION: &str = "vault/token-period";
 /// The longest period in seconds: 32 days, which is Vault's default limit.
 pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
-/// With this many unexpired extensions in the cluster, no further token is extended because of its period.
+/// With this many unexpired extensions in the cluster, only [`EXTENSIONS_RESERVED`] are still granted.
 pub const EXTENSIONS_MAX: usize = 250_000;
 /// The share of [`EXTENSIONS_MAX`] that one role can take.
 pub const EXTENSIONS_PER_ROLE_MAX: usize = 10_000;
+/// The extensions that each role can have even if other roles have used up [`EXTENSIONS_MAX`].
+pub const EXTENSIONS_RESERVED: usize = 10;
 
 /// Parses the value of [`PERIOD_ANNOTATION`].
 pub fn parse_token_period(text: &str) -> Option<u32> {
@@ -26,7 +28,7 @@ pub fn token_period(state: &State, role: &RoleId) -> Option<u32> {
     (state.feature_level() >= VAULT_MIGRATION).then_some(seconds)
 }
 
-/// Whether extending a periodic token stays within [`EXTENSIONS_MAX`] and [`EXTENSIONS_PER_ROLE_MAX`].
+/// Whether extending a periodic token stays within the limits of its role and of the cluster.
 pub fn has_room_for_extension(
     state: &State,
     role: &RoleId,
@@ -37,6 +39,9 @@ pub fn has_room_for_extension(
     let is_unexpired =
         |token: TokenId| leases.token_extension(token).is_some_and(|until| until >= now);
     if leases.is_periodic(token) && is_unexpired(token) {
+        return true;
+    }
+    if leases.periodic_tokens(role).is_none_or(|tokens| tokens.len() < EXTENSIONS_RESERVED) {
         return true;
     }
     // An extension removes expired ones.

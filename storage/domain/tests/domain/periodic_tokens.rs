@@ -1,11 +1,13 @@
-//! The limit on the periodic tokens of one role.
+//! The limits on the periodic tokens of one role and of the cluster.
 
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::{evolve, execute};
 use conclave_domain::feature_level::VAULT_MIGRATION;
-use conclave_domain::lease::{EXTENSIONS_PER_ROLE_MAX, PERIOD_ANNOTATION};
+use conclave_domain::lease::{
+    EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, PERIOD_ANNOTATION,
+};
 use conclave_domain::lease_types::{LeaseCommand, TokenId};
 use conclave_domain::records::{Annotation, RequestId};
 use conclave_domain::state::State;
@@ -80,4 +82,19 @@ fn role_at_its_limit_waits_for_an_expiry_or_a_new_api_key_and_hinders_no_other()
     assert_eq!(fixture.counted(), 1);
     assert_eq!(fixture.state.leases().token_extension(TokenId([2; 16])), None);
     assert!(fixture.extends("host:busy", 4, 200, 1000));
+}
+
+#[test]
+fn role_keeps_its_reserved_extensions_when_others_have_filled_the_cluster() {
+    let mut fixture = Fixture::new();
+    for number in 1..=EXTENSIONS_MAX {
+        let token = TokenId(u128::try_from(number).unwrap().to_be_bytes());
+        fixture.state.put(&Row::TokenExtension(token, Timestamp(1000)));
+    }
+    let reserved = u8::try_from(EXTENSIONS_RESERVED).unwrap();
+    for token in 1..=reserved {
+        assert!(fixture.extends("host:calm", token, 0, 100), "{token}");
+    }
+    assert!(!fixture.extends("host:calm", reserved + 1, 0, 100));
+    assert!(fixture.extends("host:calm", 1, 50, 200));
 }
