@@ -3,7 +3,7 @@
 //! Each kind only proves who the caller is. The rules that follow are the same for all: the staleness
 //! limit, the [`Conditions`] on the role, and the directory's confirmation. Plain access tokens are
 //! exempt from key rotation and `restricted_to`, as in Conjur, and have a later staleness limit: they were
-//! checked when they were issued, and expire soon.
+//! checked when they were issued, and expire soon. Sessions and extended tokens do not, so their login must still be allowed.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use conclave_api_core::console::session::Session;
 use conclave_api_core::console::ways::{PASSWORD, ways_in, webservice};
 use conclave_api_core::credentials::access_token::{TokenError, VerifiedToken};
 use conclave_api_core::credentials::api_keys::{api_key_digest, matches_digest};
+use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
@@ -30,7 +31,7 @@ use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
-use super::attempt::{Attempt, Denied};
+use super::attempt::{Attempt, Denied, authorize_login};
 use super::ldap::LdapAuthenticator;
 
 const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
@@ -67,7 +68,14 @@ impl Verifier {
         }
         let (mut caller, basis) = match credential {
             Credential::Token { header, accepts_audience, account } => {
-                identify_token(call, state, header, *accepts_audience, account.as_ref())?
+                let (token, basis) =
+                    identify_token(call, state, header, *accepts_audience, account.as_ref())?;
+                if token.depends_on_extension(state) && !self.is_login_allowed(state, &token) {
+                    let reason = "the token was extended, and its login is no longer allowed";
+                    let denied = Denied::with_refusal(TokenError::Invalid.into(), reason);
+                    return Err(denied.for_role(&token.role));
+                }
+                (token, basis)
             }
             Credential::ApiKey { account, login, key } => identify_key(state, account, login, key)?,
             Credential::Password { account, login, password } => {
@@ -109,6 +117,23 @@ impl Verifier {
         check_token(call, version.view().state, header).ok().map(|token| token.role.clone())
     }
 
+    /// Whether the role could still log in as it did for this token. A token that names no source passes, because only
+    /// its leases can extend it, and they end.
+    pub fn is_login_allowed(&self, state: &State, token: &VerifiedToken) -> bool {
+        let Some(source) = &token.source else { return true };
+        let is_permitted = match source {
+            LoginSource::Key | LoginSource::Password(_) => true,
+            LoginSource::Authenticator(service, _) => self.may_use(state, &token.role, service),
+        };
+        is_permitted && source.is_current(state, &token.role)
+    }
+
+    /// Whether an authenticator is enabled, and the role may log in through it.
+    fn may_use(&self, state: &State, role: &RoleId, service: &ResourceId) -> bool {
+        names::is_enabled(&self.enabled.load(), state, service)
+            && authorize_login(state, role, service, None).is_ok()
+    }
+
     fn identify_session(
         &self,
         call: &RequestContext,
@@ -140,17 +165,17 @@ impl Verifier {
     ) -> bool {
         let (enabled, account) = (self.enabled.load(), role.account());
         let is_enabled = |service: &ResourceId| names::is_enabled(&enabled, state, service);
-        let may = |privilege, service: &ResourceId| is_allowed(state, role, privilege, service);
         let own = webservice(account, &session.way);
-        if own.is_some_and(|own| !is_enabled(&own) || !may("authenticate", &own)) {
+        if own.is_some_and(|own| !self.may_use(state, role, &own)) {
             return false;
         }
         let configured = &call.services.settings().console.log_in;
         let open = ways_in(state, account, configured, is_enabled);
         // Enabling a directory closes the other methods. Its administrators keep their sessions, so that
         // they can repair or disable it.
-        let administers =
-            |way: &String| webservice(account, way).is_some_and(|one| may("update", &one));
+        let administers = |way: &String| {
+            webservice(account, way).is_some_and(|one| is_allowed(state, role, "update", &one))
+        };
         session.is_new(call.now)
             || open.contains(&session.way)
             || configured.is_empty() && open.iter().all(administers)

@@ -167,7 +167,7 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/v1/auth/token/lookup-self", Token Read BestEffort, "authn" "show", "vault.token"
         => routes::vault::token::show),
     route!(POST "/v1/auth/token/renew-self", Token ExternalEffect BestEffort, "authn" "renew",
-        "vault.renew_token" => routes::vault::token::renew),
+        "vault.renew_token" => @logins routes::vault::token::renew),
     route!(POST "/v1/auth/token/create", Token Read, "authn" "create", "vault.create_token"
         => routes::vault::token::create),
     route!(POST "/v1/auth/token/revoke-self", Token Write, "authn" "revoke", "vault.revoke_token"

@@ -14,6 +14,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::harness::{Reply, TestServer, basic_header};
+use crate::mocks::issuer::keys;
 
 const ISSUER: &str = "
 - !policy
@@ -27,6 +28,12 @@ const POLICY: &str = "
 - !variable {id: data/dynamic/db/rw, annotations: {dynamic/issuer: shop, dynamic/role: rw, dynamic/ttl: 86400}}
 - !permit {role: !host web, privilege: execute, resource: !variable data/dynamic/db/rw}
 ";
+const JWT_VARIABLES: &str = "
+- !variable conjur/authn-jwt/ci/public-keys
+- !variable conjur/authn-jwt/ci/issuer
+- !host {id: web, annotations: {authn-jwt/ci/ns: prod}}
+";
+const WEBSERVICE: &str = "!webservice conjur/authn-jwt/ci";
 
 struct Fixture(TestServer);
 
@@ -58,6 +65,45 @@ impl Fixture {
     async fn log_in(&self) -> String {
         let body = json!({"role_id": "host/web", "secret_id": self.0.api_key("demo/host/web")});
         client_token(&self.post("", "approle/login", body).await)
+    }
+
+    /// Lets the host log in through `authn-jwt/ci`.
+    async fn with_jwt_service() -> Self {
+        let fixture = Self::new().await;
+        assert_eq!(fixture.update_policy(JWT_VARIABLES.into()).await, 201);
+        let public_keys = json!({"type": "jwks", "value": {"keys": [keys()[0].jwk()]}});
+        fixture.0.set_variable("conjur/authn-jwt/ci/public-keys", &public_keys.to_string()).await;
+        fixture.0.set_variable("conjur/authn-jwt/ci/issuer", "https://idp.example").await;
+        fixture.create_webservice().await;
+        fixture
+    }
+
+    async fn create_webservice(&self) {
+        assert_eq!(self.update_policy(format!("- {WEBSERVICE}")).await, 201);
+        self.change_privilege("permit").await;
+        self.set_enabled(true).await;
+    }
+
+    /// `statement` is `permit` or `deny`.
+    async fn change_privilege(&self, statement: &str) {
+        let text = format!(
+            "- !{statement} {{role: !host web, privilege: authenticate, resource: {WEBSERVICE}}}"
+        );
+        assert_eq!(self.update_policy(text).await, 201);
+    }
+
+    async fn set_enabled(&self, is_enabled: bool) {
+        let form = format!("enabled={is_enabled}");
+        let reply = self.0.send_as("demo/admin", &Method::PATCH, "/authn-jwt/ci/demo", form).await;
+        assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    }
+
+    async fn log_in_with_jwt(&self) -> String {
+        let now = self.0.clock.now().seconds();
+        let claims =
+            json!({"iss": "https://idp.example", "iat": now, "exp": now + 600, "ns": "prod"});
+        let body = json!({"role": "web", "jwt": keys()[0].token(&claims)});
+        client_token(&self.post("", "ci/login", body).await)
     }
 
     async fn child(&self, parent: &str, fields: Value) -> String {
@@ -385,5 +431,70 @@ async fn period_must_be_valid_and_applies_after_the_upgrade() {
     let token = fixture.log_in().await;
     assert_eq!(fixture.renew_after(400, &token).await, Some(200));
     fixture.0.propose(Actor::Node, Command::RaiseLevel { level: feature_level::VAULT_MIGRATION });
-    assert_eq!(fixture.renew_after(0, &token).await, Some(2_764_800));
+    // This token does not name its source.
+    assert_eq!(fixture.renew_after(0, &token).await, Some(200));
+    let token = fixture.log_in().await;
+    assert_eq!(fixture.renew_after(400, &token).await, Some(2_764_800));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_and_its_children_end_when_the_authenticator_no_longer_admits_the_role() {
+    for change in ["deny", "disable", "recreate"] {
+        let fixture = Fixture::with_jwt_service().await;
+        assert_eq!(fixture.set_period("100").await, 201);
+        let (extended, by_key) = (fixture.log_in_with_jwt().await, fixture.log_in().await);
+        for token in [&extended, &by_key] {
+            assert_eq!(fixture.renew_after(30, token).await, Some(100));
+        }
+        fixture.0.clock.advance(Duration::from_secs(45));
+        let child = fixture.child(&extended, json!({})).await;
+        let fresh = fixture.log_in_with_jwt().await;
+        assert_eq!(fixture.ttl(&child).await, Some(25));
+        match change {
+            "deny" => fixture.change_privilege("deny").await,
+            "disable" => fixture.set_enabled(false).await,
+            _ => {
+                let delete = format!("- !delete {{record: {WEBSERVICE}}}");
+                assert_eq!(fixture.update_policy(delete).await, 201);
+                assert_eq!(fixture.ttl(&extended).await, None);
+                fixture.create_webservice().await;
+                let new = fixture.log_in_with_jwt().await;
+                assert_eq!(fixture.renew_after(10, &new).await, Some(100));
+            }
+        }
+        assert_eq!(fixture.renew_after(0, &extended).await, None, "{change}");
+        assert_eq!(fixture.ttl(&child).await, None, "{change}");
+        let left = fixture.ttl(&fresh).await.unwrap();
+        assert_eq!(fixture.renew_after(20, &fresh).await, Some(left - 20), "{change}");
+        assert_eq!(fixture.renew_after(0, &by_key).await, Some(100), "{change}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_does_not_sustain_a_token_whose_login_is_no_longer_allowed() {
+    let fixture = Fixture::with_jwt_service().await;
+    let (extended, other) = (fixture.log_in_with_jwt().await, fixture.log_in_with_jwt().await);
+    fixture.lease(&extended).await;
+    fixture.lease(&other).await;
+    assert_eq!(fixture.renew_after(400, &extended).await, Some(600));
+    fixture.change_privilege("deny").await;
+    assert_eq!(fixture.renew_after(0, &extended).await, None);
+    assert_eq!(fixture.renew_after(0, &other).await, Some(200));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_ends_with_the_password_of_its_login() {
+    const PASSWORD: &str = "Correct-Horse-99-Battery";
+    let fixture = Fixture::new().await;
+    let periodic = "- !user {id: alice, annotations: {vault/token-period: 100}}";
+    assert_eq!(fixture.update_policy(periodic.into()).await, 201);
+    let headers = [("authorization", &*basic_header("alice", &fixture.0.api_key("demo/alice")))];
+    let path = "/authn/demo/password";
+    assert_eq!(fixture.0.send(&Method::PUT, path, &headers, PASSWORD).await.status, 204);
+    let login = fixture.post("", "userpass/login/alice", json!({"password": PASSWORD})).await;
+    let token = client_token(&login);
+    assert_eq!(fixture.renew_after(50, &token).await, Some(100));
+    let changed = fixture.0.send(&Method::PUT, path, &headers, "Another-Horse-77-Battery").await;
+    assert_eq!(changed.status, 204);
+    assert_eq!(fixture.renew_after(0, &token).await, None);
 }

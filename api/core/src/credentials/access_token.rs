@@ -10,6 +10,7 @@
 //! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
 //! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
 //! A token that was obtained with a secret ID has `"sid":"<accessor>"`, and so have its children.
+//! A Vault token and its children name their [`LoginSource`] in `"via"`, once all members know that claim.
 //! The tokens of a rehearsal have `"rehearsal":true`. It has the signing keys of its original, which refuses that claim.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
@@ -37,12 +38,15 @@ use http::StatusCode;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use crate::credentials::login_source::LoginSource;
 use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 12] =
-    ["inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents", "sid"];
+const CLAIMS: [&str; 13] = [
+    "inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents", "sid",
+    "via",
+];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
 /// Length of an RSA-2048 signature, in bytes.
@@ -113,6 +117,8 @@ pub struct VerifiedToken {
     pub parents: Option<Vec<SpentId>>,
     /// The secret ID of the login, whose revocation invalidates the token.
     pub secret_id: Option<Accessor>,
+    /// What the login through Vault's API was made with.
+    pub source: Option<LoginSource>,
 }
 
 /// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
@@ -142,6 +148,7 @@ impl VerifiedToken {
             revocation_id: None,
             parents: None,
             secret_id: None,
+            source: None,
         })
     }
 
@@ -166,6 +173,14 @@ impl VerifiedToken {
     pub fn extended_until(&self, state: &State) -> Option<i64> {
         let until = state.leases().token_extension(self.extension_id()?)?.seconds();
         (until > self.expires_at).then_some(until)
+    }
+
+    /// Whether the token of the login has been extended: this one, or the first that it descends from.
+    pub fn depends_on_extension(&self, state: &State) -> bool {
+        match self.parents.iter().flatten().next() {
+            Some(first) => state.leases().token_extension(TokenId(first.value)).is_some(),
+            None => self.expires_at > self.signed_expires_at,
+        }
     }
 
     /// Whether the role had this API key when the token was issued.
@@ -356,6 +371,8 @@ pub struct TokenRestrictions<'a> {
     pub parents: Option<&'a [SpentId]>,
     /// The secret ID of the login.
     pub secret_id: Option<Accessor>,
+    /// What the login through Vault's API was made with.
+    pub source: Option<&'a LoginSource>,
 }
 
 /// Header and payload as JSON, each padded to a multiple of three bytes.
@@ -389,6 +406,11 @@ pub fn header_and_payload(
     }
     if let Some(accessor) = bounds.secret_id {
         let _infallible = write!(payload, ",\"sid\":\"{accessor}\"");
+    }
+    if let Some(source) = bounds.source {
+        payload.push_str(",\"via\":\"");
+        escape(&source.to_string(), &mut payload);
+        payload.push('"');
     }
     for (at, range) in bounds.cidr.iter().enumerate() {
         let start = if at == 0 { ",\"cidr\":[" } else { "," };
@@ -485,6 +507,11 @@ pub fn parse_claims(
     let accessor =
         |claim: &Value| claim.as_str().and_then(Accessor::parse).ok_or(TokenError::Invalid);
     let secret_id = claims.get("sid").map(accessor).transpose()?;
+    let parse_source = |claim: &Value| {
+        let source = claim.as_str().and_then(|text| LoginSource::parse(&account, text));
+        source.ok_or(TokenError::Invalid)
+    };
+    let source = claims.get("via").map(parse_source).transpose()?;
     let time = |name| {
         claims.get(name).map(|value| value.as_i64().map(Timestamp).ok_or(TokenError::Invalid))
     };
@@ -506,6 +533,7 @@ pub fn parse_claims(
         revocation_id: None,
         parents,
         secret_id,
+        source,
     })
 }
 

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use conclave_api_core::authenticator_names::DEFAULT;
 use conclave_api_core::credentials::access_token::TokenRestrictions;
+use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
@@ -53,6 +54,7 @@ pub(super) async fn login(
     })?;
     let restrictions = TokenRestrictions {
         secret_id: registered.map(|key| key.accessor),
+        source: Some(&LoginSource::Key),
         ..TokenRestrictions::default()
     };
     let seconds = new_token::ttl_seconds(call);

@@ -5,6 +5,7 @@
 use axum::body::Body;
 use conclave_api_core::authenticator_names::{DEFAULT, LDAP, webservice};
 use conclave_api_core::credentials::access_token::TokenRestrictions;
+use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
@@ -65,7 +66,8 @@ pub(crate) async fn create(
         call.audit_reason = Some("the role does not match the host identified by the token".into());
         return Err(refused("invalid role or secret ID"));
     }
-    issue_token(call, &found).await
+    let source = source_of(call, &attempt)?;
+    issue_token(call, &found, &source).await
 }
 
 pub(crate) async fn create_with_password(
@@ -77,21 +79,27 @@ pub(crate) async fn create_with_password(
     let login = call.params.login.take().unwrap_or_default();
     let password = Fields::take(call).await?.password("password");
     let password = password.ok_or_else(|| refused("missing password"))?;
-    let found = if service == USERPASS || !is_directory(call, logins, &account, &service) {
+    let refusal = |error: ApiError| {
+        if is_for_now(&error) { error } else { refused("invalid username or password") }
+    };
+    let (role, source) = if service == USERPASS || !is_directory(call, logins, &account, &service) {
         let who = attempted_role(Some(&account), &login);
         call.audit_events.push(authn_event("login", DEFAULT, None, &who, ("logged in", "login")));
         set_audit_user_if_known(call, &who);
-        verify_password(call, logins, &account, login, password).await.map(|found| found.role)
+        let found = verify_password(call, logins, &account, login, password).await;
+        let role = found.map_err(refusal)?.role;
+        let source =
+            call.with_unauthenticated_view(|view| Ok(LoginSource::password(view.state, &role)))?;
+        (role, source)
     } else {
         call.body = Some(Body::from(into_wiped_bytes(password)));
         let (service, account, login) = (Some(service), Some(account), Some(login));
         let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login };
-        authenticate_attempt(call, logins, &attempt).await.map_err(explain_directory_error)
+        let found = authenticate_attempt(call, logins, &attempt).await;
+        let role = found.map_err(explain_directory_error).map_err(refusal)?;
+        (role, source_of(call, &attempt)?)
     };
-    let role = found.map_err(|error| {
-        if is_for_now(&error) { error } else { refused("invalid username or password") }
-    })?;
-    issue_token(call, &role).await
+    issue_token(call, &role, &source).await
 }
 
 /// The service ID of the request's authentication path.
@@ -115,15 +123,30 @@ fn is_directory(
             .is_some_and(|id| state.resource(&id).is_some() || logins.is_enabled(state, &id))
 }
 
+/// The authenticator that has accepted an attempt.
+pub(super) fn source_of(
+    call: &mut RequestContext,
+    attempt: &Attempt,
+) -> Result<LoginSource, ApiError> {
+    let (name, service) = (attempt.authenticator.as_str(), attempt.service.as_deref());
+    let id = attempt.account.as_ref().and_then(|account| webservice(account, name, service));
+    call.with_unauthenticated_view(|view| {
+        let source = id.and_then(|id| LoginSource::authenticator(view.state, &id));
+        source.ok_or(ApiError::UNAUTHENTICATED)
+    })
+}
+
 /// Responds with a token, whose lifetime the authenticator may have limited.
 pub(super) async fn issue_token(
     call: &mut RequestContext,
     role: &RoleId,
+    source: &LoginSource,
 ) -> Result<ApiResponse, ApiError> {
     let limit = call.token_lifetime_seconds.map_or(i64::MAX, i64::from);
     let seconds = new_token::ttl_seconds(call).min(limit);
     let groups = std::mem::take(&mut call.token_groups);
-    let restrictions = TokenRestrictions { groups: &groups, ..Default::default() };
+    let restrictions =
+        TokenRestrictions { groups: &groups, source: Some(source), ..Default::default() };
     new_token::issue(call, role, seconds, restrictions).await
 }
 

@@ -6,6 +6,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::digest::{hex, sha256};
+use conclave_domain::feature_level::VAULT_MIGRATION;
 use conclave_domain::id::RoleId;
 use conclave_domain::lease::{PERIOD_ANNOTATION, token_period};
 use conclave_domain::state::State;
@@ -62,7 +63,9 @@ pub(super) async fn issue(
     fill_random(&mut random)?;
     let id = token_id(&hex(&random), credential);
     let (provenance, audience) = (Provenance::of(state, role), Some((AUDIENCE, id.as_str())));
-    let restrictions = TokenRestrictions { provenance, audience, ..restrictions };
+    // Members of earlier releases refuse a token with this claim.
+    let source = restrictions.source.filter(|_| state.feature_level() >= VAULT_MIGRATION);
+    let restrictions = TokenRestrictions { provenance, audience, source, ..restrictions };
     let (cipher, key) = (call.services.cipher()?, &account.signing_key);
     let life = (call.now.seconds(), call.now.seconds() + seconds);
     let token =

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::body::{Fields, Frame, refused};
 use super::caller::{account, is_for_now};
-use super::login::{issue_token, service_id};
+use super::login::{issue_token, service_id, source_of};
 use crate::routes::authn::authenticate::authenticate_attempt;
 
 const OIDC: &str = "authn-oidc";
@@ -70,5 +70,6 @@ pub(crate) async fn callback(
             refused("the OIDC login failed; the audit trail records the reason")
         }
     })?;
-    issue_token(call, &role).await
+    let source = source_of(call, &attempt)?;
+    issue_token(call, &role, &source).await
 }

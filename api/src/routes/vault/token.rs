@@ -5,6 +5,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
+use conclave_authn::Registry;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::lease::{EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, has_room_for_extension};
@@ -29,11 +30,13 @@ fn expires_at(caller: &VerifiedToken) -> Option<i64> {
     caller.revocation_id.is_some().then_some(caller.expires_at)
 }
 
-/// The period of the caller's token, in seconds.
+/// The period of the caller's token, in seconds. A token that names no source has none, or it could outlive that
+/// source forever.
 fn period(call: &mut RequestContext) -> Result<Option<i64>, ApiError> {
     call.with_view(|view, caller| {
         Ok(caller
             .extension_id()
+            .filter(|_| caller.source.is_some())
             .and_then(|_| new_token::period(view.state, &caller.role, &caller.groups)))
     })
 }
@@ -98,17 +101,21 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         groups: &parent.groups,
         parents: Some(&parents),
         secret_id: parent.secret_id,
+        source: parent.source.as_ref(),
         ..TokenRestrictions::default()
     };
     new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await
 }
 
 /// Extends the token if it is periodic or its leases need it, and returns the time that is left.
-pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn renew(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
     // No field is read, so `increment` is reported as ignored.
     Fields::take(call).await?;
     let caller = call.caller()?.clone();
-    extend(call, &caller).await?;
+    extend(call, logins, &caller).await?;
     let extended = call.with_view(|view, caller| Ok(caller.extended_until(view.state)))?;
     // Agents look again after the time that they are told, also at a token that does not end.
     let ends = extended.or(expires_at(&caller));
@@ -118,7 +125,11 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
 }
 
 /// Writes to the log only if an extension is due, so that other renewals need no leader.
-async fn extend(call: &mut RequestContext, caller: &VerifiedToken) -> Result<(), ApiError> {
+async fn extend(
+    call: &mut RequestContext,
+    logins: &Registry,
+    caller: &VerifiedToken,
+) -> Result<(), ApiError> {
     let Some(token) = caller.extension_id() else { return Ok(()) };
     let Some(ttl) = due_ttl(call, caller, token)? else { return Ok(()) };
     let now = call.now;
@@ -128,7 +139,12 @@ async fn extend(call: &mut RequestContext, caller: &VerifiedToken) -> Result<(),
     }
     // The log does not see the credential, so it is checked on a confirmed view, as for any write.
     call.write_barrier().await?;
-    call.with_view(|_, _| Ok(()))?;
+    if !call.with_view(|view, _| Ok(logins.verifier.is_login_allowed(view.state, caller)))? {
+        call.warn(
+            "the token was not extended because the login that returned it is no longer allowed; log in again",
+        );
+        return Ok(());
+    }
     let until = Timestamp((now.seconds() + ttl) * 1000);
     let command = LeaseCommand::ExtendToken { token, until };
     let command = Command::Lease { now: call.services.lease_port()?.now(), command };
