@@ -3,7 +3,8 @@
 //! Each kind only proves who the caller is. The rules that follow are the same for all: the staleness
 //! limit, the [`Conditions`] on the role, and the directory's confirmation. Plain access tokens are
 //! exempt from key rotation and `restricted_to`, as in Conjur, and have a later staleness limit: they were
-//! checked when they were issued, and expire soon. Sessions and extended tokens do not, so their login must still be allowed.
+//! checked when they were issued, and expire soon. Sessions and long-lived tokens do not, so their login must still
+//! be allowed.
 
 use std::sync::Arc;
 
@@ -70,8 +71,9 @@ impl Verifier {
             Credential::Token { header, accepts_audience, account } => {
                 let (token, basis) =
                     identify_token(call, state, header, *accepts_audience, account.as_ref())?;
-                if token.depends_on_extension(state) && !self.is_login_allowed(state, &token) {
-                    let reason = "the token was extended, and its login is no longer allowed";
+                let usual = call.services.settings().vault_token_seconds.into();
+                if token.is_long_lived(state, usual) && !self.is_login_allowed(state, &token) {
+                    let reason = "the login that returned the token is no longer allowed";
                     let denied = Denied::with_refusal(TokenError::Invalid.into(), reason);
                     return Err(denied.for_role(&token.role));
                 }

@@ -471,6 +471,16 @@ async fn periodic_token_and_its_children_end_when_the_authenticator_no_longer_ad
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_first_period_ends_when_the_login_is_no_longer_allowed() {
+    let fixture = Fixture::with_jwt_service().await;
+    assert_eq!(fixture.set_period("86400").await, 201);
+    let token = fixture.log_in_with_jwt().await;
+    assert_eq!(fixture.ttl(&token).await, Some(86400));
+    fixture.change_privilege("deny").await;
+    assert_eq!(fixture.ttl(&token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_does_not_sustain_a_token_whose_login_is_no_longer_allowed() {
     let fixture = Fixture::with_jwt_service().await;
     let (extended, other) = (fixture.log_in_with_jwt().await, fixture.log_in_with_jwt().await);
