@@ -6,6 +6,7 @@ use crate::budget::{Budget, Exhausted};
 use crate::effect::{Effect, RowKey};
 use crate::event::Event;
 use crate::evolve::evolve;
+use crate::folder::covers;
 use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::{self, Subject};
 use crate::state::{Handle, Slot, State};
@@ -191,7 +192,13 @@ impl<'a> Holders<'a> {
         let direct = self.states.map(|state| {
             grants_on(state, state.find(resource).map(|handle| state.slot(handle)).into_iter())
         });
-        let inherited = self.states.map(|state| grants_on(state, state.folders_above(resource)));
+        // A permit on the keys of a folder must not hide a new one on the whole folder.
+        let inherited = self.states.map(|state| {
+            grants_on(
+                state,
+                state.folders_above(resource).filter(|slot| covers(&slot.id, resource)),
+            )
+        });
         self.steps += inherited[0].len() + inherited[1].len();
         for (role, _) in direct.iter().chain(&inherited).flatten() {
             if self.steps > STEPS_MAX {

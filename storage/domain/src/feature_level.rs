@@ -13,7 +13,8 @@
 
 use crate::command::{Actor, Command, Envelope};
 use crate::event::Event;
-use crate::id::ResourceKind;
+use crate::folder_scope::Scope;
+use crate::id::{ResourceId, ResourceKind};
 use crate::kv_types::KvCommand;
 use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
@@ -96,7 +97,7 @@ pub const REVOCATION: u32 = 17;
 /// decode the ID of a folder.
 pub const FOLDERS: u32 = 18;
 
-/// KV versions can be deleted and restored as in Vault, and hosts can have secret IDs.
+/// KV versions can be deleted and restored as in Vault, hosts can have secret IDs, and folders can have a scope.
 pub const VAULT_MIGRATION: u32 = 19;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
@@ -113,10 +114,8 @@ pub fn required_level(envelope: &Envelope) -> u32 {
             (&envelope.body, 0)
         };
     of_wrapper.max(match (command, &envelope.actor) {
-        (Command::LoadPolicy { changes, .. } | Command::ChangeAccount { changes, .. }, _)
-            if changes.iter().any(changes_folder_permit) =>
-        {
-            FOLDERS
+        (Command::LoadPolicy { changes, .. } | Command::ChangeAccount { changes, .. }, _) => {
+            changes.iter().map(of_change).max().unwrap_or(0)
         }
         (Command::IssueJoinToken { token, .. }, _) if !token.cidr.is_empty() => JOIN_TOKEN_CIDRS,
         (Command::CreateHostFactoryTokens { uses: Some(_), .. }, _) => LIMITED_USE_TOKENS,
@@ -158,12 +157,23 @@ pub fn required_level(envelope: &Envelope) -> u32 {
     })
 }
 
-fn changes_folder_permit(change: &Event) -> bool {
-    matches!(
-        change,
-        Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key }
-            if key.resource.kind() == ResourceKind::Folder
-    )
+/// The feature level from which a resource can have permits.
+pub fn of_permit_on(resource: &ResourceId) -> u32 {
+    if resource.kind() != ResourceKind::Folder {
+        0
+    } else if resource.scope() == Scope::Whole {
+        FOLDERS
+    } else {
+        VAULT_MIGRATION
+    }
+}
+
+fn of_change(change: &Event) -> u32 {
+    if let Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key } = change {
+        of_permit_on(&key.resource)
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ fn by_path(write: &FolderWrite) -> Result<BTreeMap<KvPath, Vec<Change<'_>>>, Rej
         return Err(Rejection::Invalid(reason::too_many_secrets(values.len(), KEYS_MAX)));
     }
     let not_found = || Rejection::NotFound { resource: folder.clone() };
-    if folder::parse(folder.account(), folder.identifier()).as_ref() != Ok(folder) {
+    if folder::parse_plain(folder.account(), folder.identifier()).as_ref() != Ok(folder) {
         return Err(not_found());
     }
     let mut paths = BTreeMap::<_, Vec<_>>::new();

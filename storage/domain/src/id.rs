@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::folder_scope::Scope;
+
 /// Longest identifier, in bytes. Limits the size of database keys and messages.
 pub const IDENTIFIER_BYTES_MAX: usize = 4096;
 /// Longest account name, in bytes.
@@ -328,16 +330,55 @@ impl Id {
         Self { account: self.account.clone(), kind, identifier: prefix.into() }
     }
 
+    /// The identifier without the suffix of a folder's scope.
+    pub fn path(&self) -> &str {
+        self.split_scope().0
+    }
+
+    /// The part of a folder that this id names; the whole for other kinds.
+    pub fn scope(&self) -> Scope {
+        self.split_scope().1
+    }
+
+    fn split_scope(&self) -> (&str, Scope) {
+        if self.kind == ResourceKind::Folder {
+            Scope::split(&self.identifier)
+        } else {
+            (self.identifier(), Scope::Whole)
+        }
+    }
+
+    /// A part of the folder at a path in the same account. It is meant for lookups, and can exceed the length limit.
+    pub(crate) fn folder_at(&self, path: &str, scope: Scope) -> Self {
+        // Records can have `.` segments. Such a path is a subfolder without permits, and must not pass for a scope.
+        let guard = if Scope::split(path).1 == Scope::Whole { "" } else { "/" };
+        let identifier = [path, guard, scope.suffix()].concat().into();
+        Self { account: self.account.clone(), kind: ResourceKind::Folder, identifier }
+    }
+
+    /// The other folders whose permits apply to a variable or folder, nearest first. A whole folder stands for its
+    /// own keys here.
+    pub(crate) fn inherits_from(&self) -> impl Iterator<Item = (&str, Scope)> {
+        let (path, scope) = self.split_scope();
+        let is_folder = self.kind == ResourceKind::Folder;
+        let other = if scope == Scope::Whole { Scope::Keys } else { Scope::Whole };
+        let above = self.paths_above().enumerate().flat_map(move |(distance, path)| {
+            let part = if distance == 0 && !is_folder { Scope::Keys } else { Scope::Subfolders };
+            [(path, part), (path, Scope::Whole)]
+        });
+        is_folder.then_some((path, other)).into_iter().chain(above)
+    }
+
     /// The paths of the folders strictly above a variable or folder, nearest first.
     pub(crate) fn paths_above(&self) -> impl Iterator<Item = &str> {
         let inherits = matches!(self.kind, ResourceKind::Variable | ResourceKind::Folder);
-        let path = if inherits { self.identifier() } else { "" };
+        let path = if inherits { self.path() } else { "" };
         path.rmatch_indices('/').map(move |(end, _)| &path[..end]).filter(|path| !path.is_empty())
     }
 
     /// The policies other than root that would be at or above a folder, nearest first.
     pub(crate) fn policies_from_here(&self) -> impl Iterator<Item = Self> {
-        let paths = std::iter::once(self.identifier()).chain(self.paths_above());
+        let paths = std::iter::once(self.path()).chain(self.paths_above());
         paths.map(|path| self.at_prefix(ResourceKind::Policy, path))
     }
 

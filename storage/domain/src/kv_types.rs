@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::folder_scope::Scope;
 use crate::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
 use crate::records::{Fingerprint, NewValue, Version};
 use crate::time::Timestamp;
@@ -38,7 +39,7 @@ impl KvPath {
 
     /// The folder whose permits apply to its keys.
     pub fn folder(&self) -> ResourceId {
-        self.0.at_prefix(ResourceKind::Folder, self.as_str())
+        self.0.folder_at(self.as_str(), Scope::Whole)
     }
 
     /// The variable of a key.

@@ -29,6 +29,7 @@ pub mod event;
 pub mod evolve;
 pub mod feature_level;
 pub mod folder;
+pub mod folder_scope;
 pub mod folder_write;
 pub mod host_factory;
 pub mod id;

@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use crate::folder_scope::Scope;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::records::{PermissionKey, Resource};
 use crate::state::{Handle, RoleClosure, Slot, State};
@@ -169,6 +170,18 @@ pub fn is_allowed<'a>(
     AccessCheck::new(state, subject.into(), resource).is_some_and(|sight| sight.allows(privilege))
 }
 
+/// Whether a role has a privilege on everything in a folder: on its keys, and on all of its subfolders.
+pub fn is_allowed_throughout(
+    state: &State,
+    subject: Subject<'_>,
+    privilege: &str,
+    folder: &ResourceId,
+) -> bool {
+    [Scope::Keys, Scope::Subfolders]
+        .into_iter()
+        .all(|scope| is_allowed(state, subject, privilege, &folder.folder_at(folder.path(), scope)))
+}
+
 /// Whether a role may know that a resource exists.
 pub fn is_visible<'a>(
     state: &State,
@@ -195,7 +208,7 @@ pub fn folder_permit(
 /// Resources that a role sees, of one account or all, of one kind or all, sorted by id. Folders are not listed.
 ///
 /// If few resources are reachable from the role, they are collected and sorted. Otherwise all
-/// resources are filtered lazily. The variables of folders are always read lazily.
+/// resources are filtered lazily. The variables of folders are read lazily, except those of `PATH/.`.
 pub fn visible_resources<'a, 's>(
     state: &'a State,
     subject: impl Into<Subject<'s>>,
@@ -219,23 +232,30 @@ pub fn visible_resources<'a, 's>(
         if account.is_some_and(|account| id.account() != account) {
             continue;
         }
-        if id.kind() == ResourceKind::Folder {
+        if id.scope() == Scope::Keys {
+            // They can lie between the variables of other folders.
+            if is_wanted(ResourceKind::Variable) {
+                found.extend(state.variables_in(id));
+            }
+        } else if id.kind() == ResourceKind::Folder {
             folders.extend(is_wanted(ResourceKind::Variable).then_some(id));
         } else if is_wanted(id.kind()) {
             found.extend(state.resource_row(handle));
         }
     }
     found.sort_unstable_by_key(|(id, _)| *id);
+    found.dedup_by_key(|(id, _)| *id);
     let inherited = outermost(folders).into_iter().flat_map(|folder| state.variables_in(folder));
     Box::new(merged(found.into_iter(), inherited))
 }
 
 /// The folders that are not below another one, in the order of their variables: `a-b/x` comes before `a/x`.
 fn outermost(mut folders: Vec<&ResourceId>) -> Vec<&ResourceId> {
-    folders.sort_by_cached_key(|id| (id.account().clone(), [id.identifier(), "/"].concat()));
+    folders.sort_by_cached_key(|id| (id.account().clone(), [id.path(), "/"].concat(), id.scope()));
     folders.dedup_by(|inner, outer| {
         inner.account() == outer.account()
-            && inner.paths_above().any(|path| path == outer.identifier())
+            && (inner.path() == outer.path()
+                || inner.paths_above().any(|path| path == outer.path()))
     });
     folders
 }
@@ -296,7 +316,7 @@ pub fn few_folder_prefixes<'a>(
     let prefixes = roles.reachable(state).filter_map(|handle| {
         let id = &state.slot(handle).id;
         let is_policy = id.kind() == ResourceKind::Policy;
-        let prefix = if is_policy && id.identifier() == "root" { "" } else { id.identifier() };
+        let prefix = if is_policy && id.identifier() == "root" { "" } else { id.path() };
         (is_policy || id.kind() == ResourceKind::Folder).then_some(prefix)
     });
     Some(prefixes.collect())

@@ -75,7 +75,7 @@ impl Journal<'_> {
         mut visit: impl FnMut(LogIndex, Delta) -> Visited,
     ) -> Result<(), StorageError> {
         let ids = access_to.map(|id| {
-            folder::ancestors(id).map(String::from).chain([id.to_text()]).collect::<Vec<_>>()
+            folder::inherited_from(id).map(String::from).chain([id.to_text()]).collect::<Vec<_>>()
         });
         let is_wanted = |key: &[u8]| {
             let (Some(ids), Some((table, rest))) = (&ids, key.split_first()) else { return true };

@@ -1,7 +1,7 @@
 //! Checks what a plan does with folders, which are paths and must never become records.
 
 use crate::event::Event;
-use crate::feature_level::FOLDERS;
+use crate::feature_level::of_permit_on;
 use crate::folder;
 use crate::id::{Id, ResourceId, ResourceKind};
 use crate::outcome::reason::{self, Reason};
@@ -31,10 +31,11 @@ pub(super) fn check_change(
     if !is_folder(&about) || !matches!(change, Event::PermissionAdded { .. }) {
         return Ok(());
     }
-    if state.feature_level() < FOLDERS {
-        return Err(reason::folder_below_level(FOLDERS));
+    let level = of_permit_on(about);
+    if state.feature_level() < level {
+        return Err(reason::folder_below_level(level));
     }
-    if !folder::is_valid_path(about.identifier()) {
+    if !folder::is_valid_path(about.path()) {
         return Err(reason::folder_path_invalid(about));
     }
     match branch.filter(|branch| !folder::is_in_branch(about, branch)) {

@@ -3,8 +3,8 @@
 use super::delta::{Delta, RowChange};
 use super::rows::{declaring_policy, subject};
 use crate::effect::{Row, RowKey};
-use crate::folder::ancestors;
 use crate::id::{Id, ResourceId, ResourceKind, RoleId};
+use crate::kv_types::KvPath;
 use crate::records::PermissionKey;
 use crate::state::State;
 
@@ -28,7 +28,7 @@ pub(super) fn of_row(delta: &Delta, row: &Row) -> Vec<Id> {
         key.privilege == "update" && change.rows().all(|row| declaring_policy(row).is_none())
     });
     let roles = owner.into_iter().chain(writers.map(|(key, _)| &key.role));
-    ancestors(id).take(1).chain(roles.cloned()).collect()
+    KvPath::of(id).map(|(path, _)| path.folder()).into_iter().chain(roles.cloned()).collect()
 }
 
 /// The roles with a permit to update the variables of a folder.

@@ -487,7 +487,7 @@ impl<'a> Planner<'a> {
         let variables = self.plan.restored.iter().filter_map(|attachment| {
             if let Attachment::Value(id, _) = attachment { Some(id) } else { None }
         });
-        let folders: BTreeSet<_> = variables.flat_map(folder::ancestors).collect();
+        let folders: BTreeSet<_> = variables.flat_map(folder::inherited_from).collect();
         let rows = folders.iter().flat_map(|folder| self.next.permissions(folder));
         rows.filter(|(_, row)| authorize(self.current, actor, row.policy.clone()).is_ok())
             .map(|(key, _)| RowKey::Permission(key))

@@ -11,7 +11,7 @@ use crate::issuer::DYNAMIC_PREFIX;
 use crate::kv_types::KvPath;
 use crate::outcome::{Rejection, reason};
 use crate::pki::records::CaId;
-use crate::rbac::{Subject, admin_role, is_allowed};
+use crate::rbac::{Subject, admin_role, is_allowed, is_allowed_throughout};
 use crate::records::{Fingerprint, NewValue, Version};
 use crate::state::{CERTIFICATE_ANNOTATION, State};
 
@@ -55,7 +55,8 @@ pub fn may_write_metadata(state: &State, subject: Subject<'_>, path: &KvPath) ->
 
 /// Whether a subject may change the settings of the mount that has this path.
 pub fn may_configure(state: &State, subject: Subject<'_>, mount: &KvPath) -> bool {
-    let on_folder = |privilege: &str| is_allowed(state, subject, privilege, &mount.folder());
+    let on_folder =
+        |privilege: &str| is_allowed_throughout(state, subject, privilege, &mount.folder());
     mount_policy(state, mount).is_some_and(|policy| is_allowed(state, subject, "update", &policy))
         || on_folder("create") && on_folder("update")
 }

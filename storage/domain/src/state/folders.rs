@@ -3,7 +3,8 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{Handle, Slot, State, sorted};
+use super::{Folders, Handle, Slot, State, sorted};
+use crate::folder_scope::Scope;
 use crate::id::{AccountName, ResourceId, ResourceKind};
 use crate::persistent::InlineMap;
 use crate::records::{Permission, PermissionKey, Resource};
@@ -11,7 +12,7 @@ use crate::records::{Permission, PermissionKey, Resource};
 type ByPath = InlineMap<Arc<str>, Handle>;
 
 impl State {
-    /// The permission rows on the folders above a variable or folder, nearest first. The variable need not exist.
+    /// The permission rows on [`Self::folders_over`]. The variable need not exist.
     pub fn inherited_permissions(&self, id: &ResourceId) -> Vec<(PermissionKey, Permission)> {
         let rows = self.folders_above(id).flat_map(|slot| {
             sorted(slot.permissions.iter().map(|grant| self.permission_row(slot, grant)))
@@ -19,23 +20,27 @@ impl State {
         rows.collect()
     }
 
-    /// The variables below a folder, at any depth, sorted.
+    /// The variables that a folder covers, sorted.
     pub fn variables_in<'a>(
         &'a self,
         folder: &ResourceId,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> + use<'a> {
         let kinds = self.resources.get(folder.account());
         let variables = kinds.map(|kinds| &kinds[ResourceKind::Variable as usize]);
-        below(variables, folder).filter_map(|handle| self.resource_row(handle))
+        below(variables, folder.path(), folder.scope())
+            .filter_map(|handle| self.resource_row(handle))
     }
 
-    /// The folders strictly below a folder that have permits, sorted.
+    /// The smaller folders inside a folder that have permits, sorted. A plain folder contains its two scopes.
     pub fn folders_in<'a>(
         &'a self,
         folder: &ResourceId,
     ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
         let by_path = self.folders.get(folder.account()).map(|folders| &folders.by_path);
-        below(by_path, folder).map(|handle| &self.slots[handle].id)
+        let (scope, length) = (folder.scope(), folder.path().len());
+        let all = below(by_path.filter(|_| scope != Scope::Keys), folder.path(), Scope::Whole);
+        all.map(|handle| &self.slots[handle].id)
+            .filter(move |id| scope == Scope::Whole || id.path().len() > length)
     }
 
     /// The folders of an account that have permits, sorted.
@@ -48,41 +53,86 @@ impl State {
         entries.map(|(_, handle)| &self.slots[*handle].id)
     }
 
-    /// The slots of the folders above a variable or folder that have permits, nearest first. Does not allocate.
+    /// The other folders whose permits apply to a variable or folder, nearest first. Only those that have permits.
+    pub fn folders_over(&self, id: &ResourceId) -> impl Iterator<Item = &ResourceId> {
+        self.folders_above(id).map(|slot| &slot.id)
+    }
+
+    /// The slots of [`Self::folders_over`]. Does not allocate.
     pub(crate) fn folders_above(&self, id: &ResourceId) -> impl Iterator<Item = &Slot> {
         let folders = self.folders.get(id.account()).into_iter();
-        let paths = folders.flat_map(move |folders| {
-            id.paths_above().filter(move |path| path.len() <= folders.length_max)
+        let handles = folders.flat_map(move |folders| {
+            let parts =
+                id.inherits_from().filter(move |(path, _)| path.len() <= folders.length_max);
+            parts.filter_map(move |(path, scope)| match scope {
+                // The path of a variable can look like a scope.
+                Scope::Whole => self
+                    .slots
+                    .find_parts(id.account(), ResourceKind::Folder, path)
+                    .filter(|_| Scope::split(path).1 == Scope::Whole),
+                Scope::Keys => folders.keys.get(path).copied(),
+                Scope::Subfolders => folders.subfolders.get(path).copied(),
+            })
         });
-        paths
-            .filter_map(move |path| self.slots.find_parts(id.account(), ResourceKind::Folder, path))
-            .map(move |handle| &self.slots[handle])
+        handles.map(move |handle| &self.slots[handle])
     }
 
     pub(super) fn index_folder(&mut self, folder: Handle) {
         let id = &self.slots[folder].id;
         let folders = self.folders.get_or_default(id.account().clone());
         folders.by_path.insert(id.shared_identifier(), folder);
+        if let Some(scoped) = of_scope(folders, id.scope()) {
+            scoped.insert(Arc::from(id.path()), folder);
+        }
         folders.length_max = folders.length_max.max(id.identifier().len());
     }
 
     pub(super) fn unindex_folder(&mut self, id: &ResourceId) {
         let Some(folders) = self.folders.get_mut(id.account()) else { return };
         folders.by_path.remove(&id.shared_identifier());
+        if let Some(scoped) = of_scope(folders, id.scope()) {
+            scoped.remove(&Arc::from(id.path()));
+        }
         if folders.by_path.is_empty() {
             self.folders.remove(id.account());
         }
     }
 }
 
+fn of_scope(folders: &mut Folders, scope: Scope) -> Option<&mut ByPath> {
+    match scope {
+        Scope::Whole => None,
+        Scope::Keys => Some(&mut folders.keys),
+        Scope::Subfolders => Some(&mut folders.subfolders),
+    }
+}
+
+/// The entries below a path that are in a scope. [`Scope::Keys`] skips over subfolders, so their size does not matter.
 fn below<'a>(
     by_path: Option<&'a ByPath>,
-    folder: &ResourceId,
+    path: &str,
+    scope: Scope,
 ) -> impl Iterator<Item = Handle> + use<'a> {
     // `0` is the character after `/`.
-    let [first, end] =
-        ["/", "0"].map(|last| Arc::<str>::from([folder.identifier(), last].concat()));
-    let range = (Bound::Included(first), Bound::Excluded(end));
-    let entries = by_path.map(|by_path| by_path.range::<Arc<str>>(range));
-    entries.into_iter().flatten().map(|(_, handle)| *handle)
+    let [first, end] = ["/", "0"].map(|last| Arc::<str>::from([path, last].concat()));
+    let start = first.len();
+    let from = move |first: Arc<str>| {
+        let range = (Bound::Included(first), Bound::Excluded(Arc::clone(&end)));
+        by_path.map(|by_path| by_path.range::<Arc<str>>(range))
+    };
+    let mut entries = from(first);
+    std::iter::from_fn(move || {
+        loop {
+            let (id, handle) = entries.as_mut()?.next()?;
+            match (scope, id[start..].find('/')) {
+                (Scope::Keys, Some(slash)) => {
+                    entries = from(Arc::from([&id[..start + slash], "0"].concat()));
+                }
+                (Scope::Subfolders, None) => {}
+                (Scope::Whole, _) | (Scope::Keys, None) | (Scope::Subfolders, Some(_)) => {
+                    return Some(*handle);
+                }
+            }
+        }
+    })
 }

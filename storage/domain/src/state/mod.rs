@@ -64,6 +64,10 @@ pub const KV_DELETION_ANNOTATION: &str = "kv/deletion";
 #[derive(Debug, Default, Clone)]
 struct Folders {
     by_path: InlineMap<Arc<str>, Handle>,
+    /// The folders `PATH/.` again, by `PATH`, so that a check need not build their IDs.
+    keys: InlineMap<Arc<str>, Handle>,
+    /// The same for `PATH/./*`.
+    subfolders: InlineMap<Arc<str>, Handle>,
     /// No path is longer. Saves a very deep ID from hashing each of its prefixes.
     length_max: usize,
 }
