@@ -238,7 +238,7 @@ impl<'a> Past<'a> {
         };
         id.account() == self.account
             && (is_within(id.identifier(), prefix)
-                || id.kind() == ResourceKind::Folder && is_within(prefix, id.identifier()))
+                || id.kind() == ResourceKind::Folder && is_within(prefix, id.path()))
     }
 
     /// Also ends a scan when the budget is exhausted, so check the budget again after the scan.

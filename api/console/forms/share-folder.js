@@ -4,7 +4,7 @@ import { link } from '../lib/address.js';
 import { get, part, useAction, useLoaded } from '../lib/api.js';
 import { notice } from '../lib/folders.js';
 import { Field, FormDialog, NOTHING_PICKED, Picker, useDraft } from '../lib/form.js';
-import { IdLink, Tag, shown, soft, split, table, useFirst } from '../lib/parts.js';
+import { IdLink, Tag, folderText, scopedFolderLink, shown, soft, split, table, useFirst } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
 import { account } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
@@ -59,7 +59,7 @@ function Permits({ folder, revoke }) {
     return [
       h(IdLink, { id: role }),
       h(Tag, { tone: 'plain' }, LEVELS[privileges.join(' ')] ?? privileges.join(', ')),
-      source === folder.id ? 'This folder' : html`<a href=${link('folder', split(source)[1])}>${split(source)[1]}/</a>`,
+      source === folder.id ? 'This folder' : html`<a href=${scopedFolderLink(split(source)[1])}>${folderText(split(source)[1])}</a>`,
       source === folder.id ? (revocable(folder, role).length ? button : soft('Managed in another policy')) : soft('Inherited'),
     ];
   }

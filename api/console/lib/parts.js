@@ -140,16 +140,26 @@ export function split(id) {
 }
 
 /** Not a link, because the resource may not exist. @param {string} id */
-export const plainId = (id) => `${split(id).join(' ')}${split(id)[0] === 'folder' ? '/' : ''}`;
+export const plainId = (id) => (split(id)[0] === 'folder' ? `folder ${folderText(split(id)[1])}` : split(id).join(' '));
+
+/** The page of a folder, whose ID can end with a scope. @param {string} name */
+export const scopedFolderLink = (name) => link('folder', name.replace(/\/\.(\/\*)?$/, ''));
+
+/** A scope is explained, because its notation is not obvious. @param {string} name */
+export function folderText(name) {
+  if (name.endsWith('/./*')) return `${name.slice(0, -3)} (subfolders only)`;
+  return name.endsWith('/.') ? `${name.slice(0, -1)} (without subfolders)` : `${name}/`;
+}
 
 /** @param {{id: string}} props */
 export function IdLink({ id }) {
   const [kind, name] = split(id);
   if (kind && !id.startsWith(`${account.value}:`)) return html`<span class="id">${id}</span>`;
   const isIdentity = ['user', 'host', 'group', 'layer'].includes(kind);
-  const page = { policy: 'policy', variable: 'secret', folder: 'folder' }[kind];
-  const to = isIdentity ? link('identity', `${kind}/${name}`) : page && link(page, name);
-  const text = kind === 'folder' ? `${name}/` : name;
+  const page = { policy: 'policy', variable: 'secret' }[kind];
+  const other = kind === 'folder' ? scopedFolderLink(name) : page && link(page, name);
+  const to = isIdentity ? link('identity', `${kind}/${name}`) : other;
+  const text = kind === 'folder' ? folderText(name) : name;
   return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to ? html`<a href=${to}>${text}</a>` : text}</span>`;
 }
 

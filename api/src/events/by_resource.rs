@@ -74,7 +74,7 @@ impl ByResource {
     /// Includes all resources that an ID in a filter selects.
     pub(super) fn named_by(&self, id: &ResourceId) -> &[Group] {
         if id.kind() == ResourceKind::Folder {
-            return self.starting_with(id.account(), id.identifier());
+            return self.starting_with(id.account(), id.path());
         }
         self.find(id).map(std::slice::from_ref).unwrap_or_default()
     }

@@ -95,6 +95,6 @@ fn folder_grantees(state: &State, delta: &Delta) -> impl Iterator<Item = RoleId>
         let RowKey::Resource(id) = &change.key else { return None };
         change.after.is_none().then_some(id)
     });
-    let folders: BTreeSet<ResourceId> = deleted.flat_map(folder::ancestors).collect();
+    let folders: BTreeSet<ResourceId> = deleted.flat_map(folder::inherited_from).collect();
     folders.into_iter().flat_map(|folder| state.permissions(&folder)).map(|(key, _)| key.role)
 }

@@ -25,14 +25,13 @@ impl Filter {
         self.selects_all_resources()
             || self.resources.contains(id)
             || self.prefix.as_deref().is_some_and(|prefix| prefixes(id).any(|one| one == prefix))
-            || folder::ancestors(id).any(|folder| self.resources.contains(&folder))
+            || folder::inherited_from(id).any(|folder| self.resources.contains(&folder))
             || (id.kind() == ResourceKind::Folder && self.selects_something_in(id))
     }
 
     /// A permit on a folder changes the access to everything below it.
     fn selects_something_in(&self, folder: &ResourceId) -> bool {
-        let rest =
-            self.prefix.as_deref().and_then(|prefix| prefix.strip_prefix(folder.identifier()));
+        let rest = self.prefix.as_deref().and_then(|prefix| prefix.strip_prefix(folder.path()));
         rest.is_some_and(|rest| rest.starts_with('/'))
             || self.resources.iter().any(|id| folder::covers(folder, id))
     }

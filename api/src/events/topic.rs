@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
-use conclave_domain::folder;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
@@ -38,7 +37,7 @@ pub(super) fn of_watcher(state: &State, subject: Subject<'_>, filter: &Filter) -
         let prefix = filter.prefix.as_deref().map(|prefix| Topic::new((account, prefix)));
         let named = filter.resources.iter().map(|id| {
             let is_folder = id.kind() == ResourceKind::Folder;
-            if is_folder { Topic::new((account, id.identifier())) } else { Topic::new(id) }
+            if is_folder { Topic::new((account, id.path())) } else { Topic::new(id) }
         });
         named.chain(prefix).collect()
     } else if is_auditor(state, subject) {
@@ -60,7 +59,7 @@ pub(super) fn of_batch(state: &State, batch: &Batch) -> Option<HashSet<Topic>> {
     let events = batch.entries.iter().flat_map(|entry| &entry.history.events);
     let variables: HashSet<&ResourceId> = events.map(written_variable).collect::<Option<_>>()?;
     let mut topics = HashSet::from([Topic::ANY]);
-    let folders: HashSet<_> = variables.iter().copied().flat_map(folder::ancestors).collect();
+    let folders: HashSet<_> = variables.iter().flat_map(|id| state.folders_over(id)).collect();
     let inherited = folders.iter().flat_map(|folder| state.permissions(folder));
     topics.extend(inherited.map(|(key, _)| Topic::new(&key.role)));
     for id in variables {

@@ -11,8 +11,8 @@ use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
 use conclave_domain::event::{self, Event};
-use conclave_domain::feature_level::FOLDERS;
-use conclave_domain::id::{AccountName, ResourceKind};
+use conclave_domain::feature_level;
+use conclave_domain::id::AccountName;
 use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::pki::records::CaId;
@@ -110,12 +110,15 @@ pub(crate) fn review_undo(
 
 /// Refuses a folder permit while a member cannot decode it. A dry run must report this, too.
 fn check_level(state: &State, changes: &[Event]) -> Result<(), ApiError> {
-    let is_on_folder = |change: &Event| matches!(change, Event::PermissionAdded { key, .. } if key.resource.kind() == ResourceKind::Folder);
-    let present = state.feature_level();
-    if present >= FOLDERS || !changes.iter().any(is_on_folder) {
+    let levels = changes.iter().filter_map(|change| {
+        let Event::PermissionAdded { key, .. } = change else { return None };
+        Some(feature_level::of_permit_on(&key.resource))
+    });
+    let (needed, present) = (levels.max().unwrap_or(0), state.feature_level());
+    if present >= needed {
         return Ok(());
     }
-    let refusal = CommitError::FeatureLevel { needed: FOLDERS, present };
+    let refusal = CommitError::FeatureLevel { needed, present };
     Err(ApiError::unavailable(format!("cannot grant access to a folder: {refusal}")))
 }
 

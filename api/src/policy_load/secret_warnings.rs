@@ -81,7 +81,7 @@ fn restructured_folder(state: &State, change: &Event) -> Option<ResourceId> {
         }
         _ => return None,
     };
-    let folder = folder::parse(id.account(), path).ok()?;
+    let folder = folder::parse_plain(id.account(), path).ok()?;
     let has_secrets = state.variables_in(&folder).any(|(id, _)| state.secret(id).is_some());
     has_secrets.then_some(folder)
 }

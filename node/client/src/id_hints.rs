@@ -66,7 +66,7 @@ async fn intended(session: &Session, resource: &Id) -> Option<Id> {
         return None;
     }
     let stem = path.strip_suffix("/*").or_else(|| path.strip_suffix("/**"));
-    let folder = folder::parse(resource.account(), stem.unwrap_or(path)).ok()?;
+    let folder = folder::parse_plain(resource.account(), stem.unwrap_or(path)).ok()?;
     let is_intended = if lookup::is_visible(session, resource).await.ok()? {
         is_policy
     } else {

@@ -81,7 +81,7 @@ pub(super) async fn first_variable(
     }
     let path = format!("/resources/{}/variable", escape_segment(folder.account().as_str()));
     let request = ClientRequest::new(Method::GET, path)
-        .query("under", folder.identifier())
+        .query("under", folder.path())
         .query("limit", "1")
         .query_opt("acting_as", role);
     let listed: Option<Vec<Listed>> = find(session, request).await?;

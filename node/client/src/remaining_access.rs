@@ -3,6 +3,7 @@
 use conclave_api_types::access::RoleAccess;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
+use conclave_domain::folder::covers;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_policy::edit::Privileges;
 
@@ -90,12 +91,14 @@ async fn report_inside(session: &Session, unwanted: &Privileges) -> Result<bool,
     let Ok(Some(resource)) = lookup::first_variable(session, folder, Some(role)).await else {
         return Ok(false);
     };
-    if report_inherited(session, &Privileges { resource, ..unwanted.clone() }).await?.is_empty() {
+    if !covers(folder, &resource)
+        || report_inherited(session, &Privileges { resource, ..unwanted.clone() }).await?.is_empty()
+    {
         return Ok(false);
     }
     print_note(format_args!(
         "  To list all that remains, run: conclave secret list --under {} --role {}",
-        shell_word(folder.identifier()),
+        shell_word(folder.path()),
         argument(session.api.account(), role)
     ));
     Ok(true)

@@ -112,7 +112,7 @@ pub fn enclosing_policies(edits: &[Edit]) -> Vec<ResourceId> {
         let path = relative_path(id.kind(), id.identifier(), branch);
         path.is_some_and(|path| may_be_unnamed || !path.is_empty())
     };
-    let path = first.identifier();
+    let path = first.path();
     std::iter::once(path)
         .chain(path.rmatch_indices('/').map(|(end, _)| &path[..end]))
         .filter(|branch| edits.iter().all(|edit| contains(branch, edit.target())))

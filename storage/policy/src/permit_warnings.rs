@@ -100,8 +100,8 @@ impl Load<'_> {
             }
             let permit_on =
                 |id: &ResourceId| rbac::folder_permit(after, role.into(), privilege, id);
-            let mut permit = permit_on(resource)
-                .or_else(|| folder::ancestors(resource).find_map(|id| permit_on(&id)));
+            let mut permit =
+                permit_on(resource).or_else(|| after.folders_over(resource).find_map(permit_on));
             if permit.is_none() && is_folder {
                 let below = after.folders_in(resource).take(subfolders_left);
                 permit = below.inspect(|_| subfolders_left -= 1).find_map(permit_on);
@@ -220,7 +220,7 @@ impl Load<'_> {
         warnings: &mut WarningList,
     ) {
         let (path, permit) =
-            (resource.identifier(), || format!("The permit for {role} on {}", describe(resource)));
+            (resource.path(), || format!("The permit for {role} on {}", describe(resource)));
         for name in privileges.iter().filter(|name| !folder::PRIVILEGES.contains(name)) {
             if kv::NARROW_PRIVILEGES.contains(name)
                 && KvPath::new(resource.account(), path)

@@ -68,5 +68,5 @@ fn is_login_change(change: &Event) -> bool {
 fn configures_login(id: &Id) -> bool {
     let branch = id.identifier().strip_prefix("conjur/").and_then(|rest| rest.split('/').next());
     branch.is_some_and(|branch| branch.starts_with("authn-") || branch == "ldap-sync")
-        || (id.kind() == ResourceKind::Folder && id.identifier() == "conjur")
+        || (id.kind() == ResourceKind::Folder && id.path() == "conjur")
 }

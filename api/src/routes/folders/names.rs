@@ -8,7 +8,7 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 const SHOWN_CHARS_MAX: usize = 128;
 
 pub(super) fn folder_in_url(call: &RequestContext) -> Result<ResourceId, ApiError> {
-    Ok(folder::parse(call.account()?, call.params.identifier.as_deref().unwrap_or_default())?)
+    Ok(folder::parse_plain(call.account()?, call.params.identifier.as_deref().unwrap_or_default())?)
 }
 
 /// A folder in the account of the request. `field` is the parameter that has the path.
@@ -17,7 +17,7 @@ pub(super) fn parse_folder(
     field: &str,
     path: &str,
 ) -> Result<ResourceId, ApiError> {
-    folder::parse(call.account()?, path)
+    folder::parse_plain(call.account()?, path)
         .map_err(|error| ApiError::InvalidArgument(format!("'{field}' is invalid: {error}")))
 }
 

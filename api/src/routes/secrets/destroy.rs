@@ -12,10 +12,10 @@ use conclave_api_types::destroy::Destroyed;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
-use conclave_domain::folder::ancestors;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::Archive;
 use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::kv_types::KvPath;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::Version;
@@ -123,7 +123,7 @@ fn authorize(
     let mut policies = enclosing_policies(&[Edit::Delete(id.clone())])
         .into_iter()
         .chain([rbac::root_policy(id.account())])
-        .chain(ancestors(id).take(1));
+        .chain(KvPath::of(id).map(|(path, _)| path.folder()));
     if may_be_deleted && policies.any(|policy| rbac::is_allowed(state, caller, "update", &policy)) {
         return Ok(());
     }

@@ -9,5 +9,6 @@ mod metadata;
 mod policy_changes;
 mod reads;
 mod routing;
+mod scoped_folders;
 mod undo;
 mod writes;

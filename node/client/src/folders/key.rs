@@ -27,7 +27,7 @@ impl<'a> Key<'a> {
     /// `None` for an ID that no folder contains, such as one without a slash.
     pub(crate) fn of(variable: &'a Id) -> Option<Self> {
         let (path, name) = variable.identifier().rsplit_once('/')?;
-        let folder = folder::parse(variable.account(), path).ok()?;
+        let folder = folder::parse_plain(variable.account(), path).ok()?;
         let is_same = folder_write::variable(&folder, name).is_ok_and(|id| id == *variable);
         is_same.then_some(Self { variable, folder, name })
     }

@@ -20,7 +20,7 @@ pub(super) fn parse(session: &Session, text: &str) -> Result<Id, Failure> {
         AccountName::new(session.api.account()).context(Exit::Configuration, "invalid account")?;
     let full = format!("{account}:folder:");
     let path = text.strip_prefix(&full).or_else(|| text.strip_prefix("folder:")).unwrap_or(text);
-    folder::parse(&account, path).map_err(|_| {
+    folder::parse_plain(&account, path).map_err(|_| {
         let message = format!("invalid folder {text:?}; specify a path such as shop/dev");
         Failure::new(Exit::Usage, message)
     })

@@ -9,7 +9,7 @@ use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{FOLDERS, required_level};
+use conclave_domain::feature_level::{FOLDERS, VAULT_MIGRATION, required_level};
 use conclave_domain::folder::{self, PRIVILEGES};
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::outcome::reason::{self, Reason};
@@ -79,6 +79,9 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
         let why = reason::folder_path_invalid(id(&format!("folder:{path}")));
         assert_rejected(&mut fixture, permit(path), why);
     }
+    for path in ["shop/.", "shop/./*"] {
+        assert_rejected(&mut fixture, permit(path), reason::folder_below_level(VAULT_MIGRATION));
+    }
     let (folder, policy) = (id("folder:shop/a"), Some(id("policy:shop")));
     let member =
         MembershipKey { role: id("policy:shop"), member: folder.clone(), ownership: false };
@@ -105,6 +108,42 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
     assert_eq!(folder::nearest_policy(&fixture.state, &id("folder:shopping")), id("policy:root"));
     fixture.execute(Actor::Node, Command::DeleteAccount { account: account.clone() }).unwrap();
     assert_eq!(fixture.state.folders(&account).count(), 0);
+}
+
+fn with_scopes() -> PolicyFixture {
+    let mut fixture = PolicyFixture::new();
+    fixture.execute(Actor::Node, Command::RaiseLevel { level: VAULT_MIGRATION }).unwrap();
+    fixture
+}
+
+#[test]
+fn scoped_permit_stays_in_its_branch_hides_no_wider_one_and_ends_with_its_policy() {
+    let mut fixture = with_scopes();
+    let (root, shop, admin) = (id("policy:root"), id("policy:shop"), id("user:admin"));
+    load(&mut fixture, LoadMode::Append, "[!policy shop, !policy shop/., !host web]");
+    let text = |path: &str| {
+        format!("- !permit {{role: !host /web, privilege: read, resource: !folder '{path}'}}")
+    };
+    for path in ["../.", "../bank/./*", "/bank/.", "./.", "./*/a"] {
+        assert!(fixture.plan(&shop, LoadMode::Append, &text(path)).is_err(), "{path}");
+    }
+    for path in [".", "./*"] {
+        assert!(fixture.plan(&root, LoadMode::Append, &text(path)).is_err(), "{path}");
+        assert_eq!(fixture.load(&shop, LoadMode::Append, &text(path)).unwrap().0.warnings, [""; 0]);
+    }
+    let command = load_into_shop(&fixture, permit("shopping/."));
+    assert!(fixture.execute(Actor::Node, command).is_err());
+
+    let plan = fixture.plan(&root, LoadMode::Append, &text("shop")).unwrap();
+    let preview = Preview::of(&fixture.state, &plan.changes, Budget::UNLIMITED).unwrap();
+    let changes = preview.access_changes((&admin).into(), Budget::UNLIMITED).unwrap().changes;
+    assert!(changes.iter().any(|change| change.role == id("host:web")));
+
+    load(&mut fixture, LoadMode::Append, &text("shop/a/."));
+    for (policy, left) in [("shop/.", 3), ("shop", 0)] {
+        load(&mut fixture, LoadMode::Update, &format!("- !delete {{record: !policy {policy}}}"));
+        assert_eq!(fixture.state.folders(root.account()).count(), left);
+    }
 }
 
 #[test]
@@ -158,6 +197,7 @@ fn role_that_reaches_too_much_to_collect_lists_its_folders_too() {
 
 /// They are prefixes of each other in every way, and `-` and `0` sort on either side of `/`.
 const PATHS: [&str; 9] = ["a", "a-b", "a0", "ab", "a/b", "a/bc", "a/b/c", "b", "b/a"];
+const SCOPES: [&str; 3] = ["", "/.", "/./*"];
 const GROUPS: usize = 5;
 
 /// A policy as plain lists. A group is a member only of groups with higher numbers.
@@ -165,16 +205,21 @@ const GROUPS: usize = 5;
 struct Model {
     variables: BTreeSet<String>,
     grants: BTreeSet<(usize, usize)>,
-    /// Group, privilege, kind and path.
-    permits: Vec<(usize, &'static str, &'static str, &'static str)>,
+    /// Group, privilege, kind and identifier.
+    permits: Vec<(usize, &'static str, &'static str, String)>,
     /// How many of the first permits a second load denies.
     denied: usize,
 }
 
 fn models() -> impl Strategy<Value = Model> {
-    let variable = (select(PATHS.as_slice()), select(["", "/x", "/y/z"].as_slice()));
+    let variable =
+        (select(PATHS.as_slice()), select(["", "/x", "/y/z", "/z", "/./x", "/./*/x"].as_slice()));
     let kinds = select(["folder", "folder", "variable"].as_slice());
     let permit = (0..GROUPS, select(PRIVILEGES.as_slice()), kinds, select(PATHS.as_slice()));
+    let permit =
+        (permit, select(SCOPES.as_slice())).prop_map(|((group, name, kind, path), scope)| {
+            (group, name, kind, [path, if kind == "folder" { scope } else { "" }].concat())
+        });
     (
         btree_set(variable.prop_map(|(path, rest)| format!("{path}{rest}")), 0..14),
         btree_set((0..GROUPS, 0..GROUPS), 0..8),
@@ -183,7 +228,7 @@ fn models() -> impl Strategy<Value = Model> {
     )
         .prop_map(|(variables, mut grants, mut permits, denied)| {
             grants.retain(|(role, member)| role > member);
-            permits.retain(|(_, _, kind, path)| *kind == "folder" || variables.contains(*path));
+            permits.retain(|(_, _, kind, path)| *kind == "folder" || variables.contains(path));
             Model { denied: denied.min(permits.len()), variables, grants, permits }
         })
 }
@@ -195,7 +240,7 @@ impl Model {
         lines.extend(self.grants.iter().map(|(role, member)| {
             format!("- !grant {{role: !group g{role}, member: !group g{member}}}")
         }));
-        let mut fixture = PolicyFixture::with_folders();
+        let mut fixture = with_scopes();
         for (tag, permits) in
             [("permit", &self.permits[..]), ("deny", &self.permits[..self.denied])]
         {
@@ -213,16 +258,29 @@ impl Model {
     }
 
     fn allows(&self, group: usize, privilege: &str, resource: &Id) -> bool {
-        let segments: Vec<&str> = resource.identifier().split('/').collect();
+        // A folder stands for a future variable in it.
+        let name = resource.identifier();
+        let name = if resource.kind() == ResourceKind::Variable {
+            name.to_owned()
+        } else if let Some(path) = name.strip_suffix("/./*") {
+            format!("{path}/new/new")
+        } else {
+            format!("{}/new", name.trim_end_matches("/."))
+        };
+        let depth_below =
+            |path: &str| Some(name.strip_prefix(path)?.strip_prefix('/')?.split('/').count());
         let mut kept = self.permits.iter().filter(|one| !self.permits[..self.denied].contains(one));
-        kept.any(|&(holder, name, kind, path)| {
-            let path: Vec<&str> = path.split('/').collect();
-            let applies = if path == segments {
-                kind == resource.kind().as_str()
+        kept.any(|(holder, permitted, kind, path)| {
+            let applies = if *kind == "variable" {
+                *path == name
+            } else if let Some(path) = path.strip_suffix("/./*") {
+                depth_below(path) > Some(1)
+            } else if let Some(path) = path.strip_suffix("/.") {
+                depth_below(path) == Some(1)
             } else {
-                kind == "folder" && segments.starts_with(&path)
+                depth_below(path).is_some()
             };
-            applies && name == privilege && self.holds(group, holder)
+            applies && *permitted == privilege && self.holds(group, *holder)
         })
     }
 
@@ -239,7 +297,7 @@ proptest! {
         let state = &model.state();
         let groups: Vec<Id> = (0..GROUPS).map(|group| id(&format!("group:g{group}"))).collect();
         let variables: Vec<Id> = model.variables.iter().map(|path| id(&format!("variable:{path}"))).collect();
-        let folders = PATHS.map(|path| id(&format!("folder:{path}")));
+        let folders: Vec<Id> = PATHS.iter().flat_map(|path| SCOPES.map(|scope| id(&format!("folder:{path}{scope}")))).collect();
         for resource in variables.iter().chain(&folders) {
             for privilege in PRIVILEGES {
                 let permitted = rbac::permitted_roles(state, privilege, resource);
@@ -252,12 +310,18 @@ proptest! {
                     prop_assert_eq!(permitted.contains(group), may);
                     if let Some(last) = access.chain(group).last() {
                         let (target, role) = (last.target.clone(), last.role.clone());
-                        prop_assert!(target == *resource || folder::covers(&target, resource));
+                        prop_assert!(target == *resource || folder::inherited_from(resource).any(|one| one == target));
                         let key = PermissionKey { resource: target, role, privilege: privilege.to_owned() };
                         prop_assert!(last.kind == GrantKind::Permit && state.permission(&key).is_some());
                     }
                 }
             }
+        }
+        for one in &folders {
+            let covered = variables.iter().filter(|id| folder::covers(one, id));
+            prop_assert!(state.variables_in(one).map(|(id, _)| id).eq(covered));
+            let smaller = state.folders(one.account()).filter(|id| folder::covers(one, id));
+            prop_assert!(state.folders_in(one).eq(smaller));
         }
         for (number, group) in groups.iter().enumerate() {
             let expected: Vec<&Id> = variables.iter().filter(|id| model.sees(number, id)).collect();

@@ -6,7 +6,7 @@ use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange};
-use conclave_domain::rbac::is_allowed;
+use conclave_domain::rbac::{is_allowed, is_allowed_throughout};
 use conclave_domain::records::SECRET_VERSIONS_KEPT;
 use http::StatusCode;
 use serde_json::json;
@@ -20,7 +20,7 @@ pub(super) fn show(call: &mut RequestContext, mount: &KvPath) -> Result<ApiRespo
     add_path_event(call, ("list", "show"), ("read", "read"), ("the settings", mount));
     let settings = call.with_view(|view, caller| {
         let (state, caller) = (view.state, caller.as_subject());
-        let may_read = is_allowed(state, caller, "read", &mount.folder())
+        let may_read = is_allowed_throughout(state, caller, "read", &mount.folder())
             || kv::mount_policy(state, mount)
                 .is_some_and(|id| is_allowed(state, caller, "read", &id))
             || kv::may_configure(state, caller, mount);

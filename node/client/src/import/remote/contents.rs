@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use conclave_domain::folder_scope::Scope;
 use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
 use zeroize::Zeroizing;
 
@@ -99,7 +100,7 @@ impl Contents {
         if !id.is_folder() {
             return self.records.contains_key(id);
         }
-        let start = LocalId::new("variable", &format!("{}/", id.identifier));
+        let start = LocalId::new("variable", &format!("{}/", Scope::split(&id.identifier).0));
         self.records.range(&start..).next().is_some_and(|(next, _)| {
             next.kind == start.kind && next.identifier.starts_with(&start.identifier)
         })
