@@ -39,7 +39,7 @@ pub fn variable(folder: &ResourceId, name: &str) -> Result<ResourceId, Rejection
 /// Whether a subject may add secrets directly to a folder.
 pub fn may_create(state: &State, subject: Subject<'_>, folder: &ResourceId) -> bool {
     state.feature_level() >= FOLDERS
-        && KvPath::new(folder.account(), folder.identifier()).is_ok_and(|path| {
+        && KvPath::new(folder.account(), folder.path()).is_ok_and(|path| {
             let place = Place::of(state, &path);
             place.allows_adding(subject) && place.require_unmanaged().is_ok()
         })

@@ -164,10 +164,13 @@ fn folders(state: &State, caller: &VerifiedToken) -> Vec<ConsoleFolder> {
             .iter()
             .any(|name| rbac::folder_permit(state, subject, name, id).is_some())
     };
-    let permitted = state.folders(&caller.account).filter(has_permit).take(FOLDERS_MAX);
+    // The scopes of a folder share its page.
+    let mut seen = std::collections::HashSet::new();
+    let permitted = state.folders(&caller.account).filter(has_permit);
+    let permitted = permitted.filter(|&id| seen.insert(id.path())).take(FOLDERS_MAX);
     let documents = permitted.map(|id| ConsoleFolder {
         can_create: folder_write::may_create(state, subject, id),
-        path: id.identifier().to_owned(),
+        path: id.path().to_owned(),
     });
     documents.collect()
 }
