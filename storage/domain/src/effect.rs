@@ -9,7 +9,7 @@ use crate::cluster_types::ClusterSettings;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::Retention;
 use crate::keys::RootKeys;
-use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
 use crate::lease_types::{Lease, LeaseId, TokenId};
 use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
@@ -67,6 +67,7 @@ pub enum Row {
     KvLifecycle(KvPath, KvLifecycle),
     /// The settings of a KV mount, by its policy.
     KvConfig(ResourceId, KvSettings),
+    KvTrash(KvPath, KvTrash),
     SecretId(SecretIdKey, SecretId),
     /// The entry that last revoked a secret ID with this digest.
     SecretIdRevocation(SecretIdDigest, LogIndex),
@@ -112,6 +113,7 @@ pub enum RowKey {
     ClusterSettings,
     KvLifecycle(KvPath),
     KvConfig(ResourceId),
+    KvTrash(KvPath),
     SecretId(SecretIdKey),
     SecretIdRevocation(SecretIdDigest),
     PeriodicToken(TokenId),
@@ -158,6 +160,7 @@ impl Row {
             Self::KvHistory(path, _) => RowKey::KvHistory(path.clone()),
             Self::KvLifecycle(path, _) => RowKey::KvLifecycle(path.clone()),
             Self::KvConfig(mount, _) => RowKey::KvConfig(mount.clone()),
+            Self::KvTrash(path, _) => RowKey::KvTrash(path.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
             Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::folder_scope::Scope;
 use crate::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
 use crate::records::{Fingerprint, NewValue, Version};
-use crate::time::Timestamp;
+use crate::time::{LogIndex, Timestamp};
 
 /// A path, including its mount. The key `K` of the path `P` is the variable `P/K`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -130,6 +130,23 @@ impl KvLifecycle {
     pub fn is_empty_secret(&self, number: u32) -> bool {
         self.empty.contains(&number) && self.is_live(number)
     }
+}
+
+/// The values in the trash that versions of a path contain. The row exists only beside a [`KvHistory`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvTrash(pub Vec<KvTrashedValue>);
+
+/// A value whose variable has been deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvTrashedValue {
+    /// The entry in whose trash it is.
+    pub entry: LogIndex,
+    /// Its variable, whose ID may have been reused since.
+    pub variable: ResourceId,
+    /// The version of that variable.
+    pub version: Version,
+    /// The versions of the path that contain it and are not destroyed.
+    pub holders: BTreeSet<u32>,
 }
 
 /// What a client can do to versions of a path.

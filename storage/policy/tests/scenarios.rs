@@ -494,6 +494,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::KvHistory(..)
         | Row::KvLifecycle(..)
         | Row::KvConfig(..)
+        | Row::KvTrash(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
         | Row::PeriodicToken(..)

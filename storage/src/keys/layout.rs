@@ -142,6 +142,7 @@ pub enum Table {
     ClusterSettings = 0x48,
     KvLifecycle = 0x4c,
     KvConfig = 0x4d,
+    KvTrash = 0x4e,
     SecretId = 0x50,
     SecretIdRevocation = 0x51,
     PeriodicToken = 0x58,
@@ -149,7 +150,7 @@ pub enum Table {
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 50] = [
+    pub const ROWS: [Self; 51] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -197,6 +198,7 @@ impl Table {
         Self::ClusterSettings,
         Self::KvLifecycle,
         Self::KvConfig,
+        Self::KvTrash,
         Self::SecretId,
         Self::SecretIdRevocation,
         Self::PeriodicToken,
@@ -254,6 +256,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::KvHistory(path) => id_key(out, Table::KvHistory, &path.0),
         RowKey::KvLifecycle(path) => id_key(out, Table::KvLifecycle, &path.0),
         RowKey::KvConfig(mount) => id_key(out, Table::KvConfig, mount),
+        RowKey::KvTrash(path) => id_key(out, Table::KvTrash, &path.0),
         RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
         RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
         RowKey::PeriodicToken(id) => out.extend([Table::PeriodicToken as u8].iter().chain(&id.0)),

@@ -340,6 +340,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::KvHistory(_, history) => put(out, history),
         Row::KvLifecycle(_, lifecycle) => put(out, lifecycle),
         Row::KvConfig(_, settings) => put(out, settings),
+        Row::KvTrash(_, trash) => put(out, trash),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
         Row::PeriodicToken(_, role) => put(out, role),
@@ -641,6 +642,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::KvHistory => Row::KvHistory(KvPath(parser.id(key)?), parser.body(body)?),
         Table::KvLifecycle => Row::KvLifecycle(KvPath(parser.id(key)?), parser.body(body)?),
         Table::KvConfig => Row::KvConfig(parser.id(key)?, parser.body(body)?),
+        Table::KvTrash => Row::KvTrash(KvPath(parser.id(key)?), parser.body(body)?),
         Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
         Table::TokenExtension => {
             Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)

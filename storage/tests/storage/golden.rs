@@ -14,7 +14,9 @@ use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::journal_types::Retention;
 use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
-use conclave_domain::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvVersion};
+use conclave_domain::kv_types::{
+    KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash, KvTrashedValue, KvVersion,
+};
 use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
@@ -364,7 +366,16 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),
         RowKey::PeriodicToken(token),
     ));
+    rows.push(kv_trash_row());
     rows
+}
+
+fn kv_trash_row() -> (Row, RowKey) {
+    let path = KvPath("acme:variable:secret/app".parse().unwrap());
+    let variable = path.variable("key").unwrap();
+    let value =
+        KvTrashedValue { entry: LogIndex(7), variable, version: Version(2), holders: [3].into() };
+    (Row::KvTrash(path.clone(), KvTrash(vec![value])), RowKey::KvTrash(path))
 }
 
 fn kv_lifecycle_rows() -> [(Row, RowKey); 2] {

@@ -1,5 +1,9 @@
 //! Empty secrets, settings, and Vault's way of deleting, undeleting and destroying versions.
 
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::id::Id;
 use conclave_domain::records::Version;
@@ -42,6 +46,18 @@ async fn metadata(kv: &Kv) -> Value {
 fn is_stored(kv: &Kv, variable: &str, version: u32) -> bool {
     let id: Id = format!("demo:variable:{variable}").parse().unwrap();
     kv.state.read(|view| view.stored_value(&id, Version(version)).unwrap().is_some())
+}
+
+fn values_in_trash(kv: &Kv) -> usize {
+    kv.state.read(|view| {
+        let mut count = 0;
+        let scan = view.journal().all_trash(None, |_, row| {
+            count += usize::from(matches!(row, Row::SecretValue(..)));
+            Ok(ControlFlow::Continue(()))
+        });
+        scan.unwrap();
+        count
+    })
 }
 
 /// The routes that return the current value of `secret/a/k`, followed by those that return its first version.
@@ -198,12 +214,12 @@ async fn deleted_version_stays_unreadable_through_the_trash_and_without_the_anno
 #[tokio::test]
 async fn undo_does_not_return_a_value_that_was_withdrawn_while_it_was_in_the_trash() {
     let data = json!({"k": {"canary": 1}, "kept": "v"});
-    for (action, status) in [("delete", 204), ("destroy", 200)] {
+    for action in ["delete", "destroy"] {
         let kv = start().await;
         kv.put("a", data.clone()).await;
         let undo = move_to_trash(&kv, "secret", "a/k").await;
-        let reply = kv.call("admin", &format!("PUT secret/{action}/a"), FIRST).await;
-        assert_eq!(reply.is(status).text().contains("--deleted"), action == "destroy");
+        change(&kv, action, &[1]).await;
+        assert_eq!(values_in_trash(&kv), usize::from(action == "delete"));
         kv.conjur(&undo, "").await.is(200);
         assert_eq!(revealing(&kv).await, [""; 0]);
         assert_eq!(kv.get("a").await, json!({"kept": "v"}));
@@ -216,13 +232,80 @@ async fn undo_does_not_return_a_value_that_was_withdrawn_while_it_was_in_the_tra
 }
 
 #[tokio::test]
+async fn value_in_the_trash_is_destroyed_with_the_last_version_that_contains_it() {
+    let kv = start().await;
+    for (value, kept) in [("old", 1), ("new", 1), ("new", 2)] {
+        kv.put("a", json!({"k": value, "kept": kept})).await;
+    }
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    // The path finds its values even after it has been in the trash itself.
+    let reply = kv.conjur(ROOT, "- !delete {record: !policy secret}").await;
+    kv.conjur(&format!("POST /undo/demo/{}", reply.is(201).header("x-conclave-undo")), "")
+        .await
+        .is(200);
+    assert_eq!(values_in_trash(&kv), 2);
+    change(&kv, "destroy", &[1, 2]).await;
+    assert_eq!(values_in_trash(&kv), 1);
+
+    kv.call("admin", "PUT secret/metadata/a", r#"{"max_versions":2}"#).await.is(204);
+    assert_eq!(values_in_trash(&kv), 1);
+    kv.conjur("POST /secrets/demo/variable/secret/a/kept", "3").await.is(201);
+    assert_eq!(values_in_trash(&kv), 0);
+    kv.conjur(&undo, "").await.is(200);
+    assert!(!is_stored(&kv, "secret/a/k", 1) && !is_stored(&kv, "secret/a/k", 2));
+}
+
+#[tokio::test]
+async fn deleted_value_stays_unreadable_even_if_its_key_was_reused() {
+    let kv = start().await;
+    kv.put("a", json!({"k": {"canary": 1}, "kept": "v"})).await;
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    kv.put("a", json!({"k": "other", "kept": "v"})).await;
+    change(&kv, "delete", &[1]).await;
+    move_to_trash(&kv, "secret", "a/k").await;
+    // Declared again without a value, the variable can take the first one's values.
+    kv.load_policy("demo", "- !variable {id: secret/a/k, owner: !policy secret}").await;
+    kv.conjur(&undo, "").await.is(200);
+    assert!(is_stored(&kv, "secret/a/k", 1));
+    assert_eq!(revealing(&kv).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn permanent_deletion_reaches_the_trash_but_not_that_of_an_earlier_mount() {
+    let kv = start().await;
+    let permits = permit("user stranger", "read, update", "secret")
+        + &permit("user stranger", "delete", "team/kv");
+    kv.load_policy("demo", &permits).await;
+    kv.put("a", json!({"k": "v"})).await;
+    kv.call("admin", "PUT team/kv/a", r#"{"k":"v"}"#).await.is(204);
+    for (mount, request) in
+        [("secret", "DELETE secret/metadata/a"), ("team%2Fkv", "DELETE team/kv/a")]
+    {
+        move_to_trash(&kv, mount, "a/k").await;
+        assert_eq!(values_in_trash(&kv), 1);
+        kv.call("stranger", request, "").await.is(204);
+        assert_eq!(values_in_trash(&kv), 0);
+    }
+
+    kv.put("a", json!({"k": "v"})).await;
+    kv.conjur(ROOT, "- !delete {record: !policy secret}").await.is(201);
+    kv.clock.advance(Duration::from_secs(1));
+    let mount = "- !policy {id: secret, annotations: {kv/version: '2', kv/deletion: vault}}\n";
+    kv.load_policy("demo", &[mount, &permit("user stranger", "read, update", "secret")].concat())
+        .await;
+    let reply = kv.call("stranger", "DELETE secret/metadata/a", "").await;
+    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    assert_eq!(values_in_trash(&kv), 1);
+}
+
+#[tokio::test]
 async fn undo_returns_a_value_that_a_live_version_contains() {
     let kv = start().await;
     for kept in [1, 2] {
         kv.put("a", json!({"k": "v", "kept": kept})).await;
     }
     let undo = move_to_trash(&kv, "secret", "a/k").await;
-    kv.call("admin", "PUT secret/destroy/a", FIRST).await.is(200);
+    change(&kv, "destroy", &[1]).await;
     kv.conjur(&undo, "").await.is(200);
     assert_eq!(kv.get("a").await, json!({"k": "v", "kept": 2}));
 }

@@ -9,6 +9,7 @@ use crate::evolve::destruction_effects;
 use crate::feature_level::REVOCATION;
 use crate::id::{ResourceId, ResourceKind};
 use crate::journal_types::JournalEvent;
+use crate::kv::may_purge_deleted;
 use crate::outcome::Rejection;
 use crate::rbac::{Subject, is_visible};
 use crate::records::Version;
@@ -62,7 +63,9 @@ pub(super) fn trashed_values<A: Archive>(
         } else {
             let authority = Authority::new(state, &summary, actor);
             let required = delta.governor(state, first).map(|policy| authority.successor(&policy));
-            required.filter(|_| !authority.governs_record(&delta, id))
+            let is_permitted = authority.governs_record(&delta, id)
+                || actor.is_some_and(|actor| may_purge_deleted(state, actor, id, summary.at));
+            required.filter(|_| !is_permitted)
         };
         if let Err(rejection) = undo::authorize(state, actor, policy) {
             return Ok(Err(rejection));

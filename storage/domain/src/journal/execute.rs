@@ -5,7 +5,7 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::delta::Origin;
 use super::record::Applied;
 use super::rows::{ciphertext, key_of};
-use super::{destroy, undo};
+use super::{destroy, kv_trash, undo};
 use crate::command::{Command, Envelope};
 use crate::effect::{Effect, Row};
 use crate::event::Event;
@@ -41,7 +41,8 @@ pub fn execute<A: Archive>(
     };
     let recorded =
         origin(command).filter(|_| is_active(state)).map(|origin| (origin, state.clone()));
-    let mut writes = Vec::new();
+    let may_read = reads_archive(state, envelope);
+    let (mut writes, mut trashed) = (Vec::new(), kv_trash::Added::new());
     let mut execution = match command {
         Command::Journal(command) if is_active(state) => {
             let actor = envelope.subject();
@@ -58,6 +59,9 @@ pub fn execute<A: Archive>(
         _ => evolve::execute(state, index, envelope),
     };
     if let Some((origin, before)) = recorded {
+        if origin != Origin::System {
+            trashed = kv_trash::added(&before, state, index, &execution.effects);
+        }
         let applied = Applied {
             before: &before,
             after: state,
@@ -76,6 +80,15 @@ pub fn execute<A: Archive>(
                 ));
             }
         }
+    }
+    if may_read {
+        let changes = kv_trash::follow(state, archive, &execution, &writes, trashed)?;
+        for effect in &changes.effects {
+            state.apply(effect);
+        }
+        execution.effects.extend(changes.effects);
+        execution.events.extend(changes.events);
+        writes.extend(changes.writes);
     }
     if execution.reply.is_ok()
         && !execution.replayed
@@ -102,7 +115,9 @@ pub fn execute<A: Archive>(
 pub fn reads_archive(state: &State, envelope: &Envelope) -> bool {
     let (_, command) = envelope.unwrapped();
     state.retention().is_some()
-        && (origin(command).is_some() || matches!(command, Command::Journal(_)))
+        && (origin(command).is_some()
+            || matches!(command, Command::Journal(_))
+            || kv_trash::is_affected_by(state, command))
 }
 
 /// `None` if the command cannot change the policy.

@@ -11,6 +11,7 @@ mod deleters;
 mod delta;
 mod destroy;
 mod execute;
+mod kv_trash;
 mod later;
 mod paths;
 mod record;

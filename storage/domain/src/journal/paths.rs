@@ -20,6 +20,7 @@ pub(super) fn path_row(state: &State, key: &RowKey) -> Option<Row> {
         RowKey::KvLifecycle(path) => {
             Row::KvLifecycle(path.clone(), state.kv_lifecycle(path)?.clone())
         }
+        RowKey::KvTrash(path) => Row::KvTrash(path.clone(), state.kv_trash(path)?.clone()),
         RowKey::KvConfig(mount) => Row::KvConfig(mount.clone(), state.kv_config(mount)?),
         _ => return None,
     })
@@ -46,7 +47,10 @@ pub(super) struct TrashedPaths {
 impl TrashedPaths {
     pub(super) fn take_from(trash: &mut Vec<Row>) -> Self {
         let is_of_path = |row: &mut Row| {
-            matches!(row, Row::KvHistory(..) | Row::KvLifecycle(..) | Row::KvConfig(..))
+            matches!(
+                row,
+                Row::KvHistory(..) | Row::KvLifecycle(..) | Row::KvTrash(..) | Row::KvConfig(..)
+            )
         };
         let rows: Vec<Row> = trash.extract_if(.., is_of_path).collect();
         let mut variables = BTreeMap::<KvPath, BTreeSet<ResourceId>>::new();
@@ -84,7 +88,9 @@ impl TrashedPaths {
         };
         let selected = self.rows.iter().filter_map(|row| {
             let is_restored = match row {
-                Row::KvHistory(path, _) | Row::KvLifecycle(path, _) => of_path(path)?,
+                Row::KvHistory(path, _) | Row::KvLifecycle(path, _) | Row::KvTrash(path, _) => {
+                    of_path(path)?
+                }
                 Row::KvConfig(mount, _) if branch(mount) == Branch::Restored => {
                     base.kv_config(mount).is_none()
                 }

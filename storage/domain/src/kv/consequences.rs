@@ -71,6 +71,9 @@ pub(crate) fn consequences(
             Some(lifecycle).filter(|lifecycle| *lifecycle != KvLifecycle::default())
         } else {
             writes.push(Effect::Delete(RowKey::KvHistory(path.clone())));
+            if state.kv_trash(&path).is_some() {
+                writes.push(Effect::Delete(RowKey::KvTrash(path.clone())));
+            }
             None
         };
         if lifecycle.as_ref() != stored {

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::paths::{deletes_like_vault, keys, mount_settings, variables};
-use super::place::{Place, set_value};
+use super::paths::{deletes_like_vault, is_versioned, keys, mount_settings, variables};
+use super::place::{Place, has_narrow_privileges, set_value};
 use super::versions::keys_at;
 use crate::event::Event;
 use crate::id::ResourceId;
 use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, VersionAction};
+use crate::rbac::Subject;
 use crate::records::{Availability, SECRET_VERSIONS_KEPT, Version};
 use crate::state::State;
 use crate::time::Timestamp;
@@ -52,15 +53,11 @@ pub(super) fn advance(
         if has_deletions {
             ended = end_deleted_keys(state, path, at, step, (&mut *history, &mut *lifecycle));
         }
-        if step.restores {
-            ended.extend(withdrawn_keys(state, path, history, lifecycle));
-        }
         let limit = limit(state, path, lifecycle.settings);
         let count = history.versions.len();
         lifecycle.has_reached_limit |= limit.is_some_and(|limit| count >= limit);
         dropped = count.saturating_sub(limit.unwrap_or(SECRET_VERSIONS_KEPT));
-        destroys_dropped = dropped > 0
-            && (limit.is_some() || deletes_like_vault(state, path) && is_unmanaged(state, path));
+        destroys_dropped = dropped > 0 && destroys_dropped_values(state, path, lifecycle.settings);
     }
     let mut events = Vec::new();
     if has_deletions || destroys_dropped || step.action.is_some() {
@@ -107,6 +104,32 @@ fn limit(state: &State, path: &KvPath, own: KvSettings) -> Option<usize> {
     usize::try_from(limit).ok().filter(|limit| *limit > 0 && is_unmanaged(state, path))
 }
 
+/// Whether the values that only dropped versions contain are destroyed.
+pub(crate) fn destroys_dropped_values(state: &State, path: &KvPath, own: KvSettings) -> bool {
+    limit(state, path, own).is_some()
+        || deletes_like_vault(state, path) && is_unmanaged(state, path)
+}
+
+/// Whether the permanent deletion of a path by this subject includes a variable that was deleted at the given time. It
+/// does not if a policy above the path is newer, because the value may then belong to a previous owner.
+pub(crate) fn may_purge_deleted(
+    state: &State,
+    subject: Subject<'_>,
+    id: &ResourceId,
+    deleted_at: Timestamp,
+) -> bool {
+    let Some((path, _)) = KvPath::of(id) else { return false };
+    let privilege = if is_versioned(state, &path) { "update" } else { "delete" };
+    let folder = path.folder();
+    let is_same_branch = folder
+        .policies_from_here()
+        .all(|policy| state.resource(&policy).is_none_or(|row| row.created_at <= deleted_at));
+    is_same_branch
+        && has_narrow_privileges(state, &path)
+        && is_unmanaged(state, &path)
+        && Place::of(state, &path).allows_changing_deleted(subject, privilege)
+}
+
 fn is_unmanaged(state: &State, path: &KvPath) -> bool {
     Place::of(state, path).require_unmanaged().is_ok()
 }
@@ -142,29 +165,6 @@ fn end_deleted_keys(
         }
     }
     ended
-}
-
-/// The restored variables whose value lost its last live version while it was in the trash.
-fn withdrawn_keys(
-    state: &State,
-    path: &KvPath,
-    history: &KvHistory,
-    lifecycle: &KvLifecycle,
-) -> Vec<ResourceId> {
-    let Some((new, earlier)) = history.versions.split_last() else { return Vec::new() };
-    let mut is_live = BTreeMap::<&ResourceId, bool>::new();
-    for version in earlier {
-        for (key, id, value) in keys_at(state, path, history, version.number) {
-            let newest = state.secret(id).and_then(|secret| secret.versions.last_key_value());
-            if new.replaced.get(key).is_some_and(Option::is_none)
-                && newest.is_some_and(|(number, record)| *number == value && record.has_value())
-            {
-                *is_live.entry(id).or_default() |= lifecycle.is_live(version.number);
-            }
-        }
-    }
-    is_live.retain(|_, live| !*live);
-    is_live.into_keys().cloned().collect()
 }
 
 /// The versions of a path at the end of an entry.

@@ -9,6 +9,7 @@ mod versions;
 mod write;
 
 pub(crate) use consequences::consequences;
+pub(crate) use lifecycle::{destroys_dropped_values, may_purge_deleted};
 pub use paths::{
     BUILT_IN_MOUNT, KEYS_MAX, Mount, MountVersion, RESERVED_MOUNTS, VAULT_DELETION,
     deletes_like_vault, has_value, heir, keys, mount, mount_policy, mount_settings, own_settings,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::id::{AccountName, ResourceId, ResourceKind};
-use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
 
 impl State {
     /// The variables of an account whose identifier is `first` or greater, sorted.
@@ -56,6 +56,11 @@ impl State {
     /// The settings of a path and the states of its versions; `None` if all of them are the defaults.
     pub fn kv_lifecycle(&self, path: &KvPath) -> Option<&KvLifecycle> {
         self.kv_lifecycles.get(path)
+    }
+
+    /// The values in the trash that versions of a path contain.
+    pub fn kv_trash(&self, path: &KvPath) -> Option<&KvTrash> {
+        self.kv_trash.get(path)
     }
 
     /// The settings of a mount, by its policy.

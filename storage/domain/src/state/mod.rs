@@ -30,7 +30,7 @@ use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::journal_types::Retention;
 use crate::keys::{Compromise, RetiredRootKey, RootKeys};
-use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
 use crate::persistent::{InlineMap, Map, Set};
 use crate::pki::state::CaState;
 use crate::records::{
@@ -116,6 +116,7 @@ pub struct State {
     kv_histories: Map<KvPath, KvHistory>,
     kv_lifecycles: Map<KvPath, KvLifecycle>,
     kv_configs: Map<ResourceId, KvSettings>,
+    kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
     sites: Option<Arc<Sites>>,
@@ -653,6 +654,9 @@ impl State {
         let lifecycles = self.kv_lifecycles.iter();
         rows.extend(lifecycles.map(|(path, one)| Row::KvLifecycle(path.clone(), one.clone())));
         rows.extend(self.kv_configs.iter().map(|(mount, one)| Row::KvConfig(mount.clone(), *one)));
+        rows.extend(
+            self.kv_trash.iter().map(|(path, one)| Row::KvTrash(path.clone(), one.clone())),
+        );
         rows.extend(self.leases.rows());
         rows.extend(self.secret_ids.rows());
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));

@@ -90,6 +90,9 @@ impl State {
             Row::KvConfig(mount, settings) => {
                 self.kv_configs.insert(mount.clone(), *settings);
             }
+            Row::KvTrash(path, trash) => {
+                self.kv_trash.insert(path.clone(), trash.clone());
+            }
             Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
             Row::SecretId(key, record) => self.secret_ids.put(key, record),
             Row::SecretIdRevocation(digest, entry) => {
@@ -149,6 +152,9 @@ impl State {
             }
             RowKey::KvConfig(mount) => {
                 self.kv_configs.remove(mount);
+            }
+            RowKey::KvTrash(path) => {
+                self.kv_trash.remove(path);
             }
             RowKey::Lease(id) => self.leases.delete(*id),
             RowKey::SecretId(key) => self.secret_ids.delete(key),

@@ -285,6 +285,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::KvHistory(..)
             | Row::KvLifecycle(..)
             | Row::KvConfig(..)
+            | Row::KvTrash(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
             | Row::PeriodicToken(..)

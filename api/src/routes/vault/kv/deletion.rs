@@ -14,8 +14,6 @@ use serde_json::Value;
 
 use super::change::{add_event, add_path_event, authorize, ignore, propose, request_id, take_json};
 use super::json::object;
-use super::target::response;
-use super::trash::keys_in_trash;
 use super::versions::SeenPath;
 use crate::routes::vault::body::refused;
 
@@ -44,14 +42,6 @@ pub(super) async fn change_versions(
     record(call, path, action, Some(&numbers)).await?;
     let command = KvCommand::ChangeVersions(path.clone(), action, numbers);
     propose(call, request_id(call)?, command).await??;
-    // The trash can only be emptied for a whole variable, whose other values may belong to live versions.
-    if action == VersionAction::Destroy && !keys_in_trash(call, path).await?.is_empty() {
-        call.warn(
-            "keys of this path are in the trash, which still stores their values; to remove those, \
-             use `conclave variable destroy --deleted`",
-        );
-        return Ok(response(call, &()));
-    }
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

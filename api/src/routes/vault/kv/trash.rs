@@ -50,7 +50,7 @@ pub(super) async fn destroy_deleted_keys(
 }
 
 /// The variables of a path that have values in the trash after the request's write, with the entries that deleted them.
-pub(super) async fn keys_in_trash(
+async fn keys_in_trash(
     call: &mut RequestContext,
     path: &KvPath,
 ) -> Result<BTreeMap<ResourceId, Vec<LogIndex>>, ApiError> {
