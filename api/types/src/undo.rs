@@ -109,7 +109,8 @@ pub struct SkippedRow {
 /// The values or credentials of one resource.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TrashItem {
-    /// The kind of data: `value`, `api-key`, `password`, `secret-id`, `host-factory-token`, `issuer` or `authenticator`.
+    /// The kind of data: `value`, `api-key`, `password`, `secret-id`, `host-factory-token`, `issuer`, `authenticator`,
+    /// or, for a KV path or mount, `kv-versions`, `kv-metadata` or `kv-settings`.
     pub kind: String,
     /// The ID of the resource, or the name of the issuer. Null for host factory tokens.
     pub id: Option<String>,

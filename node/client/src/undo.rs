@@ -174,6 +174,9 @@ fn item_row(action: &str, item: &TrashItem) -> Vec<String> {
         "secret-id" => format!("{count} secret ID{plural}"),
         "api-key" => "API key".to_owned(),
         "password" => "password".to_owned(),
+        "kv-versions" => "KV version history".to_owned(),
+        "kv-metadata" => "KV custom metadata".to_owned(),
+        "kv-settings" => "KV settings".to_owned(),
         other => format!("{other} configuration"),
     };
     vec![action.to_owned(), item.id.as_deref().map_or("-", without_account).to_owned(), data]

@@ -7,10 +7,10 @@ use conclave_api_core::ports::View;
 use conclave_api_types::undo::{TrashItem, UndoResult};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::journal::rows::{attachment, subject};
 use conclave_domain::journal::undo::Plan;
-use conclave_domain::journal::{Archive, RowChange};
+use conclave_domain::journal::{Archive, PathChanges, PathPart, RowChange};
 use conclave_domain::journal_types::Attachment;
 use conclave_domain::records::{RequestId, SecretVersion};
 use conclave_domain::time::LogIndex;
@@ -48,6 +48,7 @@ pub(super) struct Report {
     passwords: BTreeSet<RoleId>,
     superseded: BTreeSet<Attachment>,
     trashed: BTreeSet<Attachment>,
+    paths: PathChanges,
 }
 
 impl Report {
@@ -62,12 +63,13 @@ impl Report {
             passwords: BTreeSet::new(),
             superseded: BTreeSet::new(),
             trashed: BTreeSet::new(),
+            paths: PathChanges::default(),
         }
     }
 
     pub(super) fn planned(viewer: &Viewer<'_>, plan: Plan) -> Self {
         let skipped = Skipped::of(viewer, &plan, ITEMS_MAX);
-        let Plan { summary, effects, changes, restored, superseded, .. } = plan;
+        let Plan { summary, effects, changes, restored, superseded, paths, .. } = plan;
         let deleted = effects.iter().filter(|effect| matches!(effect, Effect::Delete(_)));
         let trashed = values(deleted.map(Effect::key));
         let passwords = effects.iter().filter_map(|effect| {
@@ -76,7 +78,7 @@ impl Report {
             credential.password_hash.as_ref().map(|_| role.clone())
         });
         let (passwords, rest) = (passwords.collect(), Self::empty(viewer, summary.index));
-        Self { changes, skipped, restored, passwords, superseded, trashed, ..rest }
+        Self { changes, skipped, restored, passwords, superseded, trashed, paths, ..rest }
     }
 
     /// Replaces what was planned with what the log has done, which can differ if another change came first.
@@ -110,10 +112,15 @@ impl Report {
         let rows = changes.by_ref().take(ITEMS_MAX).filter_map(row_document).collect();
         let mut is_truncated = changes.next().is_some() || self.skipped.is_truncated;
         let none = BTreeSet::new();
-        let lists =
-            [(&self.restored, &self.passwords), (&self.superseded, &none), (&self.trashed, &none)];
-        let [restored, superseded, trashed] = lists.map(|(attachments, passwords)| {
-            let mut items = items(attachments, passwords);
+        let metadata =
+            self.paths.metadata.keys().map(|path| path_item(PathPart::Metadata, &path.folder()));
+        let parts = self.paths.superseded.iter().map(|(part, id)| path_item(*part, id));
+        let lists: [Vec<TrashItem>; 3] = [
+            items(&self.restored, &self.passwords).into_iter().chain(metadata).collect(),
+            items(&self.superseded, &none).into_iter().chain(parts).collect(),
+            items(&self.trashed, &none),
+        ];
+        let [restored, superseded, trashed] = lists.map(|mut items| {
             is_truncated |= items.len() > ITEMS_MAX;
             items.truncate(ITEMS_MAX);
             items
@@ -166,6 +173,15 @@ fn values(keys: impl Iterator<Item = RowKey>) -> BTreeSet<Attachment> {
     keys.filter(|key| matches!(key, RowKey::SecretValue(..)))
         .filter_map(|key| attachment(&key))
         .collect()
+}
+
+fn path_item(part: PathPart, id: &ResourceId) -> TrashItem {
+    let kind = match part {
+        PathPart::Versions => "kv-versions",
+        PathPart::Metadata => "kv-metadata",
+        PathPart::Settings => "kv-settings",
+    };
+    TrashItem { kind: kind.to_owned(), id: Some(id.to_string()), count: 1 }
 }
 
 /// Sorted by kind, so that values are truncated before credentials.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_domain::effect::Row;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixture::{Kv, Status as _};
 
@@ -98,6 +98,46 @@ async fn path_that_was_written_since_keeps_its_new_history() {
     kv.conjur(&format!("POST /undo/demo/{deletion}"), "").await.is(200);
     assert_eq!(kv.get("a?version=1").await, json!({"other": "new"}));
     assert_eq!(kv.get("a?version=2").await, json!({"other": "new", "k": "four"}));
+}
+
+#[tokio::test]
+async fn undo_into_a_new_path_restores_or_reports_all_that_the_old_one_had() {
+    const OWN: &str = r#"{"custom_metadata":{"team":"new"}}"#;
+    let kinds = |result: &Value, list: &str| -> Value {
+        let items = result[list].as_array().unwrap().iter();
+        let of_path = items.filter(|item| item["id"] == "demo:folder:secret/a");
+        of_path.map(|item| item["kind"].clone()).collect()
+    };
+    let all = json!(["kv-versions", "kv-metadata", "kv-settings"]);
+    for (key, has_metadata, restored, superseded, metadata) in [
+        (
+            "other",
+            false,
+            json!(["kv-metadata"]),
+            json!(["kv-versions", "kv-settings"]),
+            json!("shop"),
+        ),
+        ("other", true, json!([]), all.clone(), json!("new")),
+        ("k", false, json!([]), all.clone(), Value::Null),
+    ] {
+        let kv = start().await;
+        add_metadata(&kv).await;
+        let undo = load(&kv, DELETION).await;
+        load(&kv, MOUNT).await;
+        kv.put("a", json!({key: "new"})).await;
+        if has_metadata {
+            kv.call("admin", "PUT secret/metadata/a", OWN).await.is(204);
+        }
+        for request in [format!("{undo}?dryRun=true"), undo] {
+            let result = kv.conjur(&request, "").await.is(200).json();
+            assert_eq!(kinds(&result, "restored"), restored, "{result}");
+            assert_eq!(kinds(&result, "superseded"), superseded, "{result}");
+        }
+        let path = kv.data("admin", "GET secret/metadata/a").await;
+        assert_eq!(path["custom_metadata"]["team"], metadata);
+        assert_eq!(path["max_versions"], 0);
+        assert_eq!(kv.get("a").await[key], "new");
+    }
 }
 
 #[tokio::test]

@@ -23,5 +23,6 @@ pub use self::archive::{Archive, Excerpt, Write};
 pub use self::authority::Authority;
 pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
 pub use self::execute::{execute, reads_archive};
+pub use self::paths::{PathChanges, PathPart};
 pub use self::record::{TRASH_BYTES_MAX, check_trash_size};
 pub use self::selection::SkipReason;

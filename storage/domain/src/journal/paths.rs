@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::effect::{Row, RowKey};
 use crate::feature_level::VAULT_MIGRATION;
 use crate::id::ResourceId;
-use crate::kv::variables;
-use crate::kv_types::KvPath;
+use crate::journal_types::Attachment;
+use crate::kv::{own_settings, variables};
+use crate::kv_types::{KvPath, KvSettings};
+use crate::records::Version;
 use crate::state::State;
 
 /// A row of a path or mount that goes to the trash when it is deleted.
@@ -37,6 +39,69 @@ pub(super) enum Branch {
     Withheld,
 }
 
+/// What a path or mount has besides its values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PathPart {
+    /// The versions of the path.
+    Versions,
+    /// Its custom metadata.
+    Metadata,
+    /// Its settings.
+    Settings,
+}
+
+/// What an undo does about the paths that it cannot restore as they were.
+#[derive(Debug, Default)]
+pub struct PathChanges {
+    /// The custom metadata that returns to paths which have none.
+    pub metadata: BTreeMap<KvPath, BTreeMap<String, String>>,
+    /// What is not restored, by the folder of the path or the policy of the mount.
+    pub superseded: BTreeSet<(PathPart, ResourceId)>,
+}
+
+/// What happens to a row of a path or mount.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Restored,
+    /// The path exists again, and takes the custom metadata if it has none.
+    Merged,
+    /// It would describe the wrong values if a later undo restored it.
+    Discarded,
+    /// It stays in the trash with the superseded values of its path.
+    Kept,
+}
+
+impl PathChanges {
+    /// Notes a row that is not restored. Settings are never merged, because `max_versions` would destroy newer values.
+    pub(super) fn note(&mut self, base: &State, row: Row, fate: Fate) {
+        match row {
+            Row::KvHistory(path, history) => {
+                if !history.versions.is_empty() {
+                    self.superseded.insert((PathPart::Versions, path.folder()));
+                }
+                let Some(old) = history.custom_metadata.filter(|old| !old.is_empty()) else {
+                    return;
+                };
+                let current = base.kv_history(&path).map(|one| one.custom_metadata.as_ref());
+                if fate == Fate::Merged && current == Some(None) {
+                    self.metadata.insert(path, old);
+                } else if current.flatten() != Some(&old) {
+                    self.superseded.insert((PathPart::Metadata, path.folder()));
+                }
+            }
+            Row::KvLifecycle(path, old)
+                if ![KvSettings::default(), own_settings(base, &path)].contains(&old.settings) =>
+            {
+                self.superseded.insert((PathPart::Settings, path.folder()));
+            }
+            Row::KvConfig(mount, old) if base.kv_config(&mount) != Some(old) => {
+                self.superseded.insert((PathPart::Settings, mount));
+            }
+            _ => {}
+        }
+    }
+}
+
 /// The rows of paths and mounts in the trash of one entry.
 pub(super) struct TrashedPaths {
     rows: Vec<Row>,
@@ -64,14 +129,19 @@ impl TrashedPaths {
         Self { rows, variables }
     }
 
-    /// The rows that leave the trash, each with whether it is restored. The others would describe the wrong values if
-    /// a later undo restored them. `base` is the state before the values are restored, and `next` the one after.
+    /// The rows that the undo concerns. `base` is the state before the values are restored, and `next` the one after.
     pub(super) fn select(
         &self,
         base: &State,
         next: &State,
+        superseded: &BTreeSet<Attachment>,
         branch: impl Fn(&ResourceId) -> Branch,
-    ) -> Vec<(Row, bool)> {
+    ) -> Vec<(Row, Fate)> {
+        let is_superseded = |id: &ResourceId| {
+            let [first, last] =
+                [0, u32::MAX].map(|number| Attachment::Value(id.clone(), Version(number)));
+            superseded.range(first..=last).next().is_some()
+        };
         let of_path = |path: &KvPath| {
             let folder = path.folder();
             let branches: Vec<Branch> =
@@ -79,24 +149,28 @@ impl TrashedPaths {
             let is_governed = !branches.contains(&Branch::Withheld);
             let is_vacant = base.kv_history(path).is_none()
                 && variables(base, path).all(|(_, id)| base.secret(id).is_none());
+            let fate = if is_vacant { Fate::Restored } else { Fate::Merged };
             let Some(trashed) = self.variables.get(path) else {
-                return (is_governed && branches.contains(&Branch::Restored)).then_some(is_vacant);
+                return (is_governed && branches.contains(&Branch::Restored)).then_some(fate);
             };
             let is_back = |id: &ResourceId| base.secret(id).is_none() && next.secret(id).is_some();
-            let is_whole = trashed.iter().all(is_back);
-            trashed.iter().any(is_back).then_some(is_governed && is_vacant && is_whole)
+            if !trashed.iter().any(is_back) {
+                return trashed.iter().any(is_superseded).then_some(Fate::Kept);
+            }
+            let is_possible = is_governed && (!is_vacant || trashed.iter().all(is_back));
+            Some(if is_possible { fate } else { Fate::Discarded })
         };
         let selected = self.rows.iter().filter_map(|row| {
-            let is_restored = match row {
+            let fate = match row {
                 Row::KvHistory(path, _) | Row::KvLifecycle(path, _) | Row::KvTrash(path, _) => {
                     of_path(path)?
                 }
                 Row::KvConfig(mount, _) if branch(mount) == Branch::Restored => {
-                    base.kv_config(mount).is_none()
+                    base.kv_config(mount).map_or(Fate::Restored, |_| Fate::Discarded)
                 }
                 _ => return None,
             };
-            Some((row.clone(), is_restored))
+            Some((row.clone(), fate))
         });
         selected.collect()
     }

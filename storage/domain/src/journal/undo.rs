@@ -10,7 +10,7 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, RowChange, Summary};
 use super::later::{Later, added_since};
-use super::paths::{Branch, TrashedPaths};
+use super::paths::{Branch, Fate, PathChanges, TrashedPaths};
 use super::rows::{
     anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
 };
@@ -23,6 +23,7 @@ use crate::folder;
 use crate::id::{Id, ResourceId, ResourceKind};
 use crate::issuer::issuer_policy;
 use crate::journal_types::{Attachment, JournalEvent};
+use crate::kv_types::KvEvent;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::rbac::{Subject, admin_role, is_allowed};
@@ -64,6 +65,8 @@ pub struct Plan {
     pub restored: BTreeSet<Attachment>,
     /// What stays in the trash, because it was replaced, was deleted again, or may have been stolen.
     pub superseded: BTreeSet<Attachment>,
+    /// What happens to the KV paths that cannot return as they were.
+    pub paths: PathChanges,
     /// What prevents the undo.
     pub conflicts: BTreeSet<Conflict>,
     taken_from_trash: Vec<RowKey>,
@@ -183,6 +186,9 @@ impl Plan {
                 events.push(Event::Journal(JournalEvent::Restored(id.clone(), *version)));
             }
         }
+        let metadata = self.paths.metadata.into_iter();
+        events
+            .extend(metadata.map(|(path, entries)| Event::Kv(KvEvent::MetadataSet(path, entries))));
         let mut writes =
             vec![Write::Summary(Box::new(Summary { undone_by: Some(index), ..self.summary }))];
         writes.extend(
@@ -220,6 +226,7 @@ impl<'a> Planner<'a> {
             skipped: Vec::new(),
             restored: BTreeSet::new(),
             superseded: BTreeSet::new(),
+            paths: PathChanges::default(),
             conflicts: BTreeSet::new(),
             taken_from_trash: Vec::new(),
         };
@@ -400,11 +407,16 @@ impl<'a> Planner<'a> {
                 self.leave_in_trash(&row);
             }
         }
-        let selected = paths.select(&base, &self.next, |policy| self.branch(&base, policy));
-        for (row, is_restored) in selected {
-            self.plan.taken_from_trash.push(row.key());
-            if is_restored {
+        let branch = |policy: &ResourceId| self.branch(&base, policy);
+        let selected = paths.select(&base, &self.next, &self.plan.superseded, branch);
+        for (row, fate) in selected {
+            if fate != Fate::Kept {
+                self.plan.taken_from_trash.push(row.key());
+            }
+            if fate == Fate::Restored {
                 self.write(Effect::put(row));
+            } else {
+                self.plan.paths.note(&base, row, fate);
             }
         }
     }
