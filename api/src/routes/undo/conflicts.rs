@@ -51,8 +51,8 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
         // What no longer exists was a part of the change, which the caller may see.
         let is_visible = |id: &Id| {
             let is_known = if id.kind() == ResourceKind::Folder {
-                // Only a permit that the caller can revoke is such a conflict.
-                matches!(conflict, Conflict::WiderAccess(_))
+                // Only a permit that the caller governs is such a conflict.
+                matches!(conflict, Conflict::WiderAccess(_) | Conflict::Replaced(..))
             } else {
                 viewer.state.resource(id).is_none()
             };
@@ -86,6 +86,15 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
                 &format!(
                     "was affected by a later removal. Undo change {}, or declare again what it removed.",
                     later.0
+                ),
+            ),
+        ),
+        Conflict::Replaced(key, id) => (
+            "changed",
+            about(
+                key,
+                &format!(
+                    "cannot be reverted, because {id} was deleted and declared again. Undo these later changes first."
                 ),
             ),
         ),

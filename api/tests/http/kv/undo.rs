@@ -151,3 +151,19 @@ async fn next_owner_of_a_mount_does_not_get_its_metadata() {
     kv.conjur(&undo, "").await.is(409);
     assert!(path_rows(&kv).is_empty());
 }
+
+#[tokio::test]
+async fn refused_undo_of_a_folder_permit_names_the_policy_that_was_declared_again() {
+    const PERMIT: &str =
+        "- !permit {role: !user stranger, privilege: read, resource: !folder secret/a}";
+    const DENIAL: &str =
+        "- !deny {role: !user stranger, privilege: read, resource: !folder secret/a}";
+    let kv = start().await;
+    load(&kv, PERMIT).await;
+    let undo = load(&kv, DENIAL).await;
+    load(&kv, DELETION).await;
+    load(&kv, MOUNT).await;
+    let conflict = kv.conjur(&undo, "").await.is(409).json()["conflicts"][0].take();
+    assert_eq!(conflict["reason"], "changed");
+    assert!(conflict["message"].as_str().unwrap().contains("demo:policy:secret"), "{conflict}");
+}

@@ -42,6 +42,8 @@ pub enum Conflict {
     Changed(RowKey),
     /// This later entry has removed the row, or a record that it refers to.
     Removed(RowKey, LogIndex),
+    /// The row belongs to an earlier incarnation of this record.
+    Replaced(RowKey, Id),
     /// A row that would be restored refers to this role or resource, which no longer exists.
     Missing(Id),
     /// This later row would be deleted, too.
@@ -535,7 +537,7 @@ fn skip_as_conflict((change, reason): &(RowChange, SkipReason)) -> Option<Confli
     match reason {
         SkipReason::Forbidden => None,
         SkipReason::Removed(entry) => Some(Conflict::Removed(change.key.clone(), *entry)),
-        SkipReason::Replaced(_) => Some(Conflict::Changed(change.key.clone())),
+        SkipReason::Replaced(id) => Some(Conflict::Replaced(change.key.clone(), id.clone())),
         SkipReason::Missing(id) => Some(Conflict::Missing(id.clone())),
     }
 }
