@@ -26,7 +26,9 @@ use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::rbac::is_allowed;
 use conclave_domain::records::Digest;
-use conclave_domain::secret_id_types::{ROLE_ID_ANNOTATION, SecretIdDigest};
+use conclave_domain::secret_id_types::{
+    AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION, SecretIdDigest, SecretIdKey,
+};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -83,9 +85,7 @@ impl Verifier {
             Credential::Password { account, login, password } => {
                 identify_password(call, state, account, login, password).await?
             }
-            Credential::SecretId { role_id, digest } => {
-                identify_secret_id(state, role_id, digest, call.now)?
-            }
+            Credential::SecretId { key, path } => identify_secret_id(state, key, path, call.now)?,
             Credential::Session(session) => self.identify_session(call, state, session)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
             Credential::Proven { role, .. } => (caller_of(state, role)?, Basis::None),
@@ -315,20 +315,55 @@ fn identify_key(
     }
 }
 
+/// The registration that an AppRole login refers to; `None` if it can only be a login with an API key.
+///
+/// Whoever owns a host chooses its role ID and its secret IDs. So that a copy of another host's credentials neither
+/// captures nor blocks its logins, an API key comes first, and then the oldest registration, even if it has expired.
+/// One for another path is returned only to be refused with that reason.
+pub fn find_secret_id(
+    state: &State,
+    account: &AccountName,
+    role_id: &str,
+    secret_id: &str,
+    path: &str,
+) -> Option<SecretIdKey> {
+    if identify_key(state, account, role_id, secret_id.as_bytes()).is_ok() {
+        return None;
+    }
+    let registered = state.secret_ids().with_digest(&SecretIdDigest::of(account, secret_id));
+    let keys = registered.into_iter().map(|(key, _)| key);
+    keys.filter(|key| has_role_id(state, &key.host, role_id))
+        .min_by_key(|key| other_auth_path(state, &key.host, path).is_some())
+        .cloned()
+}
+
+fn has_role_id(state: &State, host: &RoleId, role_id: &str) -> bool {
+    let login = host.to_login();
+    let annotation = state.annotation(host, ROLE_ID_ANNOTATION);
+    let expected = annotation.map_or(login.as_str(), |annotation| annotation.value.trim());
+    matches_digest(role_id.as_bytes(), &api_key_digest(expected.as_bytes()))
+}
+
+/// The path to which a host is bound, unless it is `path`.
+fn other_auth_path<'a>(state: &'a State, host: &RoleId, path: &str) -> Option<&'a str> {
+    let bound = state.annotation(host, AUTH_PATH_ANNOTATION)?.value.as_str();
+    (bound != path).then_some(bound)
+}
+
 /// A new API key deletes the secret IDs, so the caller depends only on the one that it names.
 fn identify_secret_id(
     state: &State,
-    role_id: &str,
-    digest: &SecretIdDigest,
+    key: &SecretIdKey,
+    path: &str,
     now: Timestamp,
 ) -> Result<Identity, Denied> {
-    let (key, record) =
-        state.secret_ids().find(digest).ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
-    let (host, login) = (&key.host, key.host.to_login());
-    let annotation = state.annotation(host, ROLE_ID_ANNOTATION);
-    let expected = annotation.map_or(login.as_str(), |annotation| annotation.value.trim());
-    if !matches_digest(role_id.as_bytes(), &api_key_digest(expected.as_bytes())) {
-        return Err(Denied::new("the role ID is not that of the secret ID's host").for_role(host));
+    let record = state.secret_ids().get(key).ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
+    let host = &key.host;
+    if let Some(bound) = other_auth_path(state, host, path) {
+        let reason = format!(
+            "the login used the path '{path:.100}', but the host's {AUTH_PATH_ANNOTATION} is '{bound:.100}'"
+        );
+        return Err(Denied::new(reason).for_role(host));
     }
     if record.is_expired(now) {
         return Err(Denied::new("the secret ID has expired").for_role(host));

@@ -57,7 +57,7 @@ pub(crate) async fn add(
     let (registered, has_other_expiry) = call.with_unauthenticated_view(|view| {
         let (mut registered, mut has_other_expiry) = (Vec::new(), false);
         for (_, digest) in &new.digests {
-            let found = view.state.secret_ids().find(digest).filter(|(key, _)| key.host == host);
+            let found = view.state.secret_ids().with_digest(digest).into_iter().find(|(key, _)| key.host == host);
             let (key, record) = found.ok_or_else(|| {
                 let text = "the secret IDs were registered, but one of them has been revoked since; list those of the host to see which remain";
                 ApiError::AlreadyApplied(text.to_owned())

@@ -79,8 +79,23 @@ impl Fixture {
     }
 
     async fn log_in(&self, role_id: &str, secret_id: &str) -> Reply {
+        self.log_in_at("approle", role_id, secret_id).await
+    }
+
+    async fn log_in_at(&self, path: &str, role_id: &str, secret_id: &str) -> Reply {
         let body = json!({"role_id": role_id, "secret_id": secret_id}).to_string();
-        self.vault(Method::POST, "", "approle/login", body).await
+        self.vault(Method::POST, "", &format!("{path}/login"), body).await
+    }
+
+    /// The host that a successful login results in.
+    async fn host_at(&self, path: &str, role_id: &str, secret_id: &str) -> Value {
+        token(&self.log_in_at(path, role_id, secret_id).await);
+        self.0.audit_records().last().unwrap()["user"].clone()
+    }
+
+    async fn annotate(&self, host: &str, name: &str, value: &str) {
+        self.update_policy(&format!("- !host {{id: {host}, annotations: {{{name}: '{value}'}}}}"))
+            .await;
     }
 
     async fn is_valid(&self, token: &str) -> bool {
@@ -144,10 +159,8 @@ async fn expiry_stops_logins_but_not_tokens() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn registration_is_atomic_repeatable_and_limited() {
     let fixture = Fixture::new(u32::MAX).await;
-    fixture.add("mail", SECOND).await;
     for body in [
         json!({"secret_ids": [FIRST, "canary-short"]}),
-        json!({"secret_ids": [FIRST, SECOND]}),
         json!({"secret_ids": [FIRST], "ttl": 0}),
         json!({"secret_ids": FIRST}),
         json!({"secret_ids": []}),
@@ -225,4 +238,51 @@ async fn secret_ids_are_deleted_with_their_account() {
     assert!(!rows.iter().any(|row| matches!(row, Row::SecretId(..))));
     assert!(fixture.log_in(ROLE_ID, FIRST).await.status.is_client_error());
     assert!(!fixture.is_valid(&issued).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn auth_path_binds_secret_ids_to_one_path() {
+    let fixture = Fixture::new(u32::MAX).await;
+    for (kind, path) in [("host", ""), ("host", "approle/"), ("host", "/a"), ("layer", "approle")] {
+        let text = format!("- !{kind} {{id: new, annotations: {{vault/auth-path: '{path}'}}}}");
+        let reply = fixture.admin(Method::PATCH, "/policies/demo/policy/root", &text).await;
+        assert_eq!(reply.status, 422, "{text}");
+    }
+    fixture.annotate("shop", "vault/auth-path", "teams/shop").await;
+    fixture.add("shop", FIRST).await;
+    token(&fixture.log_in_at("teams/shop", ROLE_ID, FIRST).await);
+    let wrong = fixture.log_in_at("teams/shop", ROLE_ID, SECOND).await;
+    for path in ["approle", "teams-shop", "teams", "Teams/shop"] {
+        let reply = fixture.log_in_at(path, ROLE_ID, FIRST).await;
+        fixture.0.assert_vault_refused(&reply, "vault/auth-path");
+        assert_eq!(reply.json()["errors"], wrong.json()["errors"]);
+    }
+    // As in Vault, the roles of different paths can have the same credentials.
+    fixture.annotate("mail", "vault/role-id", ROLE_ID).await;
+    fixture.annotate("mail", "vault/auth-path", "approle").await;
+    fixture.add("mail", FIRST).await;
+    assert_eq!(fixture.host_at("approle", ROLE_ID, FIRST).await, "demo:host:mail");
+    assert_eq!(fixture.host_at("teams/shop", ROLE_ID, FIRST).await, "demo:host:shop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_of_a_secret_id_is_accepted_and_neither_captures_nor_blocks_logins() {
+    let fixture = Fixture::new(u32::MAX).await;
+    let original = fixture.add("shop", FIRST).await;
+    let copy = fixture.add("mail", FIRST).await;
+    assert_ne!(copy, original);
+    assert_eq!(fixture.host_at("approle", "host/mail", FIRST).await, "demo:host:mail");
+    fixture.annotate("mail", "vault/role-id", ROLE_ID).await;
+    fixture.annotate("mail", "vault/auth-path", "approle").await;
+    assert_eq!(fixture.host_at("approle", ROLE_ID, FIRST).await, "demo:host:shop");
+    let deletion = fixture.update_policy(DELETE_SHOP).await;
+    fixture.undo(deletion).await;
+    assert_eq!(fixture.host_at("approle", ROLE_ID, FIRST).await, "demo:host:shop");
+    fixture.revoke("mail", &copy).await;
+    assert_eq!(fixture.host_at("approle", ROLE_ID, FIRST).await, "demo:host:shop");
+
+    let api_key = fixture.0.api_key("demo/host/shop");
+    fixture.annotate("mail", "vault/role-id", "host/shop").await;
+    fixture.add("mail", &api_key).await;
+    assert_eq!(fixture.host_at("approle", "host/shop", &api_key).await, "demo:host:shop");
 }

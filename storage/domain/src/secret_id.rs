@@ -37,7 +37,8 @@ pub fn authorize_change(
     }
 }
 
-/// Skips the values that the host already has, so that a registration can be repeated.
+/// Skips the values that the host already has, so that a registration can be repeated. The values of other hosts
+/// make no difference, or the result would confirm a guess.
 pub(crate) fn add(
     state: &State,
     actor: Option<Subject<'_>>,
@@ -45,16 +46,10 @@ pub(crate) fn add(
 ) -> Result<Vec<Event>, Rejection> {
     let (host, stored) = (&new.host, state.secret_ids());
     authorize_change(state, actor, host)?;
-    let (mut seen, mut digests) = (BTreeSet::new(), Vec::new());
-    for (at, &(accessor, digest)) in new.digests.iter().enumerate() {
-        match stored.find(&digest) {
-            Some((key, _)) if key.host != *host => {
-                return Err(Rejection::Invalid(reason::secret_id_in_use(at + 1)));
-            }
-            None if seen.insert(digest) => digests.push((accessor, digest)),
-            Some(_) | None => {}
-        }
-    }
+    let mut known: BTreeSet<_> =
+        stored.of_host(host).iter().map(|(_, record)| record.digest).collect();
+    let digests: Vec<_> =
+        new.digests.iter().copied().filter(|(_, digest)| known.insert(*digest)).collect();
     if digests.is_empty() {
         return Ok(Vec::new());
     }

@@ -12,6 +12,8 @@ use crate::time::Timestamp;
 
 /// The annotation with the role ID of a host. Without it, the role ID is the host's login.
 pub const ROLE_ID_ANNOTATION: &str = "vault/role-id";
+/// The annotation with the only authentication path at which the secret IDs of a host log in.
+pub const AUTH_PATH_ANNOTATION: &str = "vault/auth-path";
 /// Most secret IDs of one host, including expired ones.
 pub const SECRET_IDS_MAX: usize = 1000;
 /// Fewest characters in a secret ID.
@@ -65,7 +67,7 @@ pub struct SecretIdKey {
 /// A registered secret ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretId {
-    /// No other secret ID has the same one.
+    /// No other secret ID of the host has the same one.
     pub digest: SecretIdDigest,
     /// When it was registered.
     pub created_at: Timestamp,

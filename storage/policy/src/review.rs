@@ -1,4 +1,4 @@
-//! Checks what a change does to dynamic variables, issuers, KV mounts and token periods, whichever route makes it.
+//! Checks what a change does to dynamic variables, issuers, KV mounts and Vault logins, whichever route makes it.
 //!
 //! Invariant: if a variable names an existing issuer, a role with `use` on that issuer has set its annotations. This
 //! is enforced even while dynamic secrets are disabled, since they may be enabled later or on another node. Only
@@ -19,6 +19,7 @@ use conclave_domain::lease::{
 use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::{Subject, may_restrict};
 use conclave_domain::records::IssuerKey;
+use conclave_domain::secret_id_types::AUTH_PATH_ANNOTATION;
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
 
 use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_such_issuer};
@@ -42,6 +43,7 @@ pub struct Review<'a> {
     issuers: BTreeSet<IssuerKey>,
     mounts: BTreeSet<&'a ResourceId>,
     periodic_roles: BTreeSet<&'a ResourceId>,
+    path_bound_roles: BTreeSet<&'a ResourceId>,
 }
 
 impl<'a> Review<'a> {
@@ -49,7 +51,7 @@ impl<'a> Review<'a> {
     pub fn new(before: &'a State, actor: Subject<'a>, changes: &'a [Event]) -> Self {
         let (mut variables, mut issuers, mut mounts) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        let mut periodic_roles = BTreeSet::new();
+        let (mut periodic_roles, mut path_bound_roles) = (BTreeSet::new(), BTreeSet::new());
         for change in changes {
             if let Event::AnnotationSet { resource, name, .. }
             | Event::AnnotationRemoved { resource, name } = change
@@ -66,6 +68,8 @@ impl<'a> Review<'a> {
                     mounts.insert(resource);
                 } else if name == PERIOD_ANNOTATION {
                     periodic_roles.insert(resource);
+                } else if name == AUTH_PATH_ANNOTATION {
+                    path_bound_roles.insert(resource);
                 }
             } else if let Event::OwnerChanged { resource, .. } = change {
                 let issuer =
@@ -89,6 +93,7 @@ impl<'a> Review<'a> {
             issuers,
             mounts,
             periodic_roles,
+            path_bound_roles,
         }
     }
 
@@ -102,6 +107,7 @@ impl<'a> Review<'a> {
             && self.issuers.is_empty()
             && self.mounts.is_empty()
             && self.periodic_roles.is_empty()
+            && self.path_bound_roles.is_empty()
     }
 
     /// Checks the state that the events produce.
@@ -151,6 +157,10 @@ impl<'a> Review<'a> {
         }
         for id in &self.periodic_roles {
             check_period(after, id)
+                .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
+        }
+        for id in &self.path_bound_roles {
+            check_auth_path(after, id)
                 .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
         }
         for (key, id) in self.issuers.iter().filter_map(|key| Some((key, issuer_policy(key)?))) {
@@ -244,6 +254,29 @@ fn check_mount(state: &State, policy: &ResourceId) -> Result<(), InvalidAnnotati
         return Ok(());
     };
     Err(InvalidAnnotation { name: KV_ANNOTATION.to_owned(), problem: Reason::from_text(problem) })
+}
+
+fn check_auth_path(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
+    let Some(path) = state.annotation(role, AUTH_PATH_ANNOTATION) else { return Ok(()) };
+    let problem = if matches!(
+        role.kind(),
+        ResourceKind::Group | ResourceKind::Layer | ResourceKind::User
+    ) {
+        "applies only to the secret IDs of a host; add it to each host".to_owned()
+    } else if role.kind() == ResourceKind::Host
+        && path.value.split('/').any(|segment| matches!(segment, "" | "."))
+    {
+        format!(
+            "is '{:.100}'; specify the path between auth/ and /login, such as approle or teams/shop",
+            path.value
+        )
+    } else {
+        return Ok(());
+    };
+    Err(InvalidAnnotation {
+        name: AUTH_PATH_ANNOTATION.to_owned(),
+        problem: Reason::from_text(problem),
+    })
 }
 
 /// On variables and policies, the annotation is custom metadata that an import has stored.

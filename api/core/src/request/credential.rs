@@ -7,7 +7,7 @@ use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::records::{self, Digest};
-use conclave_domain::secret_id_types::SecretIdDigest;
+use conclave_domain::secret_id_types::SecretIdKey;
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
@@ -51,12 +51,12 @@ pub enum Credential {
         /// The password.
         password: Zeroizing<Vec<u8>>,
     },
-    /// The role ID and the secret ID of an AppRole login.
+    /// The registered secret ID that the role ID and the secret ID of an AppRole login have matched.
     SecretId {
-        /// The role ID.
-        role_id: Zeroizing<String>,
-        /// The digest of the secret ID.
-        digest: SecretIdDigest,
+        /// The registration.
+        key: SecretIdKey,
+        /// The authentication path of the request, without `auth/`.
+        path: String,
     },
     /// A session of the web console, from a cookie that the cluster has signed.
     Session(Session),

@@ -8,9 +8,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_authn::{Attempt, Registry};
+use conclave_authn::{Attempt, Registry, find_secret_id};
 use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::secret_id_types::{SecretIdDigest, SecretIdKey};
+use conclave_domain::secret_id_types::SecretIdKey;
 use zeroize::Zeroizing;
 
 use super::body::{Fields, refused};
@@ -25,15 +25,15 @@ pub(super) async fn login(
     call: &mut RequestContext,
     logins: &Registry,
     account: AccountName,
+    path: String,
     fields: &Fields,
 ) -> Result<ApiResponse, ApiError> {
     let (Some(role_id), Some(secret_id)) = (fields.text("role_id"), fields.text("secret_id"))
     else {
         return Err(refused("missing role_id or secret_id"));
     };
-    let digest = SecretIdDigest::of(&account, &secret_id);
     let registered = call.with_unauthenticated_view(|view| {
-        Ok(view.state.secret_ids().find(&digest).map(|(key, _)| key.clone()))
+        Ok(find_secret_id(view.state, &account, &role_id, &secret_id, &path))
     })?;
     let attempt = Attempt {
         authenticator: DEFAULT.to_owned(),
@@ -42,7 +42,7 @@ pub(super) async fn login(
         login: Some(role_id.to_string()),
     };
     let outcome = if let Some(key) = &registered {
-        let credential = Credential::SecretId { role_id, digest };
+        let credential = Credential::SecretId { key: key.clone(), path };
         verify_secret_id(call, logins, &attempt, key, &credential).await
     } else {
         let api_key = Zeroizing::new(secret_id.as_bytes().to_vec());

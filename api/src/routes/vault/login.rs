@@ -35,10 +35,12 @@ pub(crate) async fn create(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let account = account(call)?;
+    // Unlike the service ID, it distinguishes `a/b` from `a-b`.
+    let path = call.params.service.clone().unwrap_or_default();
     let service = service_id(call)?;
     let fields = Fields::take(call).await?;
     if service == APPROLE || fields.text("role_id").or_else(|| fields.text("secret_id")).is_some() {
-        return approle::login(call, logins, account, &fields).await;
+        return approle::login(call, logins, account, path, &fields).await;
     }
     let mut role = fields.text("role").map(|role| role.to_string());
     let (authenticator, login, body) = if let Some(token) = fields.text("jwt") {

@@ -399,7 +399,7 @@ impl<'a> Planner<'a> {
                 Row::SecretId(name, record) => {
                     !is_exposed
                         && self.plan.restored.contains(&Attachment::Credential(name.host.clone()))
-                        && !self.next.secret_ids().is_superseded(&record.digest, index)
+                        && !self.next.secret_ids().is_superseded(&record.digest, index, at)
                 }
                 _ => attached_row(&base, &key).is_none(),
             };

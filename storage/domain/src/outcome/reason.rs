@@ -361,8 +361,6 @@ reasons! {
         "{text} is no name";
 
     // Secret IDs
-    secret_id_in_use(position) =>
-        "secret ID number {position} belongs to another host: revoke it there, or use a different one";
     too_many_secret_ids(host, count, max) =>
         "{host} would have {count} secret IDs, and the limit is {max}: revoke those that have \
          expired or are no longer used";

@@ -4,13 +4,13 @@ use crate::effect::Row;
 use crate::id::RoleId;
 use crate::persistent::{InlineMap, Map, Set};
 use crate::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
-use crate::time::LogIndex;
+use crate::time::{LogIndex, Timestamp};
 
 /// All secret IDs, with their indexes.
 #[derive(Debug, Default, Clone)]
 pub struct SecretIds {
     records: Map<SecretIdKey, SecretId>,
-    by_digest: InlineMap<SecretIdDigest, SecretIdKey>,
+    by_digest: Map<SecretIdDigest, Vec<SecretIdKey>>,
     revocations: InlineMap<SecretIdDigest, LogIndex>,
     revocations_by_entry: Set<(LogIndex, SecretIdDigest)>,
 }
@@ -21,9 +21,12 @@ impl SecretIds {
         self.records.get(key)
     }
 
-    /// The secret ID with this digest.
-    pub fn find(&self, digest: &SecretIdDigest) -> Option<(&SecretIdKey, &SecretId)> {
-        self.records.get_key_value(self.by_digest.get(digest)?)
+    /// The registrations of a value, oldest first. Each belongs to a different host.
+    pub fn with_digest(&self, digest: &SecretIdDigest) -> Vec<(&SecretIdKey, &SecretId)> {
+        let keys = self.by_digest.get(digest).into_iter().flatten();
+        let mut found: Vec<_> = keys.filter_map(|key| self.records.get_key_value(key)).collect();
+        found.sort_by_key(|&(key, record)| (record.created_at, key));
+        found
     }
 
     /// All secret IDs, by host and accessor.
@@ -37,9 +40,14 @@ impl SecretIds {
         self.records.range(key(0)..=key(u8::MAX)).collect()
     }
 
-    /// Whether the value has been registered again since an entry deleted it, even if it was then revoked.
-    pub(crate) fn is_superseded(&self, digest: &SecretIdDigest, deletion: LogIndex) -> bool {
-        self.by_digest.get(digest).is_some()
+    /// Whether the value has been registered again or revoked, for any host, since an entry deleted it.
+    pub(crate) fn is_superseded(
+        &self,
+        digest: &SecretIdDigest,
+        deletion: LogIndex,
+        deleted_at: Timestamp,
+    ) -> bool {
+        self.with_digest(digest).iter().any(|(_, record)| record.created_at >= deleted_at)
             || self.revocations.get(digest).is_some_and(|entry| *entry > deletion)
     }
 
@@ -51,12 +59,15 @@ impl SecretIds {
 
     pub(super) fn put(&mut self, key: &SecretIdKey, record: &SecretId) {
         self.delete(key);
-        self.by_digest.insert(record.digest, key.clone());
+        self.by_digest.get_or_default(record.digest).push(key.clone());
         self.records.insert(key.clone(), record.clone());
     }
 
     pub(super) fn delete(&mut self, key: &SecretIdKey) {
-        if let Some(record) = self.records.remove(key) {
+        let Some(record) = self.records.remove(key) else { return };
+        let keys = self.by_digest.get_or_default(record.digest);
+        keys.retain(|other| other != key);
+        if keys.is_empty() {
             self.by_digest.remove(&record.digest);
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::lease::PERIOD_SECONDS_MAX;
+use conclave_domain::secret_id_types::AUTH_PATH_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::document::{Document, Role, is_valid_id};
@@ -122,6 +123,9 @@ impl Login<'_> {
         }
         if let Some(role_id) = role_id {
             host.annotations.insert("vault/role-id".to_owned(), role_id.to_owned());
+        }
+        if self.service.is_none() {
+            host.annotations.insert(AUTH_PATH_ANNOTATION.to_owned(), self.method.path.clone());
         }
         // A policy would resolve such a value as a relative path.
         if let Some((name, _)) =
