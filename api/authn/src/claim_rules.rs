@@ -57,27 +57,36 @@ fn find<'a>(path: &str, claims: &'a Claims) -> Option<&'a Value> {
 /// An annotation, and whether its claim matches.
 pub(crate) type AnnotationCheck<'a> = (&'a str, Result<(), Denied>);
 
-/// The patterns that a role allows for one claim.
+/// The values that a role allows for one claim. Unlike the other annotations, it is matched as in Vault: with its type,
+/// and at exactly one place in the token.
 #[derive(Debug)]
 pub(crate) struct ClaimBound {
+    /// Its name in messages and in `enforced-claims`.
     claim: ClaimPath,
-    patterns: Vec<String>,
+    /// A JSON pointer without the first slash.
+    pointer: String,
+    allowed: Vec<Value>,
 }
 
 impl ClaimBound {
-    /// Parses the annotation `PREFIX` + `claim`, whose value is a JSON array of patterns.
-    pub(crate) fn parse(prefix: &str, claim: &str, value: &str) -> Result<Self, Denied> {
-        let invalid =
-            |reason: &str| Denied::new(format!("CONJ00069E Annotation '{prefix}{claim}' {reason}"));
-        let path = match claim {
-            AUDIENCE => ClaimPath::parse(claim),
-            _ => ClaimPath::parse_identity_claim(claim),
+    /// Parses the annotation `PREFIX` + `pointer`, whose value is a JSON array of patterns, integers and booleans.
+    pub(crate) fn parse(prefix: &str, pointer: &str, value: &str) -> Result<Self, Denied> {
+        let invalid = |reason: &str| {
+            Denied::new(format!("CONJ00069E Annotation '{prefix}{pointer}' {reason}"))
         };
-        let path = path.ok_or_else(|| invalid("does not name a claim that can be matched"))?;
-        match serde_json::from_str::<Vec<String>>(value) {
-            Ok(patterns) if !patterns.is_empty() => Ok(Self { claim: path, patterns }),
+        let claim = match pointer {
+            AUDIENCE => ClaimPath::parse(pointer),
+            _ => ClaimPath::parse_identity_claim(&unescape(pointer)),
+        };
+        let claim = claim.ok_or_else(|| invalid("does not name a claim that can be matched"))?;
+        let is_item = |item: &Value| item.is_string() || item.is_boolean() || item.is_i64();
+        match serde_json::from_str::<Vec<Value>>(value) {
+            Ok(allowed) if !allowed.is_empty() && allowed.iter().all(is_item) => {
+                Ok(Self { claim, pointer: pointer.to_owned(), allowed })
+            }
             Ok(_) | Err(_) => Err(invalid(&format!(
-                "must be a JSON array of one or more strings, such as [\"main\"], got {value:?}"
+                "must be a JSON array of one or more strings, integers or booleans, such as \
+                 [\"main\"], got {value:?}"
             ))),
         }
     }
@@ -87,12 +96,35 @@ impl ClaimBound {
     }
 
     fn check(&self, claims: &Claims) -> Result<(), Denied> {
-        let name = &self.claim.0;
-        let found = self.claim.require(claims, name)?;
-        if self.patterns.iter().any(|pattern| any_matches(found, pattern)) {
+        let name = &self.pointer;
+        let (first, rest) = name.split_at(name.find('/').unwrap_or(name.len()));
+        let found = claims.get(&unescape(first)).and_then(|claim| claim.pointer(rest));
+        let Some(found) = found.filter(|found| !found.is_null()) else {
+            let hint = if rest.is_empty() { "" } else { "; write a slash within a name as ~1" };
+            return Err(Denied::new(format!("CONJ00051E The token has no claim '{name}'{hint}")));
+        };
+        if self.allowed.iter().any(|allowed| is_allowed_by(found, allowed)) {
             return Ok(());
         }
-        Err(Denied::new(format!("CONJ00049E Claim '{name}' matches none of the role's patterns")))
+        Err(Denied::new(format!(
+            "CONJ00049E Claim '{name}' matches none of the role's values in type and content"
+        )))
+    }
+}
+
+fn unescape(pointer: &str) -> String {
+    pointer.replace("~1", "/").replace("~0", "~")
+}
+
+/// Vault finds strings and booleans in an array claim, but no numbers.
+fn is_allowed_by(found: &Value, allowed: &Value) -> bool {
+    let items = found.as_array().map_or(std::slice::from_ref(found), Vec::as_slice);
+    match allowed.as_str() {
+        Some(pattern) => {
+            items.iter().filter_map(Value::as_str).any(|text| matches_pattern(text, pattern))
+        }
+        None if allowed.is_boolean() => items.contains(allowed),
+        None => found == allowed,
     }
 }
 
@@ -373,7 +405,7 @@ mod tests {
             ("iss", r#"["me"]"#, Some("CONJ00069E")),
             ("ref", "*", Some("CONJ00069E")),
             ("ref", "[]", Some("CONJ00069E")),
-            ("ref", r#"["*", 1]"#, Some("CONJ00069E")),
+            ("ref", r#"["*", 1.5]"#, Some("CONJ00069E")),
         ] {
             assert_eq!(code(claim, value).as_deref(), expected, "{claim}: {value}");
         }

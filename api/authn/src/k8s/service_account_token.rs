@@ -1,6 +1,6 @@
 //! The claims of a service account token that only its cluster verifies.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::jwt_verification::{Claims, ExpectedClaims, JwtError, unverified_claims};
 
@@ -15,6 +15,14 @@ pub(crate) fn unreviewed_claims(token: &str) -> Result<Claims, JwtError> {
         return Err(JwtError::new("CONJ00035E The token's subject is not a service account"));
     };
     let (namespace, name) = (Value::from(namespace), Value::from(name));
+    // Bounds read the nested claims, whereas the other annotations prefer a name with slashes.
+    let mut nested = json!({"namespace": namespace, "serviceaccount": {"name": name}});
+    if let Some(own) = claims.get("kubernetes.io").filter(|own| own["serviceaccount"].is_object()) {
+        nested = own.clone();
+        nested["namespace"] = namespace.clone();
+        nested["serviceaccount"]["name"] = name.clone();
+    }
+    claims.insert("kubernetes.io".to_owned(), nested);
     claims.insert("kubernetes.io/namespace".to_owned(), namespace);
     claims.insert("kubernetes.io/serviceaccount/name".to_owned(), name);
     Ok(claims)

@@ -218,3 +218,35 @@ async fn token_review_alone_verifies_projected_and_legacy_tokens() {
     let reply = log_in(&server, "kubernetes/prod", "shop", &usual).await;
     server.assert_vault_refused(&reply, "CONJ00122E");
 }
+
+/// OpenBao decides each of these cases in the same way.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bounds_match_the_type_and_the_place_of_a_claim() {
+    let fixture = start_fixture().await;
+    let server = &fixture.server;
+    let cases = [
+        ("a", json!([7]), json!({"a": 7}), vec![json!({"a": "7"}), json!({"a": [7]})]),
+        ("a", json!(["7"]), json!({"a": ["7"]}), vec![json!({"a": 7}), json!({"a": [["7"]]})]),
+        ("a", json!([true]), json!({"a": [true]}), vec![json!({"a": "true"})]),
+        ("a", json!(["*"]), json!({"a": "true"}), vec![json!({"a": true}), json!({"a": 7})]),
+        ("a/b", json!(["x"]), json!({"a": {"b": "x"}}), vec![json!({"a/b": "x"})]),
+        ("a~1b", json!(["x"]), json!({"a/b": "x"}), vec![json!({"a": {"b": "x"}})]),
+        ("a/0", json!(["x"]), json!({"a": ["x"]}), vec![json!({"a": ["y", "x"]})]),
+    ];
+    for (at, (claim, bound, accepted, refused)) in cases.into_iter().enumerate() {
+        let policy = format!(
+            "- !host
+  id: conjur/authn-jwt/url/roles/r{at}
+  annotations:
+    authn-jwt-match/url/aud: '[\"conclave\"]'
+    authn-jwt-match/url/{claim}: '{bound}'
+- !grant {{role: !group conjur/authn-jwt/url/apps, member: !host conjur/authn-jwt/url/roles/r{at}}}"
+        );
+        server.load_policy("demo", &policy).await;
+        for (claims, status) in refused.iter().map(|one| (one, 400)).chain([(&accepted, 200)]) {
+            let token = keys()[0].token(&claims_with(claims));
+            let reply = log_in(server, "url", &format!("r{at}"), &token).await;
+            assert_eq!(reply.status.as_u16(), status, "{claim}: {bound} with {claims}");
+        }
+    }
+}

@@ -8,8 +8,11 @@ use serde_json::Value;
 
 use super::inventory::{text, texts};
 
-/// The patterns that each claim must match.
-pub(super) type Claims = BTreeMap<String, Vec<String>>;
+/// The allowed values of each claim, by its JSON pointer without the first slash.
+pub(super) type Claims = BTreeMap<String, Vec<Value>>;
+
+/// Vault rounds larger numbers in a token.
+const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// The networks that satisfy all of the role's lists; empty if it has none.
 pub(super) fn networks(role: &Value) -> Result<Vec<String>, String> {
@@ -46,7 +49,7 @@ pub(super) fn kubernetes_claims(role: &Value) -> Result<Claims, String> {
         if patterns.is_empty() {
             return Err(format!("{field} is empty, and selectors are not supported"));
         }
-        claims.insert(claim.to_owned(), patterns);
+        claims.insert(claim.to_owned(), patterns.into_iter().map(Value::from).collect());
     }
     add_literals(&mut claims, "aud", optional(role, "audience"))?;
     Ok(claims)
@@ -61,20 +64,21 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
     add_literals(&mut claims, "sub", optional(role, "bound_subject"))?;
     for (name, value) in role["bound_claims"].as_object().into_iter().flatten() {
         // With a leading slash, the name is a JSON pointer. Otherwise a slash is part of the name.
-        let pointer = name.strip_prefix('/');
-        let claim = pointer.unwrap_or(name);
-        let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        let values: Option<Vec<String>> = items.iter().map(scalar).collect();
-        let is_expressible = !claim.contains(if pointer.is_some() { '~' } else { '/' })
-            && !["", "iss", "exp", "nbf", "iat", "jti"].contains(&claim)
-            && !claims.contains_key(claim);
-        let Some(values) = values.filter(|values| is_expressible && !values.is_empty()) else {
+        let claim = name
+            .strip_prefix('/')
+            .map_or_else(|| name.replace('~', "~0").replace('/', "~1"), str::to_owned);
+        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        let is_expressible = !["", "iss", "exp", "nbf", "iat", "jti"].contains(&claim.as_str())
+            && !claims.contains_key(&claim)
+            && !values.is_empty()
+            && values.iter().all(is_comparable);
+        if !is_expressible {
             return Err(format!("the bound claim {name} cannot be expressed"));
-        };
+        }
         if text(role, "bound_claims_type") == "glob" {
-            claims.insert(claim.to_owned(), values);
+            claims.insert(claim, values.to_vec());
         } else {
-            add_literals(&mut claims, claim, values)?;
+            add_literals(&mut claims, &claim, values.to_vec())?;
         }
     }
     if claims.is_empty() {
@@ -83,8 +87,13 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
     Ok(claims)
 }
 
-fn add_literals(claims: &mut Claims, claim: &str, values: Vec<String>) -> Result<(), String> {
-    if let Some(value) = values.iter().find(|value| value.contains('*')) {
+fn add_literals(
+    claims: &mut Claims,
+    claim: &str,
+    values: Vec<impl Into<Value>>,
+) -> Result<(), String> {
+    let values: Vec<Value> = values.into_iter().map(Into::into).collect();
+    if let Some(value) = values.iter().filter_map(Value::as_str).find(|value| value.contains('*')) {
         return Err(format!(
             "the literal * in the value {value} of {claim} would become a wildcard"
         ));
@@ -100,10 +109,8 @@ fn optional(role: &Value, field: &str) -> Vec<String> {
     if value.is_empty() { Vec::new() } else { vec![value.to_owned()] }
 }
 
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(string) => Some(string.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
+fn is_comparable(value: &Value) -> bool {
+    value.is_string()
+        || value.is_boolean()
+        || value.as_i64().is_some_and(|number| number.unsigned_abs() <= EXACT_INTEGER_MAX)
 }

@@ -390,11 +390,12 @@ fn a_folder_does_not_expose_a_key_with_a_slash_and_names_stay_text() {
 #[test]
 fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     let jwt = json!({
-        "glob": {"role_type": "jwt", "bound_claims_type": "glob", "bound_claims": {"/a/b": "x*"},
+        "glob": {"role_type": "jwt", "bound_claims_type": "glob", "bound_claims": {"/a/b": "x*", "a/b~": "y"},
                  "token_bound_cidrs": ["10.1.2.3/16", "192.0.2.1"], "bound_cidrs": ["10.0.0.0/8"],
                  "token_period": 31_536_000},
         "star": {"role_type": "jwt", "bound_claims": {"ref": "x*"}},
-        "slash": {"role_type": "jwt", "bound_claims": {"a/b": "x"}},
+        "fraction": {"role_type": "jwt", "bound_claims": {"n": 7.5}},
+        "typed": {"role_type": "jwt", "bound_claims": {"n": [7, "8", true]}},
         "once": {"role_type": "jwt", "bound_subject": "s", "token_num_uses": 1},
         "open": {"role_type": "jwt"},
         "dots": {"role_type": "jwt", "bound_subject": "a/../b"},
@@ -407,13 +408,15 @@ fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     ];
     let inventory = vault(&[], &[], methods);
     let (document, _) = translate(&inventory);
-    let [host] = document.roles.as_slice() else { panic!("{}", render(&document)) };
+    let [host, typed] = document.roles.as_slice() else { panic!("{}", render(&document)) };
+    assert_eq!(typed.annotations["authn-jwt-match/ci-main/n"], r#"[7,"8",true]"#);
+    assert_eq!(host.annotations["authn-jwt-match/ci-main/a~1b~0"], r#"["y"]"#);
     assert_eq!(host.id, "conjur/authn-jwt/ci-main/roles/glob");
     assert_eq!(host.annotations["authn-jwt-match/ci-main/a/b"], r#"["x*"]"#);
     assert_eq!(host.annotations["vault/token-period"], "2764800");
     assert_eq!(host.restricted_to, ["10.1.0.0/16"]);
     let imported = Imported::new(&inventory);
-    for role in ["star", "slash", "once", "open", "dots"] {
+    for role in ["star", "fraction", "once", "open", "dots"] {
         assert!(imported.reports(&format!("auth/ci/main/role/{role}")), "{role}");
     }
     assert!(imported.reports("auth/k/prod") && imported.reports("auth/k-prod"));
