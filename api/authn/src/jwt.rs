@@ -31,6 +31,8 @@ use super::{groups, spiffe};
 
 const NAME: &str = "authn-jwt";
 const BOUND_PREFIX: &str = "authn-jwt-match/";
+/// Turns a bound off, because a policy update cannot remove an annotation.
+const NO_BOUND: &str = "none";
 const KEY_SOURCES: [&str; 4] = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
 
 const VARIABLES: [&str; 14] = [
@@ -329,6 +331,9 @@ impl RoleClaims {
         let prefix = format!("{BOUND_PREFIX}{service}/");
         let mut bounds = Vec::new();
         for (claim, value) in annotations_with_prefix(call, role, &prefix)? {
+            if value == NO_BOUND {
+                continue;
+            }
             let bound = ClaimBound::parse(&prefix, &claim, &value);
             bounds.push(bound.map_err(|denied| denied.for_role(role))?);
         }
@@ -350,7 +355,7 @@ impl RoleClaims {
 
 /// What is wrong with an `authn-jwt-match` annotation, as a warning for a policy load.
 pub fn bound_warning(resource: &ResourceId, name: &str, value: &str) -> Option<String> {
-    let rest = name.strip_prefix(BOUND_PREFIX)?;
+    let rest = name.strip_prefix(BOUND_PREFIX).filter(|_| value != NO_BOUND)?;
     let ignored = |remedy: &str| {
         Some(format!("The annotation '{name}' of {resource} restricts no login. {remedy}."))
     };

@@ -286,3 +286,16 @@ async fn copy_of_a_secret_id_is_accepted_and_neither_captures_nor_blocks_logins(
     fixture.add("mail", &api_key).await;
     assert_eq!(fixture.host_at("approle", "host/shop", &api_key).await, "demo:host:shop");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn period_can_be_turned_off_by_an_update() {
+    let fixture = Fixture::new(u32::MAX).await;
+    fixture.add("shop", FIRST).await;
+    let usual = fixture.log_in(ROLE_ID, FIRST).await.json();
+    fixture.annotate("shop", "vault/token-period", "100").await;
+    assert_eq!(fixture.log_in(ROLE_ID, FIRST).await.json()["auth"]["lease_duration"], 100);
+    fixture.annotate("shop", "vault/token-period", "none").await;
+    let later = fixture.log_in(ROLE_ID, FIRST).await.json();
+    assert_eq!(later["auth"]["lease_duration"], usual["auth"]["lease_duration"]);
+    assert_eq!(later["warnings"], usual["warnings"]);
+}

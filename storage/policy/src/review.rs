@@ -13,8 +13,8 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
 use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS, VAULT_DELETION};
 use conclave_domain::lease::{
-    DatabaseIssuer, InvalidAnnotation, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX, check_deletions,
-    parse_token_period,
+    DatabaseIssuer, InvalidAnnotation, NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX,
+    check_deletions, parse_token_period,
 };
 use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::{Subject, may_restrict};
@@ -285,10 +285,11 @@ fn check_period(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotatio
     let problem = if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer) {
         "is not inherited by members; add it to each host or user".to_owned()
     } else if matches!(role.kind(), ResourceKind::Host | ResourceKind::User)
+        && period.value != NO_PERIOD
         && parse_token_period(&period.value).is_none()
     {
         format!(
-            "is '{:.100}'; specify a number of seconds from 1 to {PERIOD_SECONDS_MAX}",
+            "is '{:.100}'; specify a number of seconds from 1 to {PERIOD_SECONDS_MAX}, or {NO_PERIOD}",
             period.value
         )
     } else {

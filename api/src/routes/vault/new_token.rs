@@ -8,7 +8,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::digest::{hex, sha256};
 use conclave_domain::feature_level::VAULT_MIGRATION;
 use conclave_domain::id::RoleId;
-use conclave_domain::lease::{PERIOD_ANNOTATION, token_period};
+use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, token_period};
 use conclave_domain::state::State;
 use serde_json::{Value, json};
 
@@ -33,7 +33,9 @@ fn period_at_login(call: &mut RequestContext, role: &RoleId, groups: &[RoleId]) 
     let version = call.version();
     let state = version.view().state;
     let found = period(state, role, groups);
-    if found.is_none() && state.annotation(role, PERIOD_ANNOTATION).is_some() {
+    if found.is_none()
+        && state.annotation(role, PERIOD_ANNOTATION).is_some_and(|period| period.value != NO_PERIOD)
+    {
         call.warn(format!(
             "the token is not periodic, because {PERIOD_ANNOTATION} requires a valid number of seconds, a login \
              without groups from an identity provider, and a fully upgraded cluster"

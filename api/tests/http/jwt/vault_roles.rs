@@ -15,6 +15,8 @@ const JWT_ROLES: &str = r#"
     authn-jwt-match/url/ns: '["dev", "pro*"]'
     authn-jwt-match/url/aud: '["conclave"]'
 - !host {id: conjur/authn-jwt/url/roles/no-audience, annotations: {authn-jwt-match/url/ns: '["*"]'}}
+- !host {id: conjur/authn-jwt/url/roles/off, annotations: {authn-jwt-match/url/ns: '["*"]', authn-jwt-match/url/aud: none}}
+- !host {id: conjur/authn-jwt/url/roles/all-off, annotations: {authn-jwt-match/url/ns: none}}
 - !host {id: conjur/authn-jwt/url/roles/malformed, annotations: {authn-jwt-match/url/ns: prod}}
 - !host conjur/authn-jwt/url/roles/unbounded
 - !grant
@@ -22,6 +24,8 @@ const JWT_ROLES: &str = r#"
   members:
   - !host conjur/authn-jwt/url/roles/deploy
   - !host conjur/authn-jwt/url/roles/no-audience
+  - !host conjur/authn-jwt/url/roles/off
+  - !host conjur/authn-jwt/url/roles/all-off
   - !host conjur/authn-jwt/url/roles/malformed
   - !host conjur/authn-jwt/url/roles/unbounded
 "#;
@@ -83,13 +87,17 @@ async fn role_names_select_hosts_whose_bounds_apply_on_every_route() {
     server.assert_logged_in("a role", &reply, "demo:host:conjur/authn-jwt/url/roles/deploy");
     let reply = log_in(server, "url", "apps/web", &good).await;
     server.assert_logged_in("a host", &reply, "demo:host:apps/web");
-    let reply = log_in(server, "url", "no-audience", &token(json!({"aud": null}))).await;
-    assert_eq!(reply.status, StatusCode::OK);
+    for role in ["no-audience", "off"] {
+        let reply = log_in(server, "url", role, &token(json!({"aud": null}))).await;
+        assert_eq!(reply.status, StatusCode::OK, "{role}");
+    }
     let for_others = token(json!({"aud": ["others"]}));
     for (role, token, reason) in [
         ("deploy", &staging, "CONJ00049E"),
         ("deploy", &for_others, "CONJ00049E"),
         ("no-audience", &good, "CONJ00035E"),
+        ("off", &good, "CONJ00035E"),
+        ("all-off", &good, "CONJ00099E"),
         ("malformed", &good, "CONJ00069E"),
         ("unbounded", &good, "CONJ00099E"),
         ("unknown", &good, "CONJ00007E"),
@@ -134,6 +142,7 @@ async fn load_warns_about_bounds_that_are_malformed_or_ignored() {
     let server = TestServer::new();
     for (at, (kind, name, value, count)) in [
         ("host", "ci/a/b", r#"["main"]"#, 0),
+        ("host", "ci/ref", "none", 0),
         ("host", "ci/ref", "main", 1),
         ("host", "ci/iss", r#"["me"]"#, 1),
         ("host", "ref", r#"["main"]"#, 1),

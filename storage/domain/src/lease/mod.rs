@@ -18,7 +18,7 @@ pub use policy::{
     Terms, is_dynamic,
 };
 pub use token_period::{
-    EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, PERIOD_ANNOTATION,
+    EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, NO_PERIOD, PERIOD_ANNOTATION,
     PERIOD_SECONDS_MAX, has_room_for_extension, parse_token_period, token_period,
 };
 pub use user_name::UserName;

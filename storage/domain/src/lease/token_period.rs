@@ -8,6 +8,8 @@ use crate::time::Timestamp;
 
 /// The annotation of a host or user that makes its Vault tokens periodic.
 pub const PERIOD_ANNOTATION: &str = "vault/token-period";
+/// Turns [`PERIOD_ANNOTATION`] off, because a policy update cannot remove an annotation.
+pub const NO_PERIOD: &str = "none";
 /// The longest period in seconds: 32 days, which is Vault's default limit.
 pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
 /// With this many unexpired extensions in the cluster, only [`EXTENSIONS_RESERVED`] are still granted.

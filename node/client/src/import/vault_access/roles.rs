@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::lease::PERIOD_SECONDS_MAX;
+use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
 use conclave_domain::secret_id_types::AUTH_PATH_ANNOTATION;
 use serde_json::{Value, json};
 
@@ -117,9 +117,13 @@ impl Login<'_> {
             "kubernetes" => bounds::kubernetes_claims(settings)?,
             _ => bounds::jwt_claims(settings)?,
         };
-        for (claim, patterns) in claims {
-            let annotation = format!("authn-jwt-match/{}/{claim}", services::name(self.method));
-            host.annotations.insert(annotation, json!(patterns).to_string());
+        // An update keeps the annotations that a file omits, so those that can allow more are always written.
+        let prefix = format!("authn-jwt-match/{}", services::name(self.method));
+        if self.service.is_some() {
+            host.annotations.insert(format!("{prefix}/aud"), "none".to_owned());
+        }
+        for (claim, values) in claims {
+            host.annotations.insert(format!("{prefix}/{claim}"), json!(values).to_string());
         }
         if let Some(role_id) = role_id {
             host.annotations.insert("vault/role-id".to_owned(), role_id.to_owned());
@@ -134,9 +138,9 @@ impl Login<'_> {
             return Err(format!("the value of {name} contains the path segment .."));
         }
         let period = number(settings, "token_period").min(u64::from(PERIOD_SECONDS_MAX));
-        if period > 0 && number(settings, "token_explicit_max_ttl") == 0 {
-            host.annotations.insert("vault/token-period".to_owned(), period.to_string());
-        }
+        let is_periodic = period > 0 && number(settings, "token_explicit_max_ttl") == 0;
+        let period = if is_periodic { period.to_string() } else { NO_PERIOD.to_owned() };
+        host.annotations.insert(PERIOD_ANNOTATION.to_owned(), period);
         Ok(host)
     }
 

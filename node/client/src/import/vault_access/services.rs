@@ -110,6 +110,7 @@ impl<'a> Builder<'a> {
         if self.field("groupfilter") == DEFAULT_GROUP_FILTER && self.field("groupattr") == "cn" {
             self.annotate("ldap-authn/group_base_dn", self.field("groupdn"));
         } else {
+            self.annotate("ldap-authn/group_base_dn", "");
             self.note(
                 "groups are not mapped, because groupfilter or groupattr is customized; set \
                  ldap-authn/group_base_dn if Conclave's search finds the same groups",
@@ -135,10 +136,9 @@ impl<'a> Builder<'a> {
         self.report.add(&format!("auth/{}", self.method.path), message);
     }
 
+    /// An empty value is written too, so that it replaces that of an earlier import.
     fn annotate(&mut self, name: &str, value: &str) {
-        if !value.is_empty() {
-            self.service.annotations.insert(name.to_owned(), value.to_owned());
-        }
+        self.service.annotations.insert(name.to_owned(), value.to_owned());
     }
 
     fn copy(&mut self, variable: &'static str, field: &str) {

@@ -498,3 +498,34 @@ fn a_later_file_revokes_what_vault_no_longer_allows() {
         assert_eq!(found, expected, "{file}");
     }
 }
+
+#[test]
+fn a_later_file_replaces_the_login_settings_that_vault_no_longer_has() {
+    let with = |app: Value, job: Value, default_role: &str| {
+        let mut jwt = method("ci", "jwt", json!({"job": job}));
+        jwt.config = json!({"default_role": default_role});
+        vault(&[], &[], vec![method("a/b", "approle", json!({"app": app})), jwt])
+    };
+    let mut imported = Imported::new(&with(
+        json!({"token_period": 60, "token_bound_cidrs": ["10.0.0.0/8"]}),
+        json!({"role_type": "jwt", "bound_subject": "s", "bound_audiences": ["x"]}),
+        "job",
+    ));
+    let later = with(
+        json!({"token_bound_cidrs": ["10.1.0.0/16"]}),
+        json!({"role_type": "jwt", "bound_subject": "s"}),
+        "",
+    );
+    imported.load(&render(&translate(&later).0));
+    let app = "host:vault/a/b/app";
+    for (record, name, expected) in [
+        (app, "vault/auth-path", "a/b"),
+        (app, "vault/token-period", "none"),
+        ("host:conjur/authn-jwt/ci/roles/job", "authn-jwt-match/ci/aud", "none"),
+        ("webservice:conjur/authn-jwt/ci", "vault/default-role", ""),
+    ] {
+        assert_eq!(imported.state.annotation(&id(record), name).unwrap().value, expected, "{name}");
+    }
+    let networks = imported.state.credential(&id(app)).unwrap().restricted_to.clone();
+    assert_eq!(networks, ["10.1.0.0/16".parse::<ipnet::IpNet>().unwrap()]);
+}
