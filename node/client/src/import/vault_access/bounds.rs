@@ -68,7 +68,9 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
             .strip_prefix('/')
             .map_or_else(|| name.replace('~', "~0").replace('/', "~1"), str::to_owned);
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        let is_expressible = !["", "iss", "exp", "nbf", "iat", "jti"].contains(&claim.as_str())
+        // Vault refuses a token with an audience unless `bound_audiences` lists it.
+        let is_expressible = !["", "aud", "iss", "exp", "nbf", "iat", "jti"]
+            .contains(&claim.as_str())
             && !claims.contains_key(&claim)
             && !values.is_empty()
             && values.iter().all(is_comparable);

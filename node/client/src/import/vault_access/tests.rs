@@ -395,6 +395,7 @@ fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
                  "token_period": 31_536_000},
         "star": {"role_type": "jwt", "bound_claims": {"ref": "x*"}},
         "fraction": {"role_type": "jwt", "bound_claims": {"n": 7.5}},
+        "audience": {"role_type": "jwt", "bound_claims": {"aud": "x"}},
         "typed": {"role_type": "jwt", "bound_claims": {"n": [7, "8", true]}},
         "once": {"role_type": "jwt", "bound_subject": "s", "token_num_uses": 1},
         "open": {"role_type": "jwt"},
@@ -416,7 +417,7 @@ fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
     assert_eq!(host.annotations["vault/token-period"], "2764800");
     assert_eq!(host.restricted_to, ["10.1.0.0/16"]);
     let imported = Imported::new(&inventory);
-    for role in ["star", "fraction", "once", "open", "dots"] {
+    for role in ["star", "fraction", "audience", "once", "open", "dots"] {
         assert!(imported.reports(&format!("auth/ci/main/role/{role}")), "{role}");
     }
     assert!(imported.reports("auth/k/prod") && imported.reports("auth/k-prod"));
