@@ -231,7 +231,8 @@ impl Load<'_> {
             warnings.add(|| {
                 format!(
                     "{} has the unknown privilege '{name:.100}'. Use read, execute, update or \
-                     create. In a mount with kv/deletion: vault, you can also use write and delete.",
+                     create. In a mount with kv/deletion: vault, you can also use list, metadata, \
+                     write, patch, delete and manage.",
                     permit()
                 )
             });

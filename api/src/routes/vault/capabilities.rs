@@ -103,10 +103,11 @@ impl Inquiry<'_> {
         let has_list = version == MountVersion::V1 || endpoint == "metadata";
         let is_narrow =
             path.as_ref().is_some_and(|path| kv::has_narrow_privileges(self.state, path));
+        let listing: &[&str] =
+            if is_narrow { &["read", "list"] } else { &["read", "execute", "update"] };
         let lists = has_list
-            && (["read", "execute", "update"].into_iter().any(on_folder)
-                || is_narrow && kv::NARROW_PRIVILEGES.into_iter().any(on_folder)
-                || self.sees_key_below(&name)?);
+            && (listing.iter().copied().any(on_folder)
+                || self.lists_key_below(&name, is_narrow)?);
         let mut findings = vec![("list", lists)];
         let Some(path) = &path else { return Ok(findings) };
         if rest.is_empty() {
@@ -119,13 +120,15 @@ impl Inquiry<'_> {
         let keys = || kv::variables(self.state, path).map(|(_, id)| id);
         let may =
             |privilege: &str| on_folder(privilege) || keys().any(|id| self.may(privilege, id));
-        let (reads, updates) = (may("execute"), may("update"));
+        let reads = may("execute");
         let adds = kv::may_add_keys(self.state, self.subject(), path);
-        let sees = adds
-            || on_folder("read")
-            || keys().any(|id| is_visible(self.state, self.subject(), id));
-        let [writes_data, deletes] =
-            ["write", "delete"].map(|one| kv::may_change(self.state, self.subject(), one, path));
+        let sees = if is_narrow {
+            kv::may_inspect(self.state, self.subject(), "metadata", path)
+        } else {
+            adds || on_folder("read") || keys().any(|id| is_visible(self.state, self.subject(), id))
+        };
+        let [writes_data, patches, deletes, manages] = ["write", "patch", "delete", "manage"]
+            .map(|one| kv::may_change(self.state, self.subject(), one, path));
         let writes = [("create", adds), ("update", writes_data), ("delete", deletes)];
         match (version, endpoint) {
             (MountVersion::V1, _) => {
@@ -133,29 +136,31 @@ impl Inquiry<'_> {
                 findings.extend(writes.into_iter().filter(|_| !is_built_in));
             }
             (MountVersion::V2, "data") => {
-                findings.extend([("read", reads), ("patch", writes_data)]);
+                findings.extend([("read", reads), ("patch", patches)]);
                 findings.extend(writes);
             }
             (MountVersion::V2, "metadata") => {
-                findings.extend([("read", sees), ("delete", updates)]);
-                let edits = kv::may_write_metadata(self.state, self.subject(), path);
-                findings.extend([("create", edits), ("update", edits), ("patch", edits)]);
+                findings.extend([("read", sees), ("delete", manages)]);
+                let [edits, merges] = [false, true].map(|is_patch| {
+                    kv::may_write_metadata(self.state, self.subject(), path, is_patch)
+                });
+                findings.extend([("create", edits), ("update", edits), ("patch", merges)]);
             }
             (MountVersion::V2, "subkeys") => findings.push(("read", reads)),
             (MountVersion::V2, "delete" | "undelete" | "destroy") => {
-                findings.push(("update", updates));
+                findings.push(("update", manages));
             }
             (MountVersion::V2, _) => {}
         }
         Ok(findings)
     }
 
-    fn sees_key_below(&self, path: &str) -> Result<bool, Exhausted> {
+    fn lists_key_below(&self, path: &str, is_narrow: bool) -> Result<bool, Exhausted> {
         let prefix = if path.is_empty() { String::new() } else { format!("{path}/") };
         let ids = self.state.variables_from(self.account(), &prefix);
         for id in ids.take_while(|id| id.identifier().starts_with(&prefix)) {
             self.budget.check()?;
-            if is_visible(self.state, self.subject(), id) {
+            if is_visible(self.state, self.subject(), id) && (!is_narrow || self.may("read", id)) {
                 return Ok(true);
             }
         }

@@ -362,15 +362,15 @@ async fn write_and_delete_allow_only_their_own_requests_and_only_with_the_annota
         kv.refuses("viewer", &format!("PUT secret/data/{path}"), r#"{"data":{}}"#, 403).await;
     }
     for (user, expected) in
-        [("stranger", json!(["create", "patch", "update"])), ("viewer", json!(["delete"]))]
+        [("stranger", json!(["create", "update"])), ("viewer", json!(["delete"]))]
     {
         let reply =
             kv.call(user, "POST sys/capabilities-self", r#"{"path":"secret/data/a"}"#).await;
         assert_eq!(reply.is(200).json()["data"]["capabilities"], expected);
     }
     kv.call("stranger", "PUT secret/data/a", DATA).await.is(200);
-    kv.call("stranger", "PATCH secret/data/a", r#"{"data":{"k":"3"}}"#).await.is(200);
-    assert_eq!(kv.get("a").await, json!({"k": "3"}));
+    kv.refuses("stranger", "PATCH secret/data/a", r#"{"data":{"new":"3"}}"#, 403).await;
+    assert_eq!(kv.get("a").await, json!({"k": "2"}));
     kv.call("viewer", "DELETE secret/data/a", "").await.is(204);
     kv.call("admin", "GET secret/data/a", "").await.is(404);
     kv.refuses("stranger", "DELETE team/kv/a", "", 403).await;

@@ -6,6 +6,7 @@ mod folder_deletions;
 mod folder_permits;
 mod lifecycle;
 mod metadata;
+mod narrow_privileges;
 mod policy_changes;
 mod reads;
 mod routing;

@@ -17,8 +17,9 @@ use crate::state::{CERTIFICATE_ANNOTATION, State};
 
 /// Maximum length of a key that a write adds.
 pub const KEY_BYTES_MAX: usize = 512;
-/// The parts of `update` that can be permitted separately where [`has_narrow_privileges`] holds.
-pub const NARROW_PRIVILEGES: [&str; 2] = ["write", "delete"];
+/// The parts of `read` and `update` that can be permitted separately where [`has_narrow_privileges`] holds.
+pub const NARROW_PRIVILEGES: [&str; 6] = ["list", "metadata", "write", "patch", "delete", "manage"];
+const PARTS_OF_UPDATE: [&str; 4] = ["write", "patch", "delete", "manage"];
 /// The settings of authenticators, issuers and CAs are below this path.
 const SETTINGS_PREFIX: &str = "conjur/";
 const CA_VARIABLE_ANNOTATIONS: [&str; 3] =
@@ -37,7 +38,7 @@ pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool 
 /// Whether a subject may change anything in a path.
 pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
     may_add_keys(state, subject, path)
-        || NARROW_PRIVILEGES.into_iter().any(|one| may_change(state, subject, one, path))
+        || PARTS_OF_UPDATE.into_iter().any(|one| may_change(state, subject, one, path))
 }
 
 /// Whether a subject has `update`, or the given part of it, on the folder or on any variable of a path.
@@ -47,10 +48,34 @@ pub fn may_change(state: &State, subject: Subject<'_>, privilege: &str, path: &K
         || variables(state, path).any(|(_, id)| place.allows(subject, privilege, id))
 }
 
-/// Whether a subject may write the metadata and settings of a path.
-pub fn may_write_metadata(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+/// Whether a subject may send a patch to a path. The checks on each key come in addition.
+pub fn may_patch(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    Place::of(state, path).allows_managing(subject, "patch")
+}
+
+/// Whether a subject has `read` or the given privilege in a path, or may add keys to its whole policy. Always true
+/// unless [`has_narrow_privileges`] holds, because elsewhere it is enough to see the path.
+pub fn may_inspect(state: &State, subject: Subject<'_>, privilege: &str, path: &KvPath) -> bool {
+    let holds = |id: &ResourceId| {
+        is_allowed(state, subject, privilege, id) || is_allowed(state, subject, "read", id)
+    };
     let place = Place::of(state, path);
-    place.allows_adding(subject) && place.allows_managing(subject, "update")
+    !place.has_narrow_privileges
+        || holds(&path.folder())
+        || variables(state, path).any(|(_, id)| holds(id))
+        || is_allowed(state, subject, "create", &place.policy)
+        || convention::is_writer(state, subject, &place.policy)
+}
+
+/// Whether a subject may write or patch the metadata and settings of a path.
+pub fn may_write_metadata(
+    state: &State,
+    subject: Subject<'_>,
+    path: &KvPath,
+    is_patch: bool,
+) -> bool {
+    let (place, privilege) = (Place::of(state, path), if is_patch { "update" } else { "manage" });
+    place.allows_adding(subject) && place.allows_managing(subject, privilege)
 }
 
 /// Whether a subject may change the settings of the mount that has this path.
@@ -58,7 +83,8 @@ pub fn may_configure(state: &State, subject: Subject<'_>, mount: &KvPath) -> boo
     let on_folder =
         |privilege: &str| is_allowed_throughout(state, subject, privilege, &mount.folder());
     mount_policy(state, mount).is_some_and(|policy| is_allowed(state, subject, "update", &policy))
-        || on_folder("create") && on_folder("update")
+        || on_folder("create")
+            && (on_folder("update") || on_folder("manage") && has_narrow_privileges(state, mount))
 }
 
 /// Whether an undo may bring back, or delete again, a variable for a subject that cannot load policy. The variable

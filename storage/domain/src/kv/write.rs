@@ -43,12 +43,16 @@ pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> 
     let writer = Writer { state, actor, path, may_add, privilege, place };
     // Even a command that names no key changes the path, and reveals its version.
     writer.require(match command {
-        KvCommand::Write { .. } => may_add || may_change(state, actor, privilege, path),
-        KvCommand::Purge(_) | KvCommand::Delete(_) | KvCommand::ChangeVersions(..) => {
-            writer.place.allows_managing(actor, privilege)
+        KvCommand::Write { replace: true, .. } => {
+            may_add || may_change(state, actor, privilege, path)
         }
-        KvCommand::SetMetadata(..) | KvCommand::ChangeMetadata { .. } => {
-            may_write_metadata(state, actor, path)
+        KvCommand::Write { replace: false, .. }
+        | KvCommand::Purge(_)
+        | KvCommand::Delete(_)
+        | KvCommand::ChangeVersions(..) => writer.place.allows_managing(actor, privilege),
+        KvCommand::SetMetadata(..) => may_write_metadata(state, actor, path, false),
+        KvCommand::ChangeMetadata { is_patch, .. } => {
+            may_write_metadata(state, actor, path, *is_patch)
         }
         KvCommand::Configure(..) => may_configure(state, actor, path),
     })?;
@@ -70,14 +74,16 @@ pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> 
 /// The narrowest privilege that allows a command to change a key.
 fn privilege_for(state: &State, path: &KvPath, command: &KvCommand) -> &'static str {
     match command {
-        KvCommand::Write { .. } => "write",
+        KvCommand::Write { replace: true, .. } => "write",
+        KvCommand::Write { replace: false, .. } => "patch",
         KvCommand::Delete(_) => "delete",
         KvCommand::Purge(_) if !is_versioned(state, path) => "delete",
         KvCommand::Purge(_)
         | KvCommand::ChangeVersions(..)
         | KvCommand::SetMetadata(..)
-        | KvCommand::ChangeMetadata { .. }
-        | KvCommand::Configure(..) => "update",
+        | KvCommand::ChangeMetadata { is_patch: false, .. }
+        | KvCommand::Configure(..) => "manage",
+        KvCommand::ChangeMetadata { is_patch: true, .. } => "update",
     }
 }
 

@@ -1,4 +1,7 @@
 //! Lists the paths in which the caller can see a key, and those that exist without one.
+//!
+//! In a mount with narrow privileges, seeing a key is not enough. There, `list` on a directory shows all of its
+//! entries, as in Vault, and `read` shows the paths to which it applies.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::kv::{self, has_value};
 use conclave_domain::kv_types::KvPath;
-use conclave_domain::rbac::is_visible;
+use conclave_domain::rbac::{is_allowed, is_visible};
 use http::StatusCode;
 use serde_json::json;
 
@@ -23,38 +26,52 @@ pub(super) async fn show(
     let (did, tried) = (format!("{user} listed {path}"), format!("{user} tried to list {path}"));
     call.add_audit_event("list", "list", vec![("path".into(), path)], did, tried);
     let data = call.scan(|view, caller, budget| {
-        let mut names = BTreeSet::<String>::new();
-        for (rest, id) in descendants(view.state, &account, prefix) {
+        let (state, caller) = (view.state, caller.as_subject());
+        let is_narrow = kv::has_narrow_privileges(state, &target.mount);
+        let shows_all = is_narrow
+            && KvPath::new(&account, prefix.trim_end_matches('/'))
+                .is_ok_and(|directory| is_allowed(state, caller, "list", &directory.folder()));
+        let (mut names, mut withholds) = (BTreeSet::<String>::new(), false);
+        for (rest, id) in descendants(state, &account, prefix) {
             budget.check()?;
             let Some((child, below)) = rest.split_once('/') else { continue };
             let name = if below.contains('/') { &rest[..=child.len()] } else { child };
             // A client that walks the tree would never get past an empty name.
             if !child.is_empty()
                 && !names.contains(name)
-                && is_visible(view.state, caller.as_subject(), id)
-                && has_value(view.state, id)
+                && (shows_all || is_visible(state, caller, id))
+                && has_value(state, id)
             {
-                names.insert(name.to_owned());
+                if shows_all || !is_narrow || is_allowed(state, caller, "read", id) {
+                    names.insert(name.to_owned());
+                } else {
+                    withholds = true;
+                }
             }
         }
         if target.endpoint == Endpoint::Metadata {
             let branch = KvPath::new(&account, prefix.trim_end_matches('/'))?;
-            for path in view.state.kv_paths_in(&branch.0) {
+            for path in state.kv_paths_in(&branch.0) {
                 budget.check()?;
                 let Some(rest) = path.as_str().strip_prefix(prefix) else { continue };
                 let name = rest.split_inclusive('/').next().unwrap_or("/");
-                let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
+                let seen = SeenPath { state, caller, path };
                 if name != "/"
                     && !names.contains(name)
-                    && seen.history().is_ok_and(|history| {
-                        target.deletes_like_vault || seen.is_empty_secret(history.current_version())
-                    })
+                    && (shows_all
+                        || seen.history_for("read").is_ok_and(|history| {
+                            target.deletes_like_vault
+                                || seen.is_empty_secret(history.current_version())
+                        }))
                 {
                     names.insert(name.to_owned());
                 }
             }
         }
-        if names.is_empty() { Err(ApiError::NOT_FOUND) } else { Ok(json!({ "keys": names })) }
+        if names.is_empty() {
+            return Err(if withholds { ApiError::FORBIDDEN } else { ApiError::NOT_FOUND });
+        }
+        Ok(json!({ "keys": names }))
     });
     let data = data.await;
     let is_empty = data.as_ref().is_err_and(|error| error.status() == StatusCode::NOT_FOUND);

@@ -31,7 +31,7 @@ pub(super) async fn show(
     add_path_event(call, ("list", "show"), ("read", "read"), (METADATA, path));
     let data = call.scan(|view, caller, _| {
         let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
-        let history = seen.history()?;
+        let history = seen.history_for("metadata")?;
         let versions =
             history.versions.iter().map(|one| (one.number, seen.state_of(&history, one)));
         // As in Vault, this is 0 until the limit has been reached.
@@ -69,7 +69,7 @@ pub(super) async fn update(
     let found = authorize(call, path, |seen| {
         let stored = seen.state.kv_history(path).is_some_and(|one| one.custom_metadata.is_some());
         let imported = if stored { None } else { seen.custom_metadata() };
-        kv::may_write_metadata(seen.state, seen.caller, path)
+        kv::may_write_metadata(seen.state, seen.caller, path, is_patch)
             .then(|| (seen.history().is_ok(), imported, kv::mount_settings(seen.state, path)))
     });
     let (exists, imported, of_mount) = found.await?.ok_or(ApiError::FORBIDDEN)?;

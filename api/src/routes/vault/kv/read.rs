@@ -76,7 +76,7 @@ fn respond(
         return Ok(Some(response_with_lease(call, &values, seconds.unwrap_or(0))));
     }
     let requested = call.number("version", 0..=u32::MAX)?.filter(|number| *number > 0);
-    let history = seen.history()?;
+    let history = seen.history_for("execute")?;
     let version =
         history.versions.iter().rfind(|one| requested.is_none_or(|number| one.number == number));
     let version = version.ok_or(ApiError::NOT_FOUND)?;

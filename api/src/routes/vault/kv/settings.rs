@@ -23,6 +23,8 @@ pub(super) fn show(call: &mut RequestContext, mount: &KvPath) -> Result<ApiRespo
         let may_read = is_allowed_throughout(state, caller, "read", &mount.folder())
             || kv::mount_policy(state, mount)
                 .is_some_and(|id| is_allowed(state, caller, "read", &id))
+            || kv::has_narrow_privileges(state, mount)
+                && is_allowed(state, caller, "metadata", &mount.folder())
             || kv::may_configure(state, caller, mount);
         may_read.then(|| kv::mount_settings(state, mount)).ok_or(ApiError::FORBIDDEN)
     })?;

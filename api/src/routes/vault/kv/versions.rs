@@ -73,8 +73,19 @@ impl<'a> SeenPath<'a> {
 
     /// Whether the caller may know about keys that have no variable.
     pub(super) fn sees_all_keys(self) -> bool {
-        is_allowed(self.state, self.caller, "read", &self.path.folder())
+        let folder = self.path.folder();
+        let on_folder = |privilege: &str| is_allowed(self.state, self.caller, privilege, &folder);
+        on_folder("read")
             || kv::may_add_keys(self.state, self.caller, self.path)
+            || kv::has_narrow_privileges(self.state, self.path)
+                && ["execute", "update"].into_iter().chain(kv::NARROW_PRIVILEGES).any(on_folder)
+    }
+
+    /// The history, for a request that reveals a part of it and requires this privilege.
+    pub(super) fn history_for(self, privilege: &str) -> Result<Cow<'a, KvHistory>, ApiError> {
+        let history = self.history()?;
+        let is_permitted = kv::may_inspect(self.state, self.caller, privilege, self.path);
+        is_permitted.then_some(history).ok_or(ApiError::FORBIDDEN)
     }
 
     pub(super) fn history(self) -> Result<Cow<'a, KvHistory>, ApiError> {

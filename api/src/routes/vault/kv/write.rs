@@ -114,6 +114,11 @@ fn check_patch(
     requested: Option<u32>,
 ) -> Result<Option<VersionMetadata>, ApiError> {
     let history = seen.history()?;
+    if kv::has_narrow_privileges(seen.state, seen.path)
+        && !kv::may_patch(seen.state, seen.caller, seen.path)
+    {
+        return Err(ApiError::FORBIDDEN);
+    }
     let current = history.current_version();
     // The log cannot tell the client's check from the one that protects a merge.
     if requested.is_none() && kv::requires_check_and_set(seen.state, seen.path) {
