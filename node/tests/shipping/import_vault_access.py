@@ -1,26 +1,42 @@
-"""After generated ACL policies are imported, each AppRole reads and writes in Conclave what it could in OpenBao."""
+"""After generated ACL policies are imported, each AppRole can do in Conclave what it could in OpenBao, and no more."""
 
+import base64
 import http.client
 import json
 import os
 import random
 import ssl
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from openbao import ROOT_CERTIFICATE, openbao
 from tools import CONCLAVE, SCRATCH, inside_dev_cluster, refusal, run, until
 
 FILE = SCRATCH / "vault-access.yml"
 CAPABILITIES = [["read"], ["read"], ["read", "update"], ["create", "read", "update"], ["update"], ["list"], ["deny"],
-                ["delete"], ["create", "read", "update", "delete"]]
-STARTS = ["secret/data/", "secret/data/", "secret/+/", "+/data/", "team/old/", "team/+/", "secret/destroy/"]
+                ["delete"], ["create", "read", "update", "delete"], ["read", "list"], ["patch"]]
+STARTS = ["secret/data/", "secret/data/", "secret/+/", "+/data/", "team/old/", "team/+/", "secret/destroy/",
+          "secret/metadata/"]
 WRAPPED = 'path "secret/data/a/*"\n{\n  "capabilities" = ["read", "update"]\n  min_wrapping_ttl = "1s"\n}\n'
 MANAGER = 'path "secret/*" { policy = "write" }\npath "secret/destroy/a" { policy = "deny" }\n'
+# These are translated exactly, also for secrets that are created later.
+TYPICAL = {
+    "reader": {"secret/data/a/*": ["read"], "secret/metadata/a/*": ["list"], "team/old/a/*": ["read", "list"]},
+    "single": {"secret/data/a": ["create", "read", "update", "patch"], "secret/metadata/a": ["read"],
+               "secret/metadata/": ["list"]},
+    "owner": {path: ["create", "read", "update", "delete", "list"] for path in ("secret/*", "team/old/*")},
+    "everything": {"secret/*": ["create", "read", "update", "patch", "delete", "list"]},
+}
+FUTURE = [prefix + path for prefix in ("secret/data/", "team/old/") for path in ("new", "a/new", "a/new/b", "b/new")]
+DATA = {"data": {"k": "v"}}
+# Requests that have a privilege of their own, and those that `manage` allows together.
+SINGLE = ["GET data", "GET metadata", "PATCH data", "POST data", "DELETE data"]
+MANAGING = ["POST delete", "POST undelete", "POST destroy", "DELETE metadata"]
 
 
 class Server:
-    def __init__(self, url: str, ca_file: str) -> None:
+    def __init__(self, url: str, ca_file: str, token: str = "root") -> None:
+        self.token = token
         context = ssl.create_default_context(cafile=ca_file)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self.connection = http.client.HTTPSConnection(urlsplit(url).netloc, context=context, timeout=60)
@@ -31,7 +47,7 @@ class Server:
         return response.status, json.loads(response.read() or "{}")
 
     def vault(self, method: str, path: str, body: Any = None) -> Any:
-        status, response = self.send(method, f"/v1/{path}", {"X-Vault-Token": "root"}, body)
+        status, response = self.send(method, f"/v1/{path}", {"X-Vault-Token": self.token}, body)
         assert status < 300, (path, status, response)
         return response
 
@@ -52,23 +68,25 @@ def generate_policy(rng: random.Random, as_json: bool) -> str:
     return "".join(f'path "{path}" {{ capabilities = {names} }}\n' for path, names in lists.items())
 
 
-def fill(bao: Server, rng: random.Random) -> tuple[dict[str, str], list[str]]:
-    """Returns the request path of each variable, and the names of the roles."""
+def fill(bao: Server, rng: random.Random) -> tuple[set[str], list[str]]:
+    """Returns the request path of each secret, and the names of the roles."""
     bao.vault("POST", "sys/mounts/team/old", {"type": "kv"})
     bao.vault("POST", "sys/auth/apps/prod", {"type": "approle"})
     until("the mount is ready", lambda: bao.vault("POST", "secret/data/a", {"data": {"k": "v"}}))
-    secrets = {"secret/a/k": "secret/data/a"}
+    secrets = {"secret/data/a"}
     for _ in range(12):
         new, old = (generate_path(rng, ["a", "ab", "b"]) for _ in range(2))
         bao.vault("POST", f"secret/data/{new}", {"data": {"k": "v"}})
         bao.vault("POST", f"team/old/{old}", {"k": "v"})
-        secrets |= {f"secret/{new}/k": f"secret/data/{new}", f"team/old/{old}/k": f"team/old/{old}"}
+        secrets |= {f"secret/data/{new}", f"team/old/{old}"}
     policies = {f"p{number}": generate_policy(rng, number % 2 == 0) for number in range(10)} | {"wrapped": WRAPPED}
     policies["manager"] = MANAGER
-    for name, text in policies.items():
+    typical = {name: json.dumps({"path": {path: {"capabilities": held} for path, held in rules.items()}})
+               for name, rules in TYPICAL.items()}
+    for name, text in (policies | typical).items():
         bao.vault("PUT", f"sys/policies/acl/{name}", {"policy": text})
     roles = {f"r{number}": rng.sample(sorted(policies), rng.randint(1, 4)) for number in range(12)}
-    roles["manager"] = ["manager"]
+    roles |= {name: [name] for name in ("manager", *TYPICAL)}
     for name, held in roles.items():
         bao.vault("POST", f"auth/apps/prod/role/{name}", {"token_policies": held})
     return secrets, list(roles)
@@ -83,7 +101,8 @@ def fill_other_methods(bao: Server) -> None:
     bao.vault("POST", "identity/entity", {"name": "alice", "policies": ["p3"]})
 
 
-def import_all(url: str) -> None:
+def import_all(url: str) -> dict[str, Any]:
+    """Returns the roles that the policy file created."""
     source = [CONCLAVE, "import", "--output=json", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
     for mount in ("secret", "team/old"):
         run(*source, f"--mount={mount}", input="root")
@@ -99,61 +118,78 @@ def import_all(url: str) -> None:
     assert FILE.read_text() == text
     subjects = {item["subject"] for item in report["inexact"]}
     assert {"policy wrapped", "identity entity alice"} <= subjects and "policy default" not in subjects, report
+    assert not subjects & {f"policy {name}" for name in TYPICAL}, report
     assert "conclave authenticator enable -i authn-jwt/kubernetes" in report["commands"], report
     for part in ("conjur/authn-jwt/kubernetes/roles/web", "shop-*", "vault/token-period", "vault/role-id"):
         assert part in text, (part, text)
-    run(CONCLAVE, "policy", "load", "-b", "root", "-f", FILE)
+    return json.loads(run(CONCLAVE, "policy", "load", "--output=json", "-b", "root", "-f", FILE))["created_roles"]
 
 
-def probe(bao: Server, token: dict[str, str], path: str) -> dict[str, bool]:
-    """Returns for each privilege whether OpenBao allows all of its requests. The secret exists again afterward."""
-    data = {"data": {"k": "v"}}
+def probe(server: Server, token: str, path: str) -> set[str]:
+    """Returns the requests that a server allows. The secret exists again afterward."""
+    name, custom = path.removeprefix("secret/data/"), {"custom_metadata": {"a": "b"}}
+    is_versioned = name != path
+    requests = ["GET data", "POST data", "DELETE data"]
+    if is_versioned:
+        # After the deletion of the metadata, writing it creates a path.
+        requests = [*SINGLE, "PATCH metadata", "POST metadata", *MANAGING, "PUT metadata"]
+    allowed = set()
+    for request in requests:
+        method, endpoint = request.split()
+        body = {"data": DATA if is_versioned else DATA["data"], "metadata": custom}.get(endpoint, {"versions": [1]})
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        status, response = server.send(method, f"/v1/secret/{endpoint}/{name}" if is_versioned else f"/v1/{path}",
+                                       {"X-Vault-Token": token, "Content-Type": media_type},
+                                       None if method in ("GET", "DELETE") else body)
+        assert status in (200, 204, 403, 404), (request, path, status, response)
+        if status < 300:
+            allowed.add(request)
+    if allowed & {"DELETE data", *MANAGING}:
+        put(server, path)
+    return allowed
 
-    def allows(method: str, target: str, body: Any = None) -> bool:
-        status, response = bao.send(method, f"/v1/{target}", token, body)
-        assert status in (200, 204, 403), (method, target, status, response)
-        return status != 403
 
-    found = {"execute": allows("GET", path), "write": allows("POST", path, data), "delete": allows("DELETE", path)}
-    found["update"] = found["write"] and found["delete"]
-    if found["update"] and path.startswith("secret/"):
-        name, versions = path.removeprefix("secret/data/"), {"versions": [1]}
-        custom = {"custom_metadata": {"a": "b"}}
-        requests = [("POST", "delete", versions), ("POST", "undelete", versions), ("POST", "destroy", versions),
-                    ("POST", "metadata", custom), ("DELETE", "metadata", None), ("POST", "metadata", custom)]
-        found["update"] = all(allows(method, f"secret/{endpoint}/{name}", body) for method, endpoint, body in requests)
-    if found["delete"]:
-        bao.vault("POST", path, data)
-    return found
+def put(server: Server, path: str) -> None:
+    server.vault("POST", path, DATA if path.startswith("secret/") else DATA["data"])
 
 
-def compare(bao: Server, secrets: dict[str, str], roles: list[str]) -> None:
-    """Without templates, access to existing secrets is equal."""
-    conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"])
-    account = os.environ["CONJUR_ACCOUNT"]
-    admin = {"Authorization": run(CONCLAVE, "authn", "authenticate", "-H").split(": ", 1)[1]}
-    holders = {}
-    for variable in secrets:
-        for privilege in ("execute", "write", "delete", "update"):
-            query = f"permitted_roles=true&privilege={privilege}"
-            path = f"/resources/{account}/variable/{quote(variable, safe='')}?{query}"
-            status, holders[variable, privilege] = conclave.send("GET", path, admin)
-            assert status == 200, (path, status)
+def entries(server: Server, token: str, directory: str) -> set[str]:
+    status, response = server.send("LIST", f"/v1/{directory}/", {"X-Vault-Token": token})
+    assert status in (200, 403, 404), (directory, status, response)
+    return set(response["data"]["keys"]) if status == 200 else set()
+
+
+def compare(bao: Server, secrets: set[str], roles: list[str], created: dict[str, Any]) -> None:
+    """No role gains access. Access to existing secrets is equal, and so is all access of the typical policies."""
+    conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"],
+                      run(CONCLAVE, "cert", "token").strip())
+    for path in FUTURE:
+        put(bao, path)
+        put(conclave, path)
+    paths = sorted(secrets) + FUTURE
+    listed = [path.replace("secret/data/", "secret/metadata/").split("/") for path in paths]
+    directories = {"/".join(parts[:end]) for parts in listed for end in range(2, len(parts))}
 
     outcomes = set()
     for role in roles:
         base = f"auth/apps/prod/role/{role}"
         login = {"role_id": bao.vault("GET", f"{base}/role-id")["data"]["role_id"],
                  "secret_id": bao.vault("POST", f"{base}/secret-id", {})["data"]["secret_id"]}
-        token = {"X-Vault-Token": bao.vault("POST", "auth/apps/prod/login", login)["auth"]["client_token"]}
-        for variable, path in secrets.items():
-            host = f"{account}:host:vault/apps/prod/{role}"
-            for privilege, expected in probe(bao, token, path).items():
-                is_allowed = host in holders[variable, privilege]
-                is_allowed |= privilege != "execute" and host in holders[variable, "update"]
-                assert is_allowed == expected, (role, privilege, path, FILE.read_text())
-                outcomes.add((privilege, is_allowed))
-    assert len(outcomes) == 8, outcomes
+        before = bao.vault("POST", "auth/apps/prod/login", login)["auth"]["client_token"]
+        key = created[f"{os.environ['CONJUR_ACCOUNT']}:host:vault/apps/prod/{role}"]["api_key"]
+        after = "key." + base64.urlsafe_b64encode(f"host/vault/apps/prod/{role}:{key}".encode()).decode().rstrip("=")
+        for path in paths:
+            there, here = probe(bao, before, path), probe(conclave, after, path)
+            kept = there if role in TYPICAL else there & set(SINGLE) if path in secrets else set()
+            if path in secrets and there >= {*MANAGING, "POST metadata", "PUT metadata"}:
+                kept = kept | set(MANAGING)
+            assert kept <= here <= there, (role, path, here ^ there, FILE.read_text())
+            outcomes |= {(request, request in here) for request in SINGLE + MANAGING}
+        for directory in sorted(directories):
+            there, here = entries(bao, before, directory), entries(conclave, after, directory)
+            assert here == there or not (here or role in TYPICAL), (role, directory, here, there, FILE.read_text())
+            outcomes.add(("LIST", bool(here)))
+    assert len(outcomes) == 2 * (len(SINGLE + MANAGING) + 1), outcomes
 
 
 inside_dev_cluster(voters=1, followers=0)
@@ -161,7 +197,6 @@ os.chdir(SCRATCH)
 with openbao() as address:
     until("OpenBao is ready", lambda: Server(address, str(ROOT_CERTIFICATE)).vault("GET", "sys/mounts/secret/tune"))
     server = Server(address, str(ROOT_CERTIFICATE))
-    variables, names = fill(server, random.Random(1))
+    existing, names = fill(server, random.Random(1))
     fill_other_methods(server)
-    import_all(address)
-    compare(server, variables, names)
+    compare(server, existing, names, import_all(address))

@@ -8,42 +8,88 @@ use super::rules::{Limit, Rule};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
     Read,
+    /// Applies to the directory at a path, not to the secret.
+    List,
+    Metadata,
     Write,
+    Patch,
     Delete,
-    /// Includes writing and deleting, and in a version 2 mount the [`MANAGING_ENDPOINTS`].
+    /// Changing versions and metadata.
+    Manage,
+    /// Includes the other changes, and patching metadata.
     Update,
-    /// Includes updating, because Conclave's `create` also adds keys to existing secrets.
+    /// Requires updating too, because Conclave's `create` also adds keys to existing secrets.
     Create,
 }
 
-/// The endpoints besides `data` that Conclave's `update` opens, with the capabilities that Vault requires for them.
-pub(super) const MANAGING_ENDPOINTS: [(&str, &[&str]); 4] = [
-    ("delete", &["update"]),
-    ("undelete", &["update"]),
-    ("destroy", &["update"]),
-    ("metadata", &["create", "update", "delete"]),
-];
+/// An endpoint of a version 2 mount, and capabilities on it.
+type Request = (&'static str, &'static [&'static str]);
+
+const VERSION_CHANGES: [Request; 3] =
+    [("delete", &["update"]), ("undelete", &["update"]), ("destroy", &["update"])];
 
 impl Access {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Read, Self::Write, Self::Delete, Self::Update, Self::Create];
+    pub(super) const ALL: [Self; 9] = [
+        Self::Read,
+        Self::List,
+        Self::Metadata,
+        Self::Write,
+        Self::Patch,
+        Self::Delete,
+        Self::Manage,
+        Self::Update,
+        Self::Create,
+    ];
 
-    /// Those that it requires on the data.
-    pub(super) fn capabilities(self) -> &'static [&'static str] {
+    /// What Vault must allow for it. Empty if the mount has no such access; a version 1 mount has no endpoints.
+    pub(super) fn requests(self, is_versioned: bool) -> Vec<Request> {
+        let first: Request = match self {
+            Self::Metadata | Self::Patch | Self::Manage if !is_versioned => return Vec::new(),
+            Self::Read => ("data", &["read"]),
+            Self::List => ("metadata", &["list"]),
+            Self::Metadata => ("metadata", &["read"]),
+            Self::Write => ("data", &["update"]),
+            Self::Patch => ("data", &["patch"]),
+            Self::Delete => ("data", &["delete"]),
+            Self::Manage => ("metadata", &["create", "update", "delete"]),
+            Self::Update if is_versioned => ("data", &["update", "patch", "delete"]),
+            Self::Update => ("data", &["update", "delete"]),
+            Self::Create => ("data", &["create", "update"]),
+        };
+        let mut requests = vec![first];
+        if is_versioned && matches!(self, Self::Manage | Self::Update) {
+            requests.extend(VERSION_CHANGES);
+        }
+        if is_versioned && self == Self::Update {
+            requests.push(("metadata", &["create", "update", "patch", "delete"]));
+        }
+        requests
+    }
+
+    /// The capabilities on `MOUNT/config` that it includes on the folder of a version 2 mount.
+    pub(super) fn on_settings(self) -> Option<&'static [&'static str]> {
         match self {
-            Self::Read => &["read"],
-            Self::Write => &["update"],
-            Self::Delete => &["delete"],
-            Self::Update => &["update", "delete"],
-            Self::Create => &["create", "update"],
+            Self::Metadata => Some(&["read"]),
+            Self::Manage | Self::Update => Some(&["read", "update"]),
+            Self::Read | Self::List | Self::Write | Self::Patch | Self::Delete | Self::Create => {
+                None
+            }
         }
     }
 
-    pub(super) fn privileges(self) -> &'static str {
+    pub(super) fn is_part_of_update(self) -> bool {
+        matches!(self, Self::Write | Self::Patch | Self::Delete | Self::Manage)
+    }
+
+    pub(super) fn privilege(self) -> &'static str {
         match self {
-            Self::Read => "read, execute",
+            Self::Read => "execute",
+            Self::List => "list",
+            Self::Metadata => "metadata",
             Self::Write => "write",
+            Self::Patch => "patch",
             Self::Delete => "delete",
+            Self::Manage => "manage",
             Self::Update => "update",
             Self::Create => "create",
         }
@@ -91,23 +137,36 @@ impl<'a> Acl<'a> {
         self.certain.iter().any(|rule| self.mentions(rule) && rule.pattern.touches(scope))
     }
 
-    /// Whether a rule denies or limits a path of the scope, or singles one out without allowing it.
-    pub(super) fn restricts(&self, scope: Scope<'_>) -> bool {
-        self.rules().filter(|rule| rule.pattern.touches(scope)).any(|rule| {
-            let is_allowed = self.grants(&[rule]) || self.merged(rule).is_some();
-            self.forbids(rule) || !(is_allowed || rule.pattern.covers(scope))
-        })
+    /// The rule that allows listing a directory, which is given with its final slash.
+    pub(super) fn allows_listing(&self, directory: &str) -> Option<&'a Rule> {
+        let deciding = self.deciding_forms(directory);
+        let is_opposed = |form: &str| {
+            let mut possible = self.possible.iter().copied();
+            possible.any(|rule| rule.pattern.touches(Scope::Path(form)) && !self.grants(&[rule]))
+        };
+        let is_certain = forms(directory).into_iter().all(|form| {
+            if deciding.contains(&form) {
+                self.allows(Scope::Path(form)).is_some()
+            } else {
+                !is_opposed(form)
+            }
+        });
+        self.allows(Scope::Path(deciding.first().copied()?)).filter(|_| is_certain)
     }
 
-    /// Whether a rule that ends at this path denies or limits it.
-    pub(super) fn excludes(&self, path: &str) -> bool {
-        self.rules().any(|rule| {
-            !rule.pattern.is_prefix && rule.pattern.covers(Scope::Path(path)) && self.forbids(rule)
-        })
-    }
-
-    fn rules(&self) -> impl Iterator<Item = &'a Rule> {
-        self.certain.iter().chain(&self.possible).copied()
+    /// Vault matches a list both with and without the final slash. An exact rule comes first. Which form the other
+    /// rules are tried with first depends on the release, so both must be allowed.
+    pub(super) fn deciding_forms<'d>(&self, directory: &'d str) -> Vec<&'d str> {
+        let is_matched = |form: &str, only_exactly: bool| {
+            self.certain.iter().any(|rule| {
+                let is_exact = !rule.pattern.is_prefix && !rule.pattern.has_plus();
+                rule.pattern.covers(Scope::Path(form)) && (is_exact || !only_exactly)
+            })
+        };
+        match forms(directory).into_iter().find(|form| is_matched(form, true)) {
+            Some(form) => vec![form],
+            None => forms(directory).into_iter().filter(|form| is_matched(form, false)).collect(),
+        }
     }
 
     /// A rule that gives the access once all rules with this pattern are merged.
@@ -129,10 +188,21 @@ impl<'a> Acl<'a> {
 
     fn forbids(&self, rule: &Rule) -> bool {
         let tolerated = match self.access {
-            Access::Read if self.is_versioned => Limit::Writes,
-            Access::Read => Limit::ReadsOfVersions,
-            Access::Write | Access::Delete | Access::Update | Access::Create => Limit::Nothing,
+            Access::Read if !self.is_versioned => Limit::ReadsOfVersions,
+            Access::Read | Access::List | Access::Metadata => Limit::Writes,
+            Access::Write
+            | Access::Patch
+            | Access::Delete
+            | Access::Manage
+            | Access::Update
+            | Access::Create => Limit::Nothing,
         };
-        rule.has("deny") || rule.limit > tolerated
+        rule.has("deny")
+            || rule.limit > tolerated
+            || (rule.filters_lists && self.access == Access::List)
     }
+}
+
+fn forms(directory: &str) -> [&str; 2] {
+    [directory, directory.strip_suffix('/').unwrap_or(directory)]
 }

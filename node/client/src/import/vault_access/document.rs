@@ -7,10 +7,29 @@ use super::decision::Access;
 pub(super) type Annotations = BTreeMap<String, String>;
 pub(super) type Permits = BTreeMap<Target, Permit>;
 
+/// What a folder covers at its path.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extent {
+    Whole,
+    Own,
+    Below,
+}
+
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
-    Folder(String),
-    Variable(String),
+pub(super) struct Target {
+    pub(super) path: String,
+    pub(super) extent: Extent,
+}
+
+impl Target {
+    pub(super) fn folder(&self) -> String {
+        let suffix = match self.extent {
+            Extent::Whole => "",
+            Extent::Own => "/.",
+            Extent::Below => "/./*",
+        };
+        format!("{}{suffix}", self.path)
+    }
 }
 
 #[derive(Default)]

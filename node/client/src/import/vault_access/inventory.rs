@@ -22,16 +22,20 @@ pub(super) struct Inventory {
 pub(super) struct Mount {
     pub(super) name: String,
     pub(super) is_versioned: bool,
-    /// The keys of each secret; `None` if they could not be read.
-    pub(super) secrets: BTreeMap<String, Option<BTreeSet<String>>>,
+    /// The paths of its secrets.
+    pub(super) secrets: BTreeSet<String>,
     /// The directories that could not be listed, each empty or with a final slash.
     pub(super) unlisted: Vec<String>,
 }
 
 impl Mount {
-    /// What precedes the path of a secret in a request for its data.
-    pub(super) fn data_prefix(&self) -> String {
-        format!("{}/{}", self.name, if self.is_versioned { "data/" } else { "" })
+    /// What precedes the path of a secret in a request. A version 1 mount has no endpoints.
+    pub(super) fn prefix(&self, endpoint: &str) -> String {
+        if self.is_versioned {
+            format!("{}/{endpoint}/", self.name)
+        } else {
+            format!("{}/", self.name)
+        }
     }
 }
 

@@ -8,6 +8,8 @@ pub(super) enum Scope<'a> {
     Path(&'a str),
     /// Every path that continues this one, which ends with a slash.
     Below(&'a str),
+    /// The same, including the paths that end with a slash, which can only be listed.
+    Directories(&'a str),
 }
 
 #[derive(PartialEq, Eq)]
@@ -51,7 +53,9 @@ impl Pattern {
     pub(super) fn covers(&self, scope: Scope<'_>) -> bool {
         match scope {
             Scope::Path(path) => self.matches(path, false),
-            Scope::Below(path) => self.is_prefix && self.matches(path, false),
+            Scope::Below(path) | Scope::Directories(path) => {
+                self.is_prefix && self.matches(path, false)
+            }
         }
     }
 
@@ -59,9 +63,10 @@ impl Pattern {
     pub(super) fn touches(&self, scope: Scope<'_>) -> bool {
         match scope {
             Scope::Path(path) => self.matches(path, false),
-            // A path that ends with a slash can only be listed.
             Scope::Below(_) if !self.is_prefix && self.body.ends_with('/') => false,
-            Scope::Below(path) => self.matches(path.strip_suffix('/').unwrap_or(path), true),
+            Scope::Below(path) | Scope::Directories(path) => {
+                self.matches(path.strip_suffix('/').unwrap_or(path), true)
+            }
         }
     }
 

@@ -1,9 +1,9 @@
-//! Finds the folders and keys on which a set of rules can have permits.
+//! Finds the folders on which a set of rules can have permits.
 
 use std::collections::BTreeSet;
 
-use super::decision::{Access, Acl, MANAGING_ENDPOINTS};
-use super::document::{Permits, Target, is_valid_id};
+use super::decision::{Access, Acl};
+use super::document::{Extent, Permits, Target, is_valid_id};
 use super::inventory::Mount;
 use super::pattern::Scope;
 use super::rules::Rule;
@@ -21,18 +21,18 @@ pub(super) fn translate(mounts: &[&Mount], rules: &[&Rule], possible: &[&Rule]) 
     for &mount in mounts {
         for access in Access::ALL {
             let at = |prefix: String, capabilities: &'static [&'static str]| {
-                Walk::new(mount, prefix, (rules, possible), access, capabilities)
+                Endpoint::new(mount, prefix, (rules, possible), access, capabilities)
             };
-            let mut walk = at(mount.data_prefix(), access.capabilities());
-            if access == Access::Update && mount.is_versioned {
-                for (endpoint, capabilities) in MANAGING_ENDPOINTS {
-                    walk.others.push(at(format!("{}/{endpoint}/", mount.name), capabilities));
-                }
-                // On the mount itself, `update` and `create` together allow changing its settings.
-                let settings = at(format!("{}/", mount.name), &["update"]);
-                walk.may_cover_mount = settings.allows("config").is_some();
+            let requests = access.requests(mount.is_versioned).into_iter();
+            let endpoints: Vec<Endpoint<'_>> =
+                requests.map(|(name, capabilities)| at(mount.prefix(name), capabilities)).collect();
+            let settings = access.on_settings().filter(|_| mount.is_versioned);
+            let may_cover_mount = settings.is_none_or(|capabilities| {
+                at(format!("{}/", mount.name), capabilities).allows_own("config").is_some()
+            });
+            if !endpoints.is_empty() {
+                Walk { mount, access, endpoints, may_cover_mount }.visit("", false, &mut result);
             }
-            walk.visit("", false, &mut result);
         }
     }
     result
@@ -41,31 +41,25 @@ pub(super) fn translate(mounts: &[&Mount], rules: &[&Rule], possible: &[&Rule]) 
 /// Whether `wide` gives everything that `narrow` does.
 pub(super) fn includes(wide: &[&Permits], narrow: &Permits) -> bool {
     narrow.iter().all(|(target, permit)| {
-        let (Target::Folder(id) | Target::Variable(id)) = target;
-        let above: Vec<Target> = parents(id).map(|path| Target::Folder(path.to_owned())).collect();
-        permit.access.iter().all(|access| {
-            above.iter().chain([target]).any(|place| {
-                wide.iter().any(|one| one.get(place).is_some_and(|p| p.access.contains(access)))
-            })
-        })
+        permit.access.iter().all(|access| gives(wide, &target.path, target.extent, *access))
     })
 }
 
-/// Whether the permits give the access on a folder that contains everything below `directory`, which ends with a slash.
-pub(super) fn covers(permits: &Permits, directory: &str, access: Access) -> bool {
-    parents(directory).any(|path| {
-        permits
-            .get(&Target::Folder(path.to_owned()))
-            .is_some_and(|one| one.access.contains(&access))
-    })
-}
-
-fn parents(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(end, _)| &path[..end])
+/// Whether the permits give the access on this extent of a path.
+pub(super) fn gives(all: &[&Permits], path: &str, extent: Extent, access: Access) -> bool {
+    let on = |path: &str, extent: Extent| {
+        let target = Target { path: path.to_owned(), extent };
+        all.iter().any(|one| one.get(&target).is_some_and(|found| found.access.contains(&access)))
+    };
+    let mut parents = path.match_indices('/').map(|(end, _)| &path[..end]);
+    on(path, extent)
+        || on(path, Extent::Whole)
+        || (on(path, Extent::Own) && on(path, Extent::Below))
+        || parents.any(|parent| on(parent, Extent::Whole) || on(parent, Extent::Below))
 }
 
 /// The path in the mount that a rule spells out before any wildcard. It may have no secrets yet.
-fn named_path(rule: &Rule, prefix: &str) -> String {
+pub(super) fn named_path(rule: &Rule, prefix: &str) -> String {
     let mut segments: Vec<&str> = rule.pattern.body.split('/').collect();
     if rule.pattern.is_prefix {
         segments.pop();
@@ -74,173 +68,164 @@ fn named_path(rule: &Rule, prefix: &str) -> String {
     inside.take_while(|segment| *segment != "+").collect::<Vec<_>>().join("/")
 }
 
-struct Walk<'a> {
-    mount: &'a Mount,
+/// The rules for one endpoint of a mount. Paths are relative to it, and the empty path is the mount itself.
+struct Endpoint<'a> {
     prefix: String,
     acl: Acl<'a>,
     named: BTreeSet<String>,
-    /// The other endpoints that must allow a path too.
-    others: Vec<Self>,
-    may_cover_mount: bool,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Endpoint<'a> {
     fn new(
-        mount: &'a Mount,
+        mount: &Mount,
         prefix: String,
         (rules, possible): (&[&'a Rule], &[&'a Rule]),
         access: Access,
         capabilities: &'static [&'static str],
     ) -> Self {
-        let applies = |rule: &&Rule| rule.pattern.touches(Scope::Below(&prefix));
+        let applies = |rule: &&Rule| {
+            rule.pattern.touches(Scope::Directories(&prefix))
+                || rule.pattern.touches(Scope::Path(prefix.trim_end_matches('/')))
+        };
         let (mut uncertain, certain): (Vec<&Rule>, Vec<&Rule>) =
             rules.iter().copied().filter(applies).partition(|rule| rule.pattern.is_template);
         uncertain.extend(possible.iter().copied().filter(applies));
         let named = certain.iter().map(|rule| named_path(rule, &prefix)).collect();
         let is_versioned = mount.is_versioned;
         let acl = Acl { certain, possible: uncertain, access, capabilities, is_versioned };
-        Self { mount, prefix, acl, named, others: Vec::new(), may_cover_mount: true }
+        Self { prefix, acl, named }
     }
 
-    fn at_all_endpoints(&self, holds: impl Fn(&Self) -> bool) -> bool {
-        holds(self) && self.others.iter().all(holds)
+    /// The request path with a final slash.
+    fn directory(&self, path: &str) -> String {
+        format!("{}{path}{}", self.prefix, if path.is_empty() { "" } else { "/" })
     }
 
-    /// The empty path is the mount itself. `is_reported` says that a folder above was reported as expanded.
+    fn below<'d>(&self, directory: &'d str) -> Scope<'d> {
+        if self.acl.access == Access::List {
+            Scope::Directories(directory)
+        } else {
+            Scope::Below(directory)
+        }
+    }
+
+    fn may_allow(&self, path: &str) -> bool {
+        let directory = self.directory(path);
+        self.acl.may_allow(Scope::Path(directory.trim_end_matches('/')))
+            || self.acl.may_allow(self.below(&directory))
+    }
+
+    fn allows_own(&self, path: &str) -> Option<&'a Rule> {
+        if self.acl.access == Access::List {
+            return self.acl.allows_listing(&self.directory(path));
+        }
+        self.acl.allows(Scope::Path(&format!("{}{path}", self.prefix)))
+    }
+
+    fn allows_below(&self, path: &str) -> Option<&'a Rule> {
+        self.acl.allows(self.below(&self.directory(path)))
+    }
+
+    /// Whether Vault allows the path itself for some callers, or in some releases.
+    fn sometimes_allows_own(&self, path: &str) -> bool {
+        let directory = self.directory(path);
+        let forms = if self.acl.access == Access::List {
+            self.acl.deciding_forms(&directory)
+        } else {
+            vec![directory.trim_end_matches('/')]
+        };
+        forms.into_iter().any(|form| self.acl.allows_with_exceptions(Scope::Path(form)).is_some())
+    }
+
+    fn mostly_allows_below(&self, path: &str) -> bool {
+        self.acl.allows_with_exceptions(self.below(&self.directory(path))).is_some()
+    }
+}
+
+struct Walk<'a> {
+    mount: &'a Mount,
+    access: Access,
+    /// All of them must allow a path.
+    endpoints: Vec<Endpoint<'a>>,
+    may_cover_mount: bool,
+}
+
+impl<'a> Walk<'a> {
+    /// `is_reported` says that a folder above was reported as expanded.
     fn visit(&self, path: &str, is_reported: bool, result: &mut Translation) {
+        if !self.endpoints.iter().all(|one| one.may_allow(path)) {
+            return;
+        }
         let (directory, id) = if path.is_empty() {
             (String::new(), self.mount.name.clone())
         } else {
             (format!("{path}/"), format!("{}/{path}", self.mount.name))
         };
-        if !self.at_all_endpoints(|one| {
-            one.acl.may_allow(Scope::Path(&one.request(path)))
-                || one.acl.may_allow(Scope::Below(&one.request(&directory)))
-        }) {
-            return;
-        }
-        if !is_valid_id(&id) {
+        // The ID needs room for a key, or for the suffix of an extent.
+        if !is_valid_id(&format!("{id}/key")) {
             result.differences.insert(format!("{id} is left out, because it is not a valid ID"));
             return;
         }
-        if let Some(rule) = self.folder_rule(path, &directory)
-            && self.others.iter().all(|one| one.folder_rule(path, &directory).is_some())
-            && (self.may_cover_mount || !path.is_empty())
+        let below = self.rules(|one| one.allows_below(path));
+        // The mount itself can be listed, but is not a secret.
+        let has_own = !path.is_empty() || self.access == Access::List;
+        let own = if has_own {
+            self.rules(|one| one.allows_own(path))
+        } else {
+            below.clone().filter(|_| self.may_cover_mount)
+        };
+        if has_own
+            && own.is_none()
+            && self.endpoints.iter().all(|one| one.sometimes_allows_own(path))
         {
-            self.add(Target::Folder(id), rule, result);
+            result.differences.insert(format!(
+                "access to {id} is reduced, because another rule could restrict it for some callers \
+                 or in some releases of Vault"
+            ));
+        }
+        let is_complete = below.is_some();
+        match (own, below) {
+            (Some(own), Some(below)) => {
+                self.add(&id, Extent::Whole, &[own, below].concat(), result)
+            }
+            (Some(own), None) => self.add(&id, Extent::Own, &own, result),
+            (None, Some(below)) => self.add(&id, Extent::Below, &below, result),
+            (None, None) => {}
+        }
+        if is_complete {
             return;
         }
-        let is_expanded = self.at_all_endpoints(|one| {
-            one.acl.allows_with_exceptions(Scope::Below(&one.request(&directory))).is_some()
-        });
+        let is_expanded = self.endpoints.iter().all(|one| one.mostly_allows_below(path));
         if is_expanded && !is_reported {
             result.differences.insert(format!(
                 "{id}/ contains paths that are not allowed, so permits cover only the allowed paths \
                  that exist today"
             ));
         }
-        if !path.is_empty() {
-            self.add_keys(path, &id, result);
-        }
-        let named = self.named.iter().chain(self.others.iter().flat_map(|one| &one.named));
-        let known = self.secrets_below(&directory).chain(named.map(String::as_str));
-        let children: BTreeSet<&str> = known
-            .filter_map(|other| other.strip_prefix(directory.as_str())?.split('/').next())
-            .filter(|name| !name.is_empty())
-            .collect();
-        for child in children {
+        for child in self.children(&directory) {
             self.visit(&format!("{directory}{child}"), is_reported || is_expanded, result);
         }
     }
 
-    /// The rule that justifies a permit on the whole folder.
-    fn folder_rule(&self, path: &str, directory: &str) -> Option<&'a Rule> {
-        let Mount { secrets, unlisted, .. } = self.mount;
-        // The key `b/c` of the secret `a` is a variable in the folder `a/b`.
-        let has_foreign_key = parents(path).any(|parent| {
-            let start = &directory[parent.len() + 1..];
-            let mut keys = secrets.get(parent).into_iter().flatten().flatten();
-            keys.any(|key| key.starts_with(start)) && self.allows(parent).is_none()
-        });
-        if has_foreign_key {
-            return None;
-        }
-        let below = self.request(directory);
-        let exists = secrets.contains_key(path);
-        if let Some(rule) = self.acl.allows(Scope::Below(&below)) {
-            let is_sensitive = exists
-                || unlisted.iter().any(|hidden| path.starts_with(hidden.as_str()))
-                || self.acl.excludes(&self.request(path));
-            let is_safe = path.is_empty() || !is_sensitive || self.allows(path).is_some();
-            return is_safe.then_some(rule);
-        }
-        let rule = self.allows(path).filter(|_| !path.is_empty())?;
-        let overlaps = |hidden: &String| {
-            hidden.starts_with(directory) || directory.starts_with(hidden.as_str())
-        };
-        let is_safe = (exists || (!rule.pattern.is_prefix && self.named.contains(path)))
-            && !unlisted.iter().any(overlaps)
-            && !self.acl.restricts(Scope::Below(&below))
-            && self.secrets_below(directory).all(|secret| self.allows(secret).is_some());
-        is_safe.then_some(rule)
+    /// The deciding rule of each endpoint, if all of them have one.
+    fn rules(&self, find: impl Fn(&Endpoint<'a>) -> Option<&'a Rule>) -> Option<Vec<&'a Rule>> {
+        self.endpoints.iter().map(find).collect()
     }
 
-    fn add_keys(&self, path: &str, id: &str, result: &mut Translation) {
-        let keys = self.mount.secrets.get(path);
-        if (keys.is_none() && !self.named.contains(path))
-            || !self.at_all_endpoints(|one| {
-                one.acl.allows_with_exceptions(Scope::Path(&one.request(path))).is_some()
-            })
-        {
-            return;
-        }
-        let is_allowed = self.at_all_endpoints(|one| one.allows(path).is_some());
-        let Some(rule) = self.allows(path).filter(|_| is_allowed) else {
-            result.differences.insert(format!(
-                "access to {id} is reduced, because a template or another policy could restrict it"
-            ));
-            return;
-        };
-        if keys.is_none() {
-            if !rule.pattern.is_prefix {
-                result.differences.insert(format!(
-                    "{id} is left out, because it does not exist and a folder permit would cover other secrets"
-                ));
-            }
-            return;
-        }
-        result.differences.insert(format!(
-            "a folder permit on {id} would cover other secrets, so permits cover only its current keys"
-        ));
-        if self.acl.access == Access::Create {
-            return;
-        }
-        for key in keys.into_iter().flatten().flatten() {
-            let variable = format!("{id}/{key}");
-            if is_valid_id(&variable) && !key.contains('/') {
-                self.add(Target::Variable(variable), rule, result);
-            } else {
-                result.differences.insert(format!("key {key} of {id} has an invalid name"));
-            }
-        }
-    }
-
-    fn add(&self, target: Target, rule: &Rule, result: &mut Translation) {
-        let permit = result.permits.entry(target).or_default();
-        permit.access.insert(self.acl.access);
-        permit.origins.insert((rule.policy.clone(), rule.path.clone()));
-    }
-
-    fn allows(&self, path: &str) -> Option<&'a Rule> {
-        self.acl.allows(Scope::Path(&self.request(path)))
-    }
-
-    fn request(&self, path: &str) -> String {
-        format!("{}{path}", self.prefix)
-    }
-
-    fn secrets_below<'s>(&'s self, directory: &'s str) -> impl Iterator<Item = &'s str> {
+    /// The names in a directory that exist, or that a rule spells out.
+    fn children(&self, directory: &str) -> BTreeSet<&str> {
         let following = self.mount.secrets.range(directory.to_owned()..);
-        following.map(|(path, _)| path.as_str()).take_while(move |path| path.starts_with(directory))
+        let existing = following.take_while(|path| path.starts_with(directory));
+        existing
+            .chain(self.endpoints.iter().flat_map(|one| &one.named))
+            .filter_map(|path| path.strip_prefix(directory)?.split('/').next())
+            .filter(|name| !name.is_empty())
+            .collect()
+    }
+
+    fn add(&self, id: &str, extent: Extent, rules: &[&Rule], result: &mut Translation) {
+        let permit = result.permits.entry(Target { path: id.to_owned(), extent }).or_default();
+        permit.access.insert(self.access);
+        permit.origins.extend(rules.iter().map(|rule| (rule.policy.clone(), rule.path.clone())));
     }
 }

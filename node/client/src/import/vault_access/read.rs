@@ -5,16 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_common::exit::{Exit, Failure};
 use futures::stream::{self, StreamExt};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::inventory::{Identity, Inventory, Method, Mount, policy_names, text, texts};
 use super::rules;
 use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use crate::import::send::IN_FLIGHT;
-
-/// The values are skipped while the response is parsed.
-type Keys = BTreeMap<String, Option<IgnoredAny>>;
 
 #[derive(Deserialize)]
 struct Data<T> {
@@ -58,33 +55,9 @@ impl Vault<'_> {
 
     async fn mount(&self, name: String, is_versioned: bool) -> Result<Mount, Failure> {
         let mut mount = Mount { name, is_versioned, ..Mount::default() };
-        let directory = format!("{}/{}", mount.name, if is_versioned { "metadata/" } else { "" });
-        let paths = self.list(&directory, Some(&mut mount.unlisted)).await?;
-        let prefix = mount.data_prefix();
-        let mut responses = stream::iter(&paths)
-            .map(async |path| (path, self.keys(&format!("{prefix}{path}"), is_versioned).await))
-            .buffered(IN_FLIGHT);
-        while let Some((path, keys)) = responses.next().await {
-            mount.secrets.insert(path.clone(), keys?);
-        }
+        let paths = self.list(&mount.prefix("metadata"), Some(&mut mount.unlisted)).await?;
+        mount.secrets.extend(paths);
         Ok(mount)
-    }
-
-    async fn keys(
-        &self,
-        path: &str,
-        is_versioned: bool,
-    ) -> Result<Option<BTreeSet<String>>, Failure> {
-        let found = if is_versioned {
-            self.get::<Data<Keys>>(path, "").await.map(|found| found.and_then(|inner| inner.data))
-        } else {
-            self.get::<Keys>(path, "").await
-        };
-        match found {
-            Ok(keys) => Ok(Some(keys.unwrap_or_default().into_keys().collect())),
-            Err(failure) if failure.exit == Exit::Forbidden => Ok(None),
-            Err(failure) => Err(failure),
-        }
     }
 
     async fn method(&self, path: String, entry: &Value) -> Result<Method, Failure> {

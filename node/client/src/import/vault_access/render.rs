@@ -1,13 +1,11 @@
 //! Writes the policy file. Every name from Vault is quoted, or escaped in a comment.
 
-use std::collections::BTreeSet;
-
 use conclave_common::text::Text;
 use conclave_domain::state::KV_ANNOTATION;
 use serde_json::json;
 
 use super::decision::Access;
-use super::document::{Document, Group, Role, Service, Target};
+use super::document::{Document, Group, Role, Service};
 
 pub(super) fn render(document: &Document) -> String {
     let mut lines = vec![
@@ -24,17 +22,6 @@ pub(super) fn render(document: &Document) -> String {
             format!("  id: {}", json!(name)),
             format!("  annotations: {{{KV_ANNOTATION}: \"{version}\", kv/deletion: vault}}"),
         ]);
-    }
-    let targets = document.groups.values().flat_map(|group| group.permits.keys());
-    let variables: BTreeSet<&String> = targets
-        .filter_map(|target| match target {
-            Target::Variable(id) => Some(id),
-            Target::Folder(_) => None,
-        })
-        .collect();
-    if !variables.is_empty() {
-        lines.extend([String::new(), "# Keys that have their own permits".to_owned()]);
-        lines.extend(variables.iter().map(|id| format!("- !variable {}", json!(id))));
     }
     for (id, group) in &document.groups {
         add_group(id, group, &mut lines);
@@ -60,17 +47,11 @@ fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
         for (policy, path) in &permit.origins {
             lines.push(format!("# {policy}: path {}", json!(path)));
         }
-        let resource = match target {
-            Target::Folder(path) => format!("!folder {}", json!(path)),
-            Target::Variable(path) => format!("!variable {}", json!(path)),
-        };
+        let resource = format!("!folder {}", json!(target.folder()));
         // Each kind of access has its own line, so that a later file can revoke it separately.
         let updates = permit.access.contains(&Access::Update);
-        let needed = permit
-            .access
-            .iter()
-            .filter(|one| !(updates && matches!(one, Access::Write | Access::Delete)));
-        lines.extend(needed.map(|one| permit_line(&role, one.privileges(), &resource)));
+        let needed = permit.access.iter().filter(|one| !(updates && one.is_part_of_update()));
+        lines.extend(needed.map(|one| permit_line(&role, one.privilege(), &resource)));
     }
 }
 

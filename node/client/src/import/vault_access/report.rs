@@ -6,13 +6,10 @@ use conclave_common::text::Text;
 use serde::Serialize;
 
 /// The differences that apply to every import, and that `--strict` therefore accepts.
-pub(super) const GENERAL: [&str; 8] = [
-    "A folder permit covers more future secrets than Vault's pattern: for PATH/*, a secret that is \
-     later created at PATH itself; for an exact path, secrets that are later created below it.",
+pub(super) const GENERAL: [&str; 5] = [
+    "Conclave's own API shows a role the names of the variables on which it has any privilege, \
+     even where Vault did not allow listing.",
     "A folder permit also covers secrets that exist only in Conclave.",
-    "A role that can read, write or delete a secret can also list it and read its metadata.",
-    "A role that can replace a secret can also patch it.",
-    "The credentials of an AppRole work at every authentication path, not only at its own.",
     "Token lifetimes, limits of individual secret IDs, and the default policy's rules for Vault's \
      own endpoints are not imported.",
     "Login MFA and Sentinel policies are neither read nor enforced.",

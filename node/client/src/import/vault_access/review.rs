@@ -2,18 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use super::decision::{Access, MANAGING_ENDPOINTS};
-use super::document::{Permits, Target};
+use super::decision::Access;
+use super::document::{Extent, Permits};
 use super::inventory::Mount;
 use super::pattern::Scope;
-use super::permits;
-use super::rules::{Limit, Rule};
+use super::permits::{gives, named_path};
+use super::rules::Rule;
 
-/// The endpoints of a version 2 mount for which Conclave uses the privileges on the data.
-const DERIVED_ENDPOINTS: [&str; 5] = ["metadata", "subkeys", "delete", "undelete", "destroy"];
-
-const UPDATE_CONDITION: &str = "changing versions or metadata needs the update privilege, which is \
-                                granted only where Vault allows every such change";
+/// The requests to a version 2 mount that have no privilege of their own: endpoint, capability and required access.
+const SHARED: [(&str, &str, &[Access]); 10] = [
+    ("subkeys", "read", &[Access::Read]),
+    ("delete", "update", &[Access::Manage]),
+    ("undelete", "update", &[Access::Manage]),
+    ("destroy", "update", &[Access::Manage]),
+    ("metadata", "delete", &[Access::Manage]),
+    ("metadata", "create", &[Access::Manage, Access::Create]),
+    ("metadata", "update", &[Access::Manage, Access::Create]),
+    ("metadata", "patch", &[Access::Update, Access::Create]),
+    ("config", "read", &[Access::Metadata]),
+    ("config", "update", &[Access::Manage, Access::Create]),
+];
 
 /// `granted` are the permits of the rule's policy.
 pub(super) fn differences(
@@ -22,9 +30,6 @@ pub(super) fn differences(
     mounts: &[&Mount],
     engines: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    if mounts.iter().any(|mount| is_implied(rule, mount, granted)) {
-        return Vec::new();
-    }
     let touches = |directory: &str| rule.pattern.touches(Scope::Below(directory));
     let is_inside = |name: &str| {
         let directory = format!("{name}/");
@@ -39,77 +44,36 @@ pub(super) fn differences(
         };
         found.push(format!("access to the {kind} engine {path} is left out; {remedy}"));
     }
-    if mounts.iter().any(|mount| touches(&mount.data_prefix())) {
-        found.extend(data_differences(rule, mounts));
-        if mounts.iter().any(|mount| loses_management(rule, mount, granted)) {
-            found.push(format!(
-                "only writing or deleting the current version is imported; {UPDATE_CONDITION}"
-            ));
-        }
-    } else if mounts.iter().any(|mount| is_inside(&mount.name)) {
-        found.push(if rule.has("deny") {
-            "this deny is enforced only for changes: a role with access to the data can list it and \
-             read its metadata"
-                .to_owned()
-        } else if ["create", "update", "patch", "delete"].into_iter().any(|one| rule.has(one)) {
-            format!("changes are left out; {UPDATE_CONDITION}")
-        } else {
-            "left out, because it matches no secret data; listing and reading metadata follow \
-             the access to the data"
-                .to_owned()
-        });
+    if mounts.iter().any(|mount| is_inside(&mount.name) || rule.pattern.body == mount.name) {
+        found.extend(key_value_differences(rule, granted, mounts));
     } else if found.is_empty() && !is_built_in(rule) {
         found.push("left out, because it is outside the imported KV mounts".to_owned());
     }
     found
 }
 
-/// Whether a rule for the data also matches endpoints that only `update` opens, but results in less.
-fn loses_management(rule: &Rule, mount: &Mount, granted: &Permits) -> bool {
-    let origin = (rule.policy.clone(), rule.path.clone());
-    mount.is_versioned
-        && MANAGING_ENDPOINTS.iter().any(|(endpoint, capabilities)| {
-            rule.pattern.touches(Scope::Below(&format!("{}/{endpoint}/", mount.name)))
-                && capabilities.iter().any(|one| rule.has(one))
-        })
-        && granted.iter().any(|(target, permit)| {
-            let (Target::Folder(id) | Target::Variable(id)) = target;
-            let directory = format!("{id}/");
-            directory.starts_with(&format!("{}/", mount.name))
-                && permit.origins.contains(&origin)
-                && !permit.access.contains(&Access::Update)
-                && !permits::covers(granted, &directory, Access::Update)
-        })
-}
-
-/// Whether the rule only allows listing, metadata or deletion where the permits on the data allow it too.
-fn is_implied(rule: &Rule, mount: &Mount, granted: &Permits) -> bool {
-    let Some(inside) = rule.pattern.body.strip_prefix(format!("{}/", mount.name).as_str()) else {
-        return false;
-    };
-    let (endpoint, rest) = inside.split_once('/').unwrap_or((inside, ""));
-    let path = if mount.is_versioned && DERIVED_ENDPOINTS.contains(&endpoint) {
-        rest
-    } else if !mount.is_versioned && rule.capabilities.iter().all(|one| one == "list") {
-        inside
-    } else {
-        return false;
-    };
-    let directory =
-        format!("{}/{path}{}", mount.name, if rule.pattern.is_prefix { "" } else { "/" });
-    rule.limit == Limit::Nothing
-        && !rule.capabilities.is_empty()
-        && rule.capabilities.iter().all(|capability| {
-            let needed: &[Access] = match capability.as_str() {
-                "read" | "list" => &[Access::Read],
-                "create" | "update" | "patch" if endpoint == "metadata" => {
-                    &[Access::Update, Access::Create]
-                }
-                "create" | "update" | "patch" | "delete" => &[Access::Update],
-                _ => return false,
-            };
-            needed.iter().all(|access| permits::covers(granted, &directory, *access))
-        })
+/// The [`SHARED`] requests that the rule allows and the permits do not.
+fn lost_requests(rule: &Rule, mount: &Mount, granted: &Permits) -> Vec<String> {
+    let mut lost = Vec::new();
+    for (endpoint, capability, needed) in SHARED {
+        let prefix = mount.prefix(endpoint);
+        let (applies, id, extent) = if endpoint == "config" {
+            let scope = Scope::Path(prefix.trim_end_matches('/'));
+            (rule.pattern.touches(scope), mount.name.clone(), Extent::Whole)
+        } else {
+            let id = format!("{}/{}", mount.name, named_path(rule, &prefix));
+            let extent = if rule.pattern.is_prefix { Extent::Below } else { Extent::Own };
+            let applies = rule.pattern.touches(Scope::Below(&prefix));
+            (applies, id.trim_end_matches('/').to_owned(), extent)
+        };
+        if applies
+            && rule.has(capability)
+            && !needed.iter().all(|access| gives(&[granted], &id, extent, *access))
+        {
+            lost.push(format!("{capability} on {endpoint}"));
+        }
+    }
+    lost
 }
 
 fn is_built_in(rule: &Rule) -> bool {
@@ -118,7 +82,7 @@ fn is_built_in(rule: &Rule) -> bool {
         && own.iter().any(|start| rule.pattern.body.starts_with(start))
 }
 
-fn data_differences(rule: &Rule, mounts: &[&Mount]) -> Vec<String> {
+fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> Vec<String> {
     let pattern = &rule.pattern;
     if pattern.is_template {
         let text = "templates are left out, and so is any access that this one could restrict; \
@@ -146,14 +110,27 @@ fn data_differences(rule: &Rule, mounts: &[&Mount]) -> Vec<String> {
             rule.conditions.join(", ")
         ));
     }
-    let implied = [("list", "read"), ("create", "update"), ("patch", "update")];
-    for (capability, needed) in implied {
-        if rule.has(capability) && !rule.has(needed) {
-            found.push(format!("{capability} without {needed} is left out"));
+    if rule.has("scan") {
+        found.push("scan is left out; list each directory instead".to_owned());
+    }
+    if mounts.iter().any(|mount| pattern.touches(Scope::Below(&mount.prefix("data")))) {
+        let (creates, updates) = (rule.has("create"), rule.has("update"));
+        if creates && !updates {
+            found.push("create without update is left out".to_owned());
+        }
+        if !creates && (updates || rule.has("patch")) {
+            found.push("without create and update, keys cannot be added to a secret".to_owned());
         }
     }
-    if rule.has("update") && !rule.has("create") {
-        found.push("update without create does not allow adding keys to a secret".to_owned());
+    for mount in mounts.iter().filter(|mount| mount.is_versioned) {
+        let lost = lost_requests(rule, mount, granted);
+        if !lost.is_empty() {
+            found.push(format!(
+                "not imported for all paths, because the privilege for it would allow more than \
+                 this policy does: {} (see vault-policies.md)",
+                lost.join(", ")
+            ));
+        }
     }
     found
 }

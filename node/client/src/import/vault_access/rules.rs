@@ -23,6 +23,8 @@ pub(super) struct Rule {
     pub(super) limit: Limit,
     /// The attributes that cause the limit.
     pub(super) conditions: Vec<String>,
+    /// Whether a list shows only the entries that the caller can use.
+    pub(super) filters_lists: bool,
 }
 
 impl Rule {
@@ -55,6 +57,7 @@ fn parse_rule(policy: &str, path: &str, body: &Node) -> Option<Rule> {
         capabilities: BTreeSet::new(),
         limit: Limit::Nothing,
         conditions: Vec::new(),
+        filters_lists: false,
     };
     let mut seen = BTreeSet::new();
     for (name, value) in body.members()? {
@@ -66,6 +69,11 @@ fn parse_rule(policy: &str, path: &str, body: &Node) -> Option<Rule> {
                 ["write" | "sudo"] => vec!["create", "read", "update", "delete", "list"],
                 _ => return None,
             },
+            "list_scan_response_keys_filter_path" => {
+                rule.filters_lists = true;
+                rule.conditions.push(name.clone());
+                continue;
+            }
             _ => {
                 let limit = limit_of(name, value)?;
                 if limit != Limit::Nothing {
@@ -86,10 +94,7 @@ fn parse_rule(policy: &str, path: &str, body: &Node) -> Option<Rule> {
 fn limit_of(attribute: &str, value: &Node) -> Option<Limit> {
     let is_version = |name: &str| name == "*" || name.eq_ignore_ascii_case("version");
     Some(match attribute {
-        "comment"
-        | "pagination_limit"
-        | "list_scan_response_keys_filter_path"
-        | "subscribe_event_types" => Limit::Nothing,
+        "comment" | "pagination_limit" | "subscribe_event_types" => Limit::Nothing,
         _ if value.members().is_some_and(|members| members.is_empty()) => Limit::Nothing,
         "denied_parameters" if !value.members()?.iter().any(|(name, _)| is_version(name)) => {
             Limit::Writes

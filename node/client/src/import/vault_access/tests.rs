@@ -46,10 +46,8 @@ impl Imported {
         imported.run(Command::RaiseLevel { level: VAULT_MIGRATION });
         let mut variables = vec!["- !host unrelated".to_owned()];
         for mount in &inventory.mounts {
-            for (path, keys) in &mount.secrets {
-                let ids = keys.iter().flatten().map(|key| format!("{}/{path}/{key}", mount.name));
-                variables.extend(ids.map(|id| format!("- !variable {}", json!(id))));
-            }
+            let ids = mount.secrets.iter().map(|path| format!("{}/{path}/k", mount.name));
+            variables.extend(ids.map(|id| format!("- !variable {}", json!(id))));
         }
         imported.load(&variables.join("\n"));
         imported.load(&text);
@@ -94,8 +92,7 @@ impl Imported {
 
 /// Secrets with the key `k` in the version 2 mount `secret`.
 fn vault(secrets: &[&str], policies: &[(&str, &str)], methods: Vec<Method>) -> Inventory {
-    let keys = Some(BTreeSet::from(["k".to_owned()]));
-    let secrets = secrets.iter().map(|&path| (path.to_owned(), keys.clone())).collect();
+    let secrets = secrets.iter().map(|&path| path.to_owned()).collect();
     let parsed = policies.iter().map(|&(name, text)| (name.to_owned(), rules::parse(name, text)));
     Inventory {
         mounts: vec![Mount {
@@ -140,8 +137,8 @@ impl Random {
 
     fn rule(&mut self) -> Generated {
         let start = self.pick(&["secret/data/", "secret/data/", "secret/+/", "+/data/"]);
-        let start = if self.below(8) == 0 {
-            self.pick(&["secret/destroy/", "secret/metadata/"])
+        let start = if self.below(4) == 0 {
+            self.pick(&["secret/destroy/", "secret/metadata/", "secret/metadata/"])
         } else {
             start
         };
@@ -149,7 +146,8 @@ impl Random {
         let path = match self.below(12) {
             0 => format!("{start}*"),
             1 => format!("{start}{TEMPLATE}/*"),
-            _ => format!("{start}{middle}{}", self.pick(&["", "/*", "*"])).replace("+*", "*"),
+            _ => format!("{start}{middle}{}", self.pick(&["", "", "/*", "/*", "*", "/"]))
+                .replace("+*", "*"),
         };
         let capabilities = self.pick(&[
             "read",
@@ -157,7 +155,11 @@ impl Random {
             "read update",
             "create read update",
             "create read update delete",
+            "create read update delete list",
+            "create read update patch delete list",
             "create update delete",
+            "read list",
+            "patch",
             "delete",
             "create",
             "update",
@@ -211,31 +213,57 @@ fn reference_allows(rules: &[&Generated], entity: &str, capability: &str, path: 
         && !merged.iter().any(|(_, rule)| rule.capabilities == "deny" || rule.is_wrapped)
 }
 
-/// Each privilege, with the endpoints and capabilities of the requests that it allows.
-const REQUESTS: [(&str, &[(&str, &str)]); 5] = [
-    ("execute", &[("data", "read")]),
-    ("create", &[("data", "create")]),
-    ("write", &[("data", "update")]),
-    ("delete", &[("data", "delete")]),
+/// Whether every release of Vault allows listing a directory. They differ in the form that they try first.
+fn reference_lists(rules: &[&Generated], entity: &str, path: &str) -> bool {
+    let slashed = format!("{path}/");
+    let is_matched = |form: &str| {
+        rules.iter().any(|rule| reference_matches(&rule.path.replace(TEMPLATE, entity), form))
+    };
+    let forms = [slashed.as_str(), path];
+    let exact = forms.into_iter().find(|form| rules.iter().any(|rule| rule.path == *form));
+    [forms, [path, slashed.as_str()]].into_iter().all(|order| {
+        exact
+            .or_else(|| order.into_iter().find(|form| is_matched(form)))
+            .is_some_and(|form| reference_allows(rules, entity, "list", form))
+    })
+}
+
+/// Each privilege, with the requests that it allows, as `ENDPOINT:CAPABILITY`.
+const REQUESTS: [(&str, &str); 9] = [
+    ("execute", "data:read"),
+    ("list", "metadata:list"),
+    ("metadata", "metadata:read"),
+    ("create", "data:create data:update"),
+    ("write", "data:update"),
+    ("patch", "data:patch"),
+    ("delete", "data:delete"),
+    (
+        "manage",
+        "delete:update undelete:update destroy:update metadata:create metadata:update metadata:delete",
+    ),
     (
         "update",
-        &[
-            ("data", "update"),
-            ("data", "delete"),
-            ("delete", "update"),
-            ("undelete", "update"),
-            ("destroy", "update"),
-            ("metadata", "create"),
-            ("metadata", "update"),
-            ("metadata", "delete"),
-        ],
+        "data:update data:patch data:delete delete:update undelete:update destroy:update \
+         metadata:create metadata:update metadata:patch metadata:delete",
     ),
 ];
+
+fn reference_allows_all(rules: &[&Generated], entity: &str, requests: &str, secret: &str) -> bool {
+    requests.split(' ').all(|request| {
+        let (endpoint, capability) = request.split_once(':').unwrap();
+        let path = format!("secret/{endpoint}/{secret}");
+        if capability == "list" {
+            reference_lists(rules, entity, &path)
+        } else {
+            reference_allows(rules, entity, capability, &path)
+        }
+    })
+}
 
 #[test]
 fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
     let names = ["default", "p1", "p2", "p3"];
-    let (mut allowed, mut updatable) = (0, 0);
+    let (mut allowed, mut granted) = (0, BTreeSet::new());
     for seed in 0..150 {
         let mut random = Random(seed);
         let secrets: BTreeSet<String> = (0..12).map(|_| random.path(&["a", "ab", "b"])).collect();
@@ -245,11 +273,15 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
             policies.iter().map(|rules| rules.iter().map(Generated::to_hcl).collect()).collect();
         let hosts = json!({"one": {"token_policies": ["p1"]}, "all": {"token_policies": names}});
         let mappings = json!({"g2": {"policies": ["p2"]}, "g3": {"policies": ["p3"]}});
-        let imported = Imported::new(&vault(
+        let mut imported = Imported::new(&vault(
             &secrets.iter().map(String::as_str).collect::<Vec<_>>(),
             &names.into_iter().zip(texts.iter().map(String::as_str)).collect::<Vec<_>>(),
             vec![method("approle", "approle", hosts), method("ldap", "ldap", mappings)],
         ));
+        let future: BTreeSet<String> = (0..6).map(|_| random.path(&["a", "ac", "b"])).collect();
+        let added: Vec<_> =
+            future.iter().map(|path| format!("- !variable secret/{path}/k")).collect();
+        imported.load(&added.join("\n"));
         // The last field says whether the access depends on anything but these policies.
         let callers = [
             ("host:vault/approle/one", "auth/approle/role/one", vec![0_usize, 1], false),
@@ -263,24 +295,19 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
             let is_reported = source.is_empty()
                 || imported.reports(source)
                 || held.iter().any(|&one| imported.reports(&format!("policy {}", names[one])));
-            for secret in &secrets {
+            for secret in secrets.union(&future) {
                 let variable = format!("secret/{secret}/k");
                 let updates = imported.allows(role, "update", &variable);
-                updatable += usize::from(updates);
+                let is_future = !secrets.contains(secret);
                 for (privilege, requests) in REQUESTS {
                     let here = imported.allows(role, privilege, &variable)
-                        || (updates && matches!(privilege, "write" | "delete"));
+                        || (updates
+                            && matches!(privilege, "write" | "patch" | "delete" | "manage"));
                     allowed += usize::from(here);
+                    granted.extend(here.then_some((privilege, is_future)));
                     for entity in ["a", "b/a", "nobody"] {
-                        let there = requests.iter().all(|(endpoint, capability)| {
-                            reference_allows(
-                                &rules,
-                                entity,
-                                capability,
-                                &format!("secret/{endpoint}/{secret}"),
-                            )
-                        });
-                        let may_be_less = is_reported && (!is_exact || privilege == "create");
+                        let there = reference_allows_all(&rules, entity, requests, secret);
+                        let may_be_less = is_reported && (!is_exact || is_future);
                         assert!(
                             here == there || (there && may_be_less),
                             "seed {seed}: {role} {privilege} {secret}: {here}\n{texts:#?}\n{}",
@@ -291,22 +318,59 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
             }
         }
     }
-    assert!(allowed > 300 && updatable > 0, "{allowed} {updatable}");
+    assert!(allowed > 300 && granted.len() == 2 * REQUESTS.len(), "{allowed} {granted:?}");
 }
 
 #[test]
-fn update_on_a_whole_mount_needs_access_to_its_settings() {
+fn managing_a_whole_mount_needs_access_to_its_settings() {
     for (path, covers_mount) in [("secret/*", true), ("secret/+/*", false)] {
         let text = format!(r#"path "{path}" {{ policy = "write" }}"#);
         let imported = Imported::new(&vault(&["a"], &[("p", text.as_str())], vec![]));
         let role = "group:vault/policies/p";
-        assert!(imported.allows(role, "update", "secret/a/k"));
-        assert_eq!(
-            is_allowed(&imported.state, &id(role), "update", &id("folder:secret")),
-            covers_mount
-        );
-        assert_eq!(imported.reports("policy p"), !covers_mount);
+        assert!(!imported.allows(role, "update", "secret/a/k") && !imported.reports("policy p"));
+        for privilege in ["manage", "metadata"] {
+            assert!(imported.allows(role, privilege, "secret/a/k"));
+            let on_mount = is_allowed(&imported.state, &id(role), privilege, &id("folder:secret"));
+            assert_eq!(on_mount, covers_mount, "{privilege} for {path}");
+        }
     }
+}
+
+#[test]
+fn common_patterns_are_exact_for_future_secrets_in_both_versions() {
+    let text = r#"path "secret/data/shop/*" { capabilities = ["read"] }
+                  path "secret/metadata/shop/*" { capabilities = ["list"] }
+                  path "secret/data/db" { capabilities = ["read"] }
+                  path "old/shop/*" { capabilities = ["read", "list"] }
+                  path "old/db" { capabilities = ["read"] }"#;
+    let mut inventory = vault(&[], &[("p", text)], vec![]);
+    inventory.mounts.push(Mount { name: "old".into(), ..Mount::default() });
+    let imported = Imported::new(&inventory);
+    assert!(imported.report.inexact.is_empty());
+    let role = id("group:vault/policies/p");
+    for mount in ["secret", "old"] {
+        for (path, expected) in
+            [("shop", "list"), ("shop/a/b", "execute list"), ("db", "execute"), ("db/a", "")]
+        {
+            let folder = id(&format!("folder:{mount}/{path}"));
+            let all = REQUESTS.iter().map(|(privilege, _)| *privilege).chain(["read"]);
+            let held: Vec<_> = all
+                .filter(|privilege| is_allowed(&imported.state, &role, privilege, &folder))
+                .collect();
+            assert_eq!(held.join(" "), expected, "{folder}");
+        }
+    }
+}
+
+#[test]
+fn filtered_list_is_left_out() {
+    let text = r#"path "secret/metadata/*" {
+        capabilities = ["list"]
+        list_scan_response_keys_filter_path = "x"
+    }"#;
+    let imported = Imported::new(&vault(&["a/b"], &[("p", text)], vec![]));
+    assert!(!imported.allows("group:vault/policies/p", "list", "secret/a/b/k"));
+    assert!(imported.reports("policy p"));
 }
 
 #[test]
@@ -375,13 +439,11 @@ fn unknown_policies_and_identities_can_take_access_away() {
 }
 
 #[test]
-fn a_folder_does_not_expose_a_key_with_a_slash_and_names_stay_text() {
+fn a_prefix_does_not_expose_the_secret_at_its_path_and_names_stay_text() {
     let name = "x\"\n- !user evil\u{2028}\u{85}\u{feff}x";
     let policy = (name, r#"path "secret/data/a/b/*" { capabilities = ["read"] }"#);
     let methods = vec![method("approle", "approle", json!({"r": {"token_policies": [name]}}))];
-    let mut inventory = vault(&["a/b/c"], &[policy], methods);
-    inventory.mounts[0].secrets.insert("a".to_owned(), Some(BTreeSet::from(["b/k".to_owned()])));
-    let imported = Imported::new(&inventory);
+    let imported = Imported::new(&vault(&["a/b", "a/b/c"], &[policy], methods));
     assert!(imported.allows("host:vault/approle/r", "execute", "secret/a/b/c/k"));
     assert!(!imported.allows("host:vault/approle/r", "execute", "secret/a/b/k"));
     assert!(imported.state.resource(&id("user:evil")).is_none());
@@ -433,12 +495,15 @@ fn rules_for_listing_and_metadata_are_reported_only_if_the_permits_do_not_cover_
         ("secret/destroy/w/*", "update", false),
         ("old/x/", "list", true),
         ("old/x", "list", true),
-        ("old/", "list", false),
-        ("secret/metadata/*", "list", false),
+        ("old/", "list", true),
+        ("secret/metadata/*", "list", true),
         ("secret/metadata/x*", "list", false),
         ("secret/metadata/x/*", "delete", false),
         ("secret/metadata/x/*", "deny", false),
         ("secret/destroy/x/*", "update", false),
+        ("secret/subkeys/x/*", "read", true),
+        ("secret/subkeys/y/*", "read", false),
+        ("secret/config", "read", false),
     ] {
         let text = format!(
             r#"path "secret/data/x/*" {{ capabilities = ["read"] }}

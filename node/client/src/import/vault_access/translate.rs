@@ -80,9 +80,6 @@ fn usable_mounts<'a>(inventory: &'a Inventory, report: &mut Report) -> Vec<&'a M
         for directory in &mount.unlisted {
             report.add(&subject, format!("{name}/{directory}: list permission denied"));
         }
-        for (path, _) in mount.secrets.iter().filter(|(_, keys)| keys.is_none()) {
-            report.add(&subject, format!("{name}/{path}: read permission denied"));
-        }
         usable.push(mount);
     }
     usable
