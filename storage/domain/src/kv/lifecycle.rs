@@ -119,7 +119,7 @@ pub(crate) fn may_purge_deleted(
     deleted_at: Timestamp,
 ) -> bool {
     let Some((path, _)) = KvPath::of(id) else { return false };
-    let privilege = if is_versioned(state, &path) { "update" } else { "delete" };
+    let privilege = if is_versioned(state, &path) { "manage" } else { "delete" };
     let folder = path.folder();
     let is_same_branch = folder
         .policies_from_here()
