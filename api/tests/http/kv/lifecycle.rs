@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::id::Id;
@@ -227,6 +228,39 @@ async fn undo_does_not_return_a_value_that_was_withdrawn_while_it_was_in_the_tra
         if action == "delete" {
             change(&kv, "undelete", &[1]).await;
             assert_eq!(kv.get("a?version=1").await, data);
+        }
+    }
+}
+
+#[tokio::test]
+async fn versions_reach_values_that_were_in_the_trash_before_the_upgrade() {
+    for level in [feature_level::AUDIT_SEGMENTS, feature_level::FOLDERS] {
+        for action in ["delete", "destroy"] {
+            let kv = Kv::at_level(level).await;
+            for (value, kept) in [("old", 1), ("canary", 1), ("canary", 2)] {
+                kv.put("a", json!({"k": value, "kept": kept})).await;
+                kv.clock.advance(Duration::from_secs(1));
+            }
+            let undo = move_to_trash(&kv, "secret", "a/k").await;
+            kv.clock.advance(Duration::from_secs(1));
+            kv.put("a", json!({"kept": 3})).await;
+            kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+            kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+            assert_eq!(values_in_trash(&kv), 2);
+            change(&kv, "destroy", &[1, 2]).await;
+            assert_eq!(values_in_trash(&kv), 1);
+            change(&kv, action, &[3]).await;
+            assert_eq!(values_in_trash(&kv), usize::from(action == "delete"));
+
+            kv.conjur(&undo, "").await.is(200);
+            assert_eq!(revealing(&kv).await, [""; 0]);
+            kv.variable("secret/a/k?version=2").await.is(404);
+            assert_eq!(kv.get("a").await, json!({"kept": 3}));
+            assert_eq!(is_stored(&kv, "secret/a/k", 2), action == "delete");
+            if action == "delete" {
+                change(&kv, "undelete", &[3]).await;
+                assert_eq!(kv.get("a?version=3").await, json!({"k": "canary", "kept": 2}));
+            }
         }
     }
 }

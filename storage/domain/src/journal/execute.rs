@@ -5,7 +5,7 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::delta::Origin;
 use super::record::Applied;
 use super::rows::{ciphertext, key_of};
-use super::{destroy, kv_trash, undo};
+use super::{destroy, kv_trash, kv_upgrade, undo};
 use crate::command::{Command, Envelope};
 use crate::effect::{Effect, Row};
 use crate::event::Event;
@@ -42,6 +42,7 @@ pub fn execute<A: Archive>(
     let recorded =
         origin(command).filter(|_| is_active(state)).map(|origin| (origin, state.clone()));
     let may_read = reads_archive(state, envelope);
+    let is_upgrade = kv_upgrade::is_due(state, command);
     let (mut writes, mut trashed) = (Vec::new(), kv_trash::Added::new());
     let mut execution = match command {
         Command::Journal(command) if is_active(state) => {
@@ -82,7 +83,10 @@ pub fn execute<A: Archive>(
         }
     }
     if may_read {
-        let changes = kv_trash::follow(state, archive, &execution, &writes, trashed)?;
+        let mut changes = kv_trash::follow(state, archive, &execution, &writes, trashed)?;
+        if is_upgrade && state.feature_level() >= feature_level::VAULT_MIGRATION {
+            changes.effects.extend(kv_upgrade::effects(state, archive)?);
+        }
         for effect in &changes.effects {
             state.apply(effect);
         }
@@ -117,7 +121,8 @@ pub fn reads_archive(state: &State, envelope: &Envelope) -> bool {
     state.retention().is_some()
         && (origin(command).is_some()
             || matches!(command, Command::Journal(_))
-            || kv_trash::is_affected_by(state, command))
+            || kv_trash::is_affected_by(state, command)
+            || kv_upgrade::is_due(state, command))
 }
 
 /// `None` if the command cannot change the policy.

@@ -12,6 +12,7 @@ mod delta;
 mod destroy;
 mod execute;
 mod kv_trash;
+mod kv_upgrade;
 mod later;
 mod paths;
 mod record;

@@ -1,0 +1,96 @@
+//! Links the paths to the values that were in the trash before the level that keeps [`KvTrash`] rows.
+//!
+//! The deletion of a variable used to erase its key from the history, so only the times tell which versions had a value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::archive::Archive;
+use super::delta::Summary;
+use crate::command::Command;
+use crate::effect::{Effect, Row};
+use crate::feature_level::VAULT_MIGRATION;
+use crate::id::ResourceId;
+use crate::kv_types::{KvHistory, KvPath, KvTrash, KvTrashedValue};
+use crate::records::{SecretVersion, Version};
+use crate::state::State;
+use crate::time::Timestamp;
+
+type Records = BTreeMap<Version, SecretVersion>;
+
+/// Whether a command takes the state to that level or beyond it.
+pub(super) fn is_due(state: &State, command: &Command) -> bool {
+    state.feature_level() < VAULT_MIGRATION
+        && matches!(command, Command::RaiseLevel { level } if *level >= VAULT_MIGRATION)
+}
+
+/// The rows of the paths whose versions contain values in the trash.
+pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effect>, A::Error> {
+    let Some(retention) = state.retention().filter(|_| state.uses_kv()) else {
+        return Ok(Vec::new());
+    };
+    let has_values = |summary: &Summary| summary.trashed_secrets > 0;
+    let entries = archive.changes_after(retention.trash_after, &has_values, &BTreeSet::new())?;
+    let mut paths = BTreeMap::<KvPath, (KvHistory, Vec<KvTrashedValue>)>::new();
+    // A history can refer to only one variable of each name, which is the newest.
+    for (entry, ..) in entries.into_iter().rev() {
+        let Some(summary) = archive.summary(entry)? else { continue };
+        for (id, records) in variables(archive.trash(entry)?) {
+            let Some((path, key)) = KvPath::of(&id) else { continue };
+            let Some(stored) = state.kv_history(&path) else { continue };
+            let contents = contents(stored, &records, summary.at);
+            let (history, values) =
+                paths.entry(path).or_insert_with(|| (stored.clone(), Vec::new()));
+            if state.secret(&id).is_none() {
+                restore_references(history, key, &contents);
+            }
+            for (&version, _) in records.iter().filter(|(_, record)| record.is_stored()) {
+                let holders: BTreeSet<u32> = (stored.versions.iter().zip(&contents))
+                    .filter_map(|(one, value)| (*value == Some(version)).then_some(one.number))
+                    .collect();
+                if !holders.is_empty() {
+                    values.push(KvTrashedValue { entry, variable: id.clone(), version, holders });
+                }
+            }
+        }
+    }
+    let linked = paths.into_iter().filter(|(_, (_, values))| !values.is_empty());
+    let rows = linked.flat_map(|(path, (history, values))| {
+        [Row::KvHistory(path.clone(), history), Row::KvTrash(path, KvTrash(values))]
+    });
+    Ok(rows.map(Effect::put).collect())
+}
+
+fn variables(trash: Vec<Row>) -> BTreeMap<ResourceId, Records> {
+    let mut variables = BTreeMap::<ResourceId, Records>::new();
+    for row in trash {
+        if let Row::SecretVersion(id, version, record) = row {
+            variables.entry(id).or_default().insert(version, record);
+        }
+    }
+    variables
+}
+
+/// For each version of a path, the version of a deleted variable that it had when the next one replaced it.
+fn contents(history: &KvHistory, records: &Records, deleted_at: Timestamp) -> Vec<Option<Version>> {
+    let contents = history.versions.iter().enumerate().map(|(position, one)| {
+        let end = history.versions.get(position + 1)?.created_at;
+        let (version, record) = records
+            .iter()
+            .rfind(|(_, record)| record.created_at <= one.created_at || record.created_at < end)?;
+        (end <= deleted_at && !record.is_removed()).then_some(*version)
+    });
+    contents.collect()
+}
+
+/// Lets the life cycle of the versions apply to the values after an undo, too.
+fn restore_references(history: &mut KvHistory, key: &str, contents: &[Option<Version>]) {
+    if history.versions.iter().any(|one| one.replaced.contains_key(key)) {
+        return;
+    }
+    let steps = contents.iter().zip(contents.iter().skip(1));
+    for (one, (previous, own)) in history.versions.iter_mut().skip(1).zip(steps) {
+        if previous != own {
+            one.replaced.insert(key.to_owned(), *previous);
+        }
+    }
+}
