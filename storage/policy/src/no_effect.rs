@@ -15,17 +15,20 @@ impl NoEffectWarnings {
         let branch = target.identifier();
         self.add(|| match deletion {
             Deletion::Record(id) => format!(
-                "!delete has no effect because {id} does not exist. Check the ID, which is \
-                 relative to branch '{branch}'."
+                "!delete has no effect because {id} does not exist. If an earlier load deleted \
+                 it, you can remove the statement. Otherwise, check the ID, which is relative to \
+                 branch '{branch}'."
             ),
             Deletion::Membership(MembershipKey { role, member, .. }) => format!(
                 "!revoke has no effect because branch '{branch}' does not grant {role} to \
-                 {member}. Check the IDs, and use the branch that declared the membership."
+                 {member}. If an earlier load revoked it, you can remove the statement. Otherwise, \
+                 check the IDs, and use the branch that declared the membership."
             ),
             Deletion::Permission(PermissionKey { role, privilege, resource }) => format!(
                 "!deny has no effect because branch '{branch}' does not give {role} the \
-                 {privilege} privilege on {resource}. Check the IDs, and use the branch that \
-                 declared the permission."
+                 {privilege} privilege on {resource}. If an earlier load revoked it, you can remove \
+                 the statement. Otherwise, check the IDs, and use the branch that declared the \
+                 permission."
             ),
         });
     }

@@ -4,7 +4,7 @@
 //! see before or after the load. The work is limited, however many secrets a folder or policy has.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::Budget;
@@ -17,7 +17,7 @@ use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::PermissionKey;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 
-use super::resolve::Deletion;
+use super::resolve::{Deletion, DesiredState};
 use super::warning_list::WarningList;
 
 /// Where the keys of CAs and the settings of authenticators are.
@@ -34,7 +34,7 @@ pub(super) fn of_load(
     before: &State,
     actor: Subject<'_>,
     changes: &[Event],
-    deletions: &[Deletion],
+    desired: &DesiredState,
 ) -> Vec<String> {
     let mut added = BTreeMap::<(&ResourceId, &RoleId), Privileges<'_>>::new();
     for change in changes {
@@ -45,10 +45,11 @@ pub(super) fn of_load(
             added.entry((&key.resource, &key.role)).or_default().insert(&key.privilege);
         }
     }
-    let load = Load { before, actor, changes, after: OnceCell::new() };
+    let load =
+        Load { before, actor, changes, declared: &desired.folder_permits, after: OnceCell::new() };
     let mut warnings = WarningList::default();
     let adds_folders = added.keys().any(|(id, _)| id.kind() == ResourceKind::Folder);
-    let denied = deletions.iter().filter_map(|deletion| {
+    let denied = desired.deletions.iter().filter_map(|deletion| {
         let Deletion::Permission(key) = deletion else { return None };
         (adds_folders || before.folders(key.resource.account()).next().is_some()).then_some(key)
     });
@@ -66,6 +67,8 @@ struct Load<'a> {
     before: &'a State,
     actor: Subject<'a>,
     changes: &'a [Event],
+    /// The folder permits in the text.
+    declared: &'a HashSet<PermissionKey>,
     after: OnceCell<State>,
 }
 
@@ -91,7 +94,7 @@ impl Load<'_> {
         warnings: &mut WarningList,
     ) {
         let mut kept =
-            BTreeMap::<(&RoleId, &ResourceId, RoleId, ResourceId), Privileges<'k>>::new();
+            BTreeMap::<(&RoleId, &ResourceId, RoleId, ResourceId, bool), Privileges<'k>>::new();
         let mut subfolders_left = SUBFOLDERS_MAX;
         for PermissionKey { resource, role, privilege } in denied {
             let (after, is_folder) = (self.after(), resource.kind() == ResourceKind::Folder);
@@ -104,19 +107,27 @@ impl Load<'_> {
                 permit_on(resource).or_else(|| after.folders_over(resource).find_map(permit_on));
             if permit.is_none() && is_folder {
                 let below = after.folders_in(resource).take(subfolders_left);
-                permit = below.inspect(|_| subfolders_left -= 1).find_map(permit_on);
+                // A text that denies a folder and permits a part of it narrows the access on purpose.
+                let mut permits = below.inspect(|_| subfolders_left -= 1).filter_map(permit_on);
+                permit = permits.find(|key| key.role != *role || !self.declared.contains(key));
             }
             if let Some(permit) = permit {
-                let key = (role, resource, permit.role, permit.resource);
+                let is_declared = self.declared.contains(&permit);
+                let key = (role, resource, permit.role, permit.resource, is_declared);
                 kept.entry(key).or_default().insert(privilege);
             }
         }
-        for ((role, resource, holder, through), privileges) in kept {
+        for ((role, resource, holder, through, is_declared), privileges) in kept {
             warnings.add(|| {
                 let part = if folder::covers(resource, &through) { "part of " } else { "" };
+                let advice = if is_declared {
+                    "This file declares that permit, and !deny makes no exception to it. No action is \
+                     needed if the access is intended."
+                } else {
+                    "To end this access, revoke that permit."
+                };
                 format!(
-                    "{role} still has {} on {part}{}, through the permit for {holder} on {}. To end \
-                     this access, revoke that permit.",
+                    "{role} still has {} on {part}{}, through the permit for {holder} on {}. {advice}",
                     list(privileges),
                     describe(resource),
                     describe(&through),

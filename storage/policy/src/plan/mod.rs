@@ -241,12 +241,8 @@ impl<'p> Comparison<'p> {
                     plan.based_on = revision;
                     plan.warnings = warnings(desired);
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
-                    let of_permits = permit_warnings::of_load(
-                        state,
-                        planner.actor,
-                        &plan.changes,
-                        &desired.deletions,
-                    );
+                    let of_permits =
+                        permit_warnings::of_load(state, planner.actor, &plan.changes, desired);
                     plan.warnings.extend(of_permits);
                     return Ok(ComparisonStep::Done(Box::new(plan)));
                 };

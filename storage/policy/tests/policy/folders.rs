@@ -49,6 +49,29 @@ fn load_into_shop(fixture: &PolicyFixture, change: Event) -> Command {
 }
 
 #[test]
+fn text_that_replaces_a_folder_permit_is_not_told_to_revoke_the_new_one() {
+    let mut fixture = PolicyFixture::new();
+    fixture.enable_folders();
+    let statement = |tag: &str, folder: &str| {
+        format!("- !{tag} {{role: !host web, privilege: read, resource: !folder {folder}}}\n")
+    };
+    let replacing = |old, new| [statement("permit", new), statement("deny", old)].concat();
+    load(&mut fixture, LoadMode::Append, &format!("- !host web\n{}", statement("permit", "shop")));
+
+    let narrowed = replacing("shop", "shop/prod");
+    assert_eq!(load(&mut fixture, LoadMode::Update, &narrowed), Vec::<String>::new());
+    let again = load(&mut fixture, LoadMode::Update, &narrowed);
+    assert!(matches!(&again[..], [one] if one.contains("earlier load")), "{again:?}");
+
+    let widened = load(&mut fixture, LoadMode::Update, &replacing("shop/prod", "shop"));
+    assert!(matches!(&widened[..], [one] if one.contains("This file declares")), "{widened:?}");
+
+    load(&mut fixture, LoadMode::Append, &statement("permit", "shop/test"));
+    let other = load(&mut fixture, LoadMode::Update, &narrowed);
+    assert!(matches!(&other[..], [one] if one.contains("shop/test/")), "{other:?}");
+}
+
+#[test]
 fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on() {
     let mut fixture = PolicyFixture::new();
     load(&mut fixture, LoadMode::Append, "- !policy shop");
