@@ -1,7 +1,7 @@
 //! Warnings about permits that give more or less access than their author probably intends.
 //!
-//! Only new permits cause them, so a file that is loaded again is quiet. They name and count only what the author can
-//! see before or after the load. The work is limited, however many secrets a folder or policy has.
+//! Only new permits, denials and deleted policies cause them. They name and count only what the author can see before
+//! or after the load. The work for a permit is limited, however many secrets a folder or policy has.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -12,6 +12,7 @@ use conclave_domain::event::Event;
 use conclave_domain::folder;
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::kv;
+use conclave_domain::kv::convention::word;
 use conclave_domain::kv_types::KvPath;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::PermissionKey;
@@ -53,6 +54,7 @@ pub(super) fn of_load(
         let Deletion::Permission(key) = deletion else { return None };
         (adds_folders || before.folders(key.resource.account()).next().is_some()).then_some(key)
     });
+    load.check_deleted_policies(&mut warnings);
     load.check_denials(denied, &mut warnings);
     for ((resource, role), privileges) in &added {
         load.check_reach(resource, role, privileges, &mut warnings);
@@ -85,6 +87,48 @@ impl Load<'_> {
     fn sees(&self, id: &ResourceId) -> bool {
         rbac::is_visible(self.before, self.actor, id)
             || rbac::is_visible(self.after(), self.actor, id)
+    }
+
+    /// Finds the permits on the path of a deleted policy that remain only because their folder keeps a secret.
+    fn check_deleted_policies(&self, warnings: &mut WarningList) {
+        let (mut deleted, mut revoked) = (BTreeSet::new(), HashSet::new());
+        for change in self.changes {
+            if let Event::ResourceRemoved { resource } = change {
+                deleted.insert(resource);
+            } else if let Event::PermissionRemoved { key } = change {
+                revoked.insert(key);
+            }
+        }
+        let mut kept = BTreeMap::<(ResourceId, RoleId), (&ResourceId, BTreeSet<String>)>::new();
+        for policy in deleted.iter().copied() {
+            for key in folder::permits_ending_with(self.before, policy, |_| true) {
+                let ends = revoked.contains(&key) || deleted.contains(&key.role);
+                if !ends && !self.declared.contains(&key) {
+                    let entry = kept.entry((key.resource, key.role));
+                    entry.or_insert((policy, BTreeSet::new())).1.insert(key.privilege);
+                }
+            }
+        }
+        for ((resource, role), (policy, privileges)) in kept {
+            if !self.sees(&resource) {
+                continue;
+            }
+            warnings.add(|| {
+                let names: Vec<String> = privileges.iter().map(|name| word(name)).collect();
+                let deleted =
+                    if self.sees(policy) { policy.to_string() } else { "a policy".to_owned() };
+                format!(
+                    "The permit for {role} on {} remains after the deletion of {deleted}, and will \
+                     cover the secrets of a later policy with the same ID. To remove it, run \
+                     `conclave revoke {} {} --privilege {}` as a role that can update the branch \
+                     that declared it.",
+                    describe(&resource),
+                    word(&role.to_string()),
+                    word(&resource.to_string()),
+                    names.join(","),
+                )
+            });
+        }
     }
 
     /// Finds the folder permits through which a role keeps what a `!deny` is meant to remove.

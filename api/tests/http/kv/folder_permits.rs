@@ -87,3 +87,48 @@ async fn split_path_is_reported_with_the_grants_that_join_it() {
     let warnings = kv.load_warnings("PATCH", &grants[1].replace("!permit", "!deny")).await;
     assert!(warnings.contains("demo:group:secret/readers keeps the permits"), "{warnings}");
 }
+
+#[tokio::test]
+async fn deleting_a_policy_reports_the_outer_permits_that_remain_if_the_caller_sees_them() {
+    const TEAM: &str = "- !policy {id: team, body: [!variable key, !variable emptied/key]}";
+    const KEPT: &str = "- !variable team/kept";
+    const DELETION: &str = "- !delete {record: !policy team}";
+    let kv = Kv::start().await;
+    let load = async |user: &str, method: &str, text: &str| {
+        let request = format!("{method} /policies/demo/policy/org");
+        let dry_run = format!("{request}?dryRun=true");
+        let preview = kv.conjur_as(user, &dry_run, text.to_owned()).await.is(200).json();
+        let loaded = kv.conjur_as(user, &request, text.to_owned()).await.is(201).json();
+        assert_eq!(preview["warnings"], loaded["warnings"]);
+        loaded["warnings"].as_array().cloned().unwrap_or_default()
+    };
+    let branch = "- !policy org\n\
+                  - !permit {role: !user writer, privilege: update, resource: !policy org}";
+    kv.load_policy("demo", branch).await;
+    let permits = [
+        permit("user stranger", "read, execute", "org/team"),
+        permit("user viewer", "read", "org/team/emptied"),
+        permit("user partial", "read", "org"),
+    ];
+    kv.load_policy("demo", &permits.concat()).await;
+    load("admin", "PATCH", KEPT).await;
+
+    let command =
+        "`conclave revoke demo:user:stranger demo:folder:org/team --privilege execute,read`";
+    for (method, text) in [("PATCH", DELETION), ("PUT", KEPT)] {
+        load("admin", "PATCH", TEAM).await;
+        let warnings = load("admin", method, text).await;
+        assert!(
+            matches!(&warnings[..], [one] if one.as_str().unwrap().contains(command)),
+            "{warnings:?}"
+        );
+    }
+
+    load("admin", "PATCH", TEAM).await;
+    kv.conjur_as("writer", "GET /resources/demo/folder/org/team", "").await.is(404);
+    assert!(load("writer", "PATCH", DELETION).await.is_empty());
+
+    load("admin", "PATCH", TEAM).await;
+    let everything = format!("{DELETION}\n- !delete {{record: !variable team/kept}}");
+    assert!(load("admin", "PATCH", &everything).await.is_empty());
+}

@@ -114,7 +114,7 @@ pub fn grant_command(group: &str) -> Option<String> {
 }
 
 /// A name that is safe in a shell, a terminal and a header.
-fn word(name: &str) -> String {
+pub fn word(name: &str) -> String {
     let is_safe = |c: char| c == ' ' || c.is_ascii_graphic() && !"\"'\\`".contains(c);
     let shown = name.chars().take(WORD_CHARS_MAX).map(|c| if is_safe(c) { c } else { '?' });
     let shown: String = shown.collect();
