@@ -56,8 +56,13 @@ parameters = { until = 0 }
 '''
 
 HOOKS = '''
+import gc
+
 import schemathesis
 from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance
+
+# The generator keeps many objects, which each full collection examines again.
+gc.set_threshold(gc.get_threshold()[0] * 64)
 
 
 @schemathesis.check
