@@ -110,10 +110,10 @@ pub(super) fn follow<A: Archive>(
         let Some(history) = state.kv_history(path) else { continue };
         let lifecycle = state.kv_lifecycle(path).unwrap_or(&unchanged);
         let action = execution.events.iter().find_map(|event| {
-            let Event::Kv(KvEvent::VersionsChanged(changed, action, numbers)) = event else {
+            let Event::Kv(KvEvent::VersionsChanged(target, action, numbers)) = event else {
                 return None;
             };
-            (changed == path).then_some((*action, numbers))
+            (target == path).then_some((*action, numbers))
         });
         let destroys_dropped = kv::destroys_dropped_values(state, path, lifecycle.settings);
         let versions = Versions { history, lifecycle, action, destroys_dropped };

@@ -186,7 +186,7 @@ impl<'a> Walk<'a> {
         let is_complete = below.is_some();
         match (own, below) {
             (Some(own), Some(below)) => {
-                self.add(&id, Extent::Whole, &[own, below].concat(), result)
+                self.add(&id, Extent::Whole, &[own, below].concat(), result);
             }
             (Some(own), None) => self.add(&id, Extent::Own, &own, result),
             (None, Some(below)) => self.add(&id, Extent::Below, &below, result),
