@@ -112,7 +112,7 @@ impl Inquiry<'_> {
         let Some(path) = &path else { return Ok(findings) };
         if rest.is_empty() {
             if endpoint == "config" {
-                findings.push(("read", is_visible(self.state, self.subject(), &path.folder())));
+                findings.push(("read", kv::may_read_settings(self.state, self.subject(), path)));
                 findings.push(("update", kv::may_configure(self.state, self.subject(), path)));
             }
             return Ok(findings);

@@ -53,12 +53,20 @@ async fn scopes_divide_the_reads_additions_and_lists_of_a_folder() {
 async fn settings_of_a_mount_need_both_scopes() {
     let kv = Kv::start().await;
     let (request, body) = ("PUT secret/config", r#"{"cas_required":true}"#);
+    let capabilities = async |user: &str| {
+        let reply =
+            kv.call(user, "POST sys/capabilities-self", r#"{"path":"secret/config"}"#).await;
+        reply.is(200).json()["data"]["capabilities"].take()
+    };
     for (user, folder) in [("stranger", "secret/."), ("viewer", "secret/./*")] {
         kv.conjur(ROOT, permit(&format!("user {user}"), ALL, folder)).await.is(201);
         kv.call(user, request, body).await.is(403);
+        kv.call(user, "GET secret/config", "").await.is(403);
+        assert_eq!(capabilities(user).await, json!(["deny"]));
     }
     kv.conjur(ROOT, permit("user viewer", ALL, "secret/.")).await.is(201);
     kv.call("viewer", request, body).await.is(204);
+    assert_eq!(capabilities("viewer").await, json!(["read", "update"]));
 }
 
 #[tokio::test]

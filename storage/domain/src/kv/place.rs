@@ -78,6 +78,15 @@ pub fn may_write_metadata(
     place.allows_adding(subject) && place.allows_managing(subject, privilege)
 }
 
+/// Whether a subject may read the settings of the mount that has this path.
+pub fn may_read_settings(state: &State, subject: Subject<'_>, mount: &KvPath) -> bool {
+    is_allowed_throughout(state, subject, "read", &mount.folder())
+        || mount_policy(state, mount).is_some_and(|id| is_allowed(state, subject, "read", &id))
+        || has_narrow_privileges(state, mount)
+            && is_allowed(state, subject, "metadata", &mount.folder())
+        || may_configure(state, subject, mount)
+}
+
 /// Whether a subject may change the settings of the mount that has this path.
 pub fn may_configure(state: &State, subject: Subject<'_>, mount: &KvPath) -> bool {
     let on_folder =

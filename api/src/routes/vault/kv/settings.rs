@@ -6,7 +6,6 @@ use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange};
-use conclave_domain::rbac::{is_allowed, is_allowed_throughout};
 use conclave_domain::records::SECRET_VERSIONS_KEPT;
 use http::StatusCode;
 use serde_json::json;
@@ -19,14 +18,8 @@ use crate::routes::vault::body::refused;
 pub(super) fn show(call: &mut RequestContext, mount: &KvPath) -> Result<ApiResponse, ApiError> {
     add_path_event(call, ("list", "show"), ("read", "read"), ("the settings", mount));
     let settings = call.with_view(|view, caller| {
-        let (state, caller) = (view.state, caller.as_subject());
-        let may_read = is_allowed_throughout(state, caller, "read", &mount.folder())
-            || kv::mount_policy(state, mount)
-                .is_some_and(|id| is_allowed(state, caller, "read", &id))
-            || kv::has_narrow_privileges(state, mount)
-                && is_allowed(state, caller, "metadata", &mount.folder())
-            || kv::may_configure(state, caller, mount);
-        may_read.then(|| kv::mount_settings(state, mount)).ok_or(ApiError::FORBIDDEN)
+        let may_read = kv::may_read_settings(view.state, caller.as_subject(), mount);
+        may_read.then(|| kv::mount_settings(view.state, mount)).ok_or(ApiError::FORBIDDEN)
     })?;
     let data = json!({
         "max_versions": settings.max_versions,
