@@ -147,8 +147,9 @@ impl Load<'_> {
             }
             let permit_on =
                 |id: &ResourceId| rbac::folder_permit(after, role.into(), privilege, id);
-            let mut permit =
-                permit_on(resource).or_else(|| after.folders_over(resource).find_map(permit_on));
+            // The keys of a denied folder are only a part of it.
+            let mut above = after.folders_over(resource).filter(|id| folder::covers(id, resource));
+            let mut permit = permit_on(resource).or_else(|| above.find_map(permit_on));
             if permit.is_none() && is_folder {
                 let below = after.folders_in(resource).take(subfolders_left);
                 // A text that denies a folder and permits a part of it narrows the access on purpose.

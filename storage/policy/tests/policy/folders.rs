@@ -50,13 +50,20 @@ fn load_into_shop(fixture: &PolicyFixture, change: Event) -> Command {
 
 #[test]
 fn text_that_replaces_a_folder_permit_is_not_told_to_revoke_the_new_one() {
-    let mut fixture = PolicyFixture::new();
-    fixture.enable_folders();
+    let mut fixture = with_scopes();
     let statement = |tag: &str, folder: &str| {
         format!("- !{tag} {{role: !host web, privilege: read, resource: !folder {folder}}}\n")
     };
     let replacing = |old, new| [statement("permit", new), statement("deny", old)].concat();
     load(&mut fixture, LoadMode::Append, &format!("- !host web\n{}", statement("permit", "shop")));
+
+    for scope in ["shop/.", "shop/./*"] {
+        assert_eq!(load(&mut fixture, LoadMode::Update, &replacing("shop", scope)), [""; 0]);
+        load(&mut fixture, LoadMode::Append, &statement("permit", "shop"));
+        let kept = load(&mut fixture, LoadMode::Update, &statement("deny", "shop"));
+        assert!(matches!(&kept[..], [one] if one.contains("part of")), "{kept:?}");
+        load(&mut fixture, LoadMode::Update, &replacing(scope, "shop"));
+    }
 
     let narrowed = replacing("shop", "shop/prod");
     assert_eq!(load(&mut fixture, LoadMode::Update, &narrowed), Vec::<String>::new());
