@@ -305,7 +305,7 @@ async fn deleted_value_stays_unreadable_even_if_its_key_was_reused() {
 }
 
 #[tokio::test]
-async fn permanent_deletion_reaches_the_trash_but_not_that_of_an_earlier_mount() {
+async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with_its_name() {
     let kv = start().await;
     let permits = permit("user stranger", "read, update", "secret")
         + &permit("user stranger", "delete", "team/kv");
@@ -322,12 +322,22 @@ async fn permanent_deletion_reaches_the_trash_but_not_that_of_an_earlier_mount()
     }
 
     kv.put("a", json!({"k": "v"})).await;
-    kv.conjur(ROOT, "- !delete {record: !policy secret}").await.is(201);
+    let deletion = kv.conjur(ROOT, "- !delete {record: !policy secret}").await;
+    let undo = format!("POST /undo/demo/{}", deletion.is(201).header("x-conclave-undo"));
     kv.clock.advance(Duration::from_secs(1));
     let mount = "- !policy {id: secret, annotations: {kv/version: '2', kv/deletion: vault}}\n";
     kv.load_policy("demo", &[mount, &permit("user stranger", "read, update", "secret")].concat())
         .await;
     let reply = kv.call("stranger", "DELETE secret/metadata/a", "").await;
+    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    assert_eq!(values_in_trash(&kv), 1);
+
+    // The first mount returns, and is older than the deletion of the second one.
+    kv.put("b", json!({"k": "v"})).await;
+    kv.conjur(ROOT, "- !delete {record: !policy secret}").await.is(201);
+    kv.clock.advance(Duration::from_secs(1));
+    kv.conjur(&undo, "").await.is(200);
+    let reply = kv.call("stranger", "DELETE secret/metadata/b", "").await;
     assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
     assert_eq!(values_in_trash(&kv), 1);
 }

@@ -2,8 +2,9 @@
 
 use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
+use super::delta::{Delta, Summary};
 use super::undo;
-use crate::effect::Row;
+use crate::effect::{Row, RowKey};
 use crate::event::Event;
 use crate::evolve::destruction_effects;
 use crate::feature_level::REVOCATION;
@@ -14,7 +15,7 @@ use crate::outcome::Rejection;
 use crate::rbac::{Subject, is_visible};
 use crate::records::Version;
 use crate::state::State;
-use crate::time::LogIndex;
+use crate::time::{LogIndex, Timestamp};
 
 /// Destroying a version again succeeds and changes nothing.
 pub(super) fn live_values(
@@ -63,8 +64,12 @@ pub(super) fn trashed_values<A: Archive>(
         } else {
             let authority = Authority::new(state, &summary, actor);
             let required = delta.governor(state, first).map(|policy| authority.successor(&policy));
+            let enclosed_it = |policy: &ResourceId, created_at: Timestamp| {
+                recorded_creation(&summary, &delta, policy)
+                    .map_or(created_at <= summary.at, |then| then == created_at)
+            };
             let is_permitted = authority.governs_record(&delta, id)
-                || actor.is_some_and(|actor| may_purge_deleted(state, actor, id, summary.at));
+                || actor.is_some_and(|actor| may_purge_deleted(state, actor, id, enclosed_it));
             required.filter(|_| !is_permitted)
         };
         if let Err(rejection) = undo::authorize(state, actor, policy) {
@@ -85,4 +90,12 @@ pub(super) fn trashed_values<A: Archive>(
     } else {
         Ok(changes)
     })
+}
+
+/// When the policy that an entry deleted or names was created. A later undo can bring back an older one with its ID.
+fn recorded_creation(summary: &Summary, delta: &Delta, policy: &ResourceId) -> Option<Timestamp> {
+    if let Some(Row::Resource(_, row)) = delta.before(&RowKey::Resource(policy.clone())) {
+        return Some(row.created_at);
+    }
+    summary.scope.lineage.get(policy).map(|then| then.created_at)
 }

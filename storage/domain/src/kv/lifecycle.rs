@@ -110,20 +110,20 @@ pub(crate) fn destroys_dropped_values(state: &State, path: &KvPath, own: KvSetti
         || deletes_like_vault(state, path) && is_unmanaged(state, path)
 }
 
-/// Whether the permanent deletion of a path by this subject includes a variable that was deleted at the given time. It
-/// does not if a policy above the path is newer, because the value may then belong to a previous owner.
+/// Whether the permanent deletion of a path by this subject includes a deleted variable. `enclosed_it` tells whether
+/// a policy with this time of creation existed at the deletion. If one did not, the value may belong to another owner.
 pub(crate) fn may_purge_deleted(
     state: &State,
     subject: Subject<'_>,
     id: &ResourceId,
-    deleted_at: Timestamp,
+    enclosed_it: impl Fn(&ResourceId, Timestamp) -> bool,
 ) -> bool {
     let Some((path, _)) = KvPath::of(id) else { return false };
     let privilege = if is_versioned(state, &path) { "manage" } else { "delete" };
     let folder = path.folder();
-    let is_same_branch = folder
-        .policies_from_here()
-        .all(|policy| state.resource(&policy).is_none_or(|row| row.created_at <= deleted_at));
+    let is_same_branch = folder.policies_from_here().all(|policy| {
+        state.resource(&policy).is_none_or(|row| enclosed_it(&policy, row.created_at))
+    });
     is_same_branch
         && has_narrow_privileges(state, &path)
         && is_unmanaged(state, &path)
