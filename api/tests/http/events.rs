@@ -40,8 +40,9 @@ async fn start() -> TestServer {
     server
 }
 
-async fn patch(server: &TestServer, text: &'static str) {
-    let reply = server.send_as(ADMIN, &Method::PATCH, "/policies/demo/policy/root", text).await;
+async fn patch(server: &TestServer, text: &str) {
+    let reply =
+        server.send_as(ADMIN, &Method::PATCH, "/policies/demo/policy/root", text.to_owned()).await;
     assert_eq!(reply.status, 201, "{}", reply.text());
 }
 
@@ -266,9 +267,20 @@ async fn open_stream_follows_revocations_and_grants() {
 
 #[tokio::test]
 async fn open_stream_follows_the_variables_and_members_of_a_folder_permit() {
+    for (folder, outside) in [
+        ("shop", "shopping"),
+        ("shop/prod/./*", "shop/prod/key"),
+        ("shop/prod/db/.", "shop/prod/db/old/key"),
+    ] {
+        follow_folder_permit(folder, outside).await;
+    }
+}
+
+async fn follow_folder_permit(folder: &str, outside: &str) {
     let server = start().await;
-    patch(&server, "- !permit {role: !group readers, privilege: read, resource: !folder shop}")
-        .await;
+    let permit =
+        format!("- !permit {{role: !group readers, privilege: read, resource: !folder {folder}}}");
+    patch(&server, &permit).await;
     let mut streams = Vec::new();
     for query in ["", "resource=folder:shop/prod/"] {
         streams.push(Stream::open(&server, WEB, query).await);
@@ -280,10 +292,10 @@ async fn open_stream_follows_the_variables_and_members_of_a_folder_permit() {
     };
     patch(&server, "- !grant {role: !group readers, member: !host web}").await;
     expect("access-changed", None).await;
-    patch(&server, "- [!variable shop/prod/db/key, !variable shopping]").await;
+    patch(&server, &format!("- [!variable shop/prod/db/key, !variable {outside}]")).await;
     expect("change", Some("resource-added")).await;
     for value in ["1", "2"] {
-        server.set_variable("shopping", value).await;
+        server.set_variable(outside, value).await;
         server.set_variable("shop/prod/db/key", value).await;
         expect("change", Some("secret-version-added")).await;
     }

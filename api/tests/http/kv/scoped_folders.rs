@@ -44,9 +44,37 @@ async fn scopes_divide_the_reads_additions_and_lists_of_a_folder() {
     assert!(kv.conjur(&format!("GET /folders/demo/{scoped}"), "").await.status.is_client_error());
 
     let denial = permit("user below", ALL, "secret/shop/./*").replace("!permit", "!deny");
-    kv.conjur(ROOT, denial).await.is(201);
+    let denied = kv.conjur(ROOT, denial).await;
+    let undo = format!("POST /undo/demo/{}", denied.is(201).header("x-conclave-undo"));
     kv.conjur_as("below", "GET /secrets/demo/variable/secret/shop/a/k", "").await.is(404);
     kv.call("own", "GET secret/data/shop", "").await.is(200);
+    kv.conjur(&undo, "").await.is(200);
+    kv.call("below", "GET secret/data/shop/a", "").await.is(200);
+
+    for (path, allowed, refused) in [("shop", "own", "below"), ("shop/a", "below", "own")] {
+        let deletion = kv.write_folder("admin", &format!("secret/{path}"), &[("k", None)]);
+        let undo = format!("POST /undo/demo/{deletion}");
+        assert!(kv.conjur_as(refused, &undo, "").await.status.is_client_error());
+        kv.conjur_as(allowed, &undo, "").await.is(200);
+    }
+}
+
+#[tokio::test]
+async fn shown_policy_restores_the_same_scopes() {
+    let kv = Kv::start().await;
+    let permits =
+        permit("user viewer", "read", "app/.") + &permit("user stranger", "read", "app/./*");
+    let show = async || kv.conjur("GET /policies/demo/policy/app", "").await.is(200).text();
+    let without = show().await;
+    kv.conjur(ROOT, permits.clone()).await.is(201);
+    let shown = show().await;
+    kv.conjur(ROOT, permits.replace("!permit", "!deny")).await.is(201);
+    assert_eq!(show().await, without);
+    kv.conjur(ROOT, shown).await.is(201);
+    for (user, status) in [("stranger", 200), ("viewer", 404)] {
+        kv.conjur_as(user, "GET /resources/demo/variable/app/db/user", "").await.is(status);
+    }
+    kv.conjur_as("viewer", "GET /resources/demo/folder/app", "").await.is(200);
 }
 
 #[tokio::test]

@@ -39,10 +39,16 @@ async fn lease_is_withdrawn_only_from_a_holder_who_is_no_longer_entitled() {
 
 #[tokio::test]
 async fn revoking_a_folder_permit_withdraws_the_lease_and_tells_the_event_stream() {
+    for folder in ["data/dynamic", "data/dynamic/./*", "data/dynamic/database/."] {
+        revoke_folder_permit(folder).await;
+    }
+}
+
+async fn revoke_folder_permit(folder: &str) {
     let shop = Shop::new().await;
     let change = |verb: &str| {
         format!(
-            "- !{verb} {{role: !user stranger, privilege: execute, resource: !folder data/dynamic}}"
+            "- !{verb} {{role: !user stranger, privilege: execute, resource: !folder {folder}}}"
         )
     };
     shop.server.load_policy("demo", &(change("permit") + "\n- !webservice conjur/audit")).await;
@@ -64,8 +70,8 @@ async fn revoking_a_folder_permit_withdraws_the_lease_and_tells_the_event_stream
     for (at, has_access) in [(granted, true), (revoked, false)] {
         let request = format!("GET /access/demo/variable/data/dynamic/database/rw?at={at}");
         let roles = shop.send("admin", &request, "").await.json()["roles"].to_string();
-        let names = ["demo:user:stranger", "demo:folder:data/dynamic"];
-        assert_eq!(names.map(|name| roles.contains(name)), [has_access; 2], "{roles}");
+        let names = ["demo:user:stranger".to_owned(), format!("demo:folder:{folder}")];
+        assert_eq!(names.map(|name| roles.contains(&name)), [has_access; 2], "{roles}");
     }
 }
 
