@@ -328,14 +328,15 @@ async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with
     let mount = "- !policy {id: secret, annotations: {kv/version: '2', kv/deletion: vault}}\n";
     kv.load_policy("demo", &[mount, &permit("user stranger", "read, update", "secret")].concat())
         .await;
+    let declared = kv.state.applied_index();
     let reply = kv.call("stranger", "DELETE secret/metadata/a", "").await;
     assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
     assert_eq!(values_in_trash(&kv), 1);
 
-    // The first mount returns, and is older than the deletion of the second one.
+    // The first mount returns, and is older than the deletion from the second one.
     kv.put("b", json!({"k": "v"})).await;
-    kv.conjur(ROOT, "- !delete {record: !policy secret}").await.is(201);
-    kv.clock.advance(Duration::from_secs(1));
+    move_to_trash(&kv, "secret", "b/k").await;
+    kv.conjur(&format!("POST /undo/demo/{declared}"), "").await.is(200);
     kv.conjur(&undo, "").await.is(200);
     let reply = kv.call("stranger", "DELETE secret/metadata/b", "").await;
     assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
