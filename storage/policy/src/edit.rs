@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use conclave_domain::command::LoadMode;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::records::{MembershipKey, PermissionKey};
 
 pub use super::effective::relative_path;
 use super::effective::write_scalar;
+use super::error::PolicyError;
 use super::parse;
 use super::resolve::{Deletion, resolve};
 use super::yaml::YamlTree;
@@ -85,6 +87,29 @@ pub enum EditError {
 /// When a statement cannot be written so that it refers to exactly the given records.
 pub fn render(policy: &ResourceId, edits: &[Edit]) -> Result<String, EditError> {
     edits.iter().map(|edit| edit.statement(policy)).collect()
+}
+
+/// The permits, grants, denials and revocations of a text for `policy`, one for each privilege or membership.
+///
+/// # Errors
+/// When the text is not a valid policy.
+pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
+    let tree = YamlTree::read(text)?;
+    let desired = resolve(parse::statements(&tree)?, policy, policy, tree.has_aliases())?;
+    let privileges = |key: PermissionKey| Privileges {
+        role: key.role,
+        names: vec![key.privilege],
+        resource: key.resource,
+    };
+    let member = |key: MembershipKey| Member { role: key.role, member: key.member };
+    let permits = desired.permits.into_iter().map(|row| Edit::Permit(privileges(row.key)));
+    let grants = desired.grants.into_iter().map(|row| Edit::Grant(member(row.key)));
+    let removals = desired.deletions.into_iter().filter_map(|deletion| match deletion {
+        Deletion::Record(_) => None,
+        Deletion::Membership(key) => Some(Edit::Revoke(member(key))),
+        Deletion::Permission(key) => Some(Edit::Deny(privileges(key))),
+    });
+    Ok(permits.chain(grants).chain(removals).collect())
 }
 
 /// The least privileged mode that applies `edits`.

@@ -61,9 +61,18 @@ pub(super) async fn write_policy(
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
 
     let (document, found) = translate::translate(&inventory);
-    let earlier =
+    let bytes =
         read_earlier(file).context(Exit::Failed, format!("cannot read {}", file.display()))?;
-    let (policy, revocations) = revocations::append(render::render(&document), &earlier);
+    let earlier = input::decode_text(file, &bytes)?;
+    let (policy, revocations) =
+        revocations::append(render::render(&document), &earlier).map_err(|reason| {
+            let text = format!(
+                "cannot compare {} with the new policy to find the access to revoke: {reason}; \
+                 correct the file, or restore the version that you last loaded",
+                file.display()
+            );
+            Failure::new(Exit::Configuration, text)
+        })?;
     let inexact = found.inexact.len();
     let is_refused = options.is_strict && inexact > 0;
     let is_written = !options.is_check && !is_refused;
@@ -109,9 +118,9 @@ pub(super) async fn write_policy(
 }
 
 /// Empty if the file does not exist.
-fn read_earlier(file: &Path) -> io::Result<String> {
-    match fs::read_to_string(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+fn read_earlier(file: &Path) -> io::Result<Vec<u8>> {
+    match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         result => result,
     }
 }

@@ -35,8 +35,12 @@ pub(super) fn render(document: &Document) -> String {
     if lines.iter().all(|line| line.starts_with('#')) {
         lines.push("[]".to_owned());
     }
-    // `Text` escapes control characters in a way that YAML's quoted strings understand. YAML also forbids a
-    // literal byte order mark.
+    escaped(lines)
+}
+
+/// `Text` escapes control characters in a way that YAML's quoted strings understand. YAML also forbids a literal byte
+/// order mark.
+pub(super) fn escaped(lines: Vec<String>) -> String {
     format!("{}\n", Text::lines(lines)).replace('\u{feff}', "\\ufeff")
 }
 
@@ -48,7 +52,6 @@ fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
             lines.push(format!("# {policy}: path {}", json!(path)));
         }
         let resource = format!("!folder {}", json!(target.folder()));
-        // Each kind of access has its own line, so that a later file can revoke it separately.
         let updates = permit.access.contains(&Access::Update);
         let needed = permit.access.iter().filter(|one| !(updates && one.is_part_of_update()));
         lines.extend(needed.map(|one| permit_line(&role, one.privilege(), &resource)));

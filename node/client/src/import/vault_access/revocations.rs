@@ -1,37 +1,71 @@
 //! Revokes what an earlier policy file gave and the new one does not, because loading a file removes nothing that it
-//! omits.
+//! omits. The files are compared by meaning, because a reviewer or a formatter may have changed the earlier one.
 
 use std::collections::BTreeSet;
 
-/// How each statement that gives access begins, and how its opposite does.
-const OPPOSITES: [(&str, &str); 3] = [
-    ("- !permit {role: !group \"", "- !deny {role: !group \""),
-    ("- !permit {role: !host \"", "- !deny {role: !host \""),
-    ("- !grant {role: !group \"", "- !revoke {role: !group \""),
-];
+use conclave_domain::id::{Id, ResourceKind};
+use conclave_policy::edit::{Edit, Member, Privileges, access_edits};
+use serde_json::json;
+
+use super::render::escaped;
+
+/// How the IDs of generated groups and hosts begin.
+const GENERATED: [&str; 2] = ["vault/", "conjur/authn-"];
 
 /// Returns the new file with its revocations, and their number. Those of the earlier file are kept, because it may
-/// never have been loaded.
-pub(super) fn append(text: String, earlier: &str) -> (String, usize) {
-    let current: BTreeSet<&str> = text.lines().collect();
-    let mut revocations = BTreeSet::new();
-    for line in earlier.lines().map(str::trim_end) {
-        for (give, take) in OPPOSITES {
-            if let Some(rest) = line.strip_prefix(give).or_else(|| line.strip_prefix(take))
-                && !current.contains(format!("{give}{rest}").as_str())
-            {
-                revocations.insert(format!("{take}{rest}\n"));
-            }
-        }
+/// never have been loaded. The error says why a file is not a valid policy.
+pub(super) fn append(text: String, earlier: &str) -> Result<(String, usize), String> {
+    let before = revocations_of(earlier)?;
+    if before.is_empty() {
+        return Ok((text, 0));
     }
+    let revocations = &before - &revocations_of(&text)?;
     let count = revocations.len();
     if count == 0 {
-        return (text, 0);
+        return Ok((text, 0));
     }
     let statements = text.strip_suffix("[]\n").unwrap_or(&text);
-    let revocations: String = revocations.into_iter().collect();
-    (
-        format!("{statements}\n# Access that an earlier version of this file gave\n{revocations}"),
+    let lines = escaped(revocations.into_iter().collect());
+    Ok((
+        format!("{statements}\n# Access that an earlier version of this file gave\n{lines}"),
         count,
-    )
+    ))
+}
+
+/// A statement that removes each access that a file gives or removes, unless an import cannot have given it.
+fn revocations_of(text: &str) -> Result<BTreeSet<String>, String> {
+    // A file does not name its account.
+    let root = Id::parse("import:policy:root", None).map_err(|error| error.to_string())?;
+    let edits = access_edits(&root, text).map_err(|error| match error.location() {
+        Some(location) => format!("{error} (line {})", location.line),
+        None => error.to_string(),
+    })?;
+    let is_generated = |role: &Id| {
+        role.account() == root.account()
+            && matches!(role.kind(), ResourceKind::Group | ResourceKind::Host)
+            && GENERATED.iter().any(|start| role.identifier().starts_with(start))
+    };
+    let statements = edits.iter().filter_map(|edit| match edit {
+        Edit::Permit(one) | Edit::Deny(one) => (is_generated(&one.role)
+            && matches!(one.resource.kind(), ResourceKind::Folder | ResourceKind::Webservice))
+        .then(|| deny(one)),
+        Edit::Grant(one) | Edit::Revoke(one) => {
+            (is_generated(&one.role) && is_generated(&one.member)).then(|| revoke(one))
+        }
+        Edit::Declare(_) | Edit::Delete(_) => None,
+    });
+    Ok(statements.collect())
+}
+
+fn deny(permit: &Privileges) -> String {
+    let (role, resource) = (reference(&permit.role), reference(&permit.resource));
+    format!("- !deny {{role: {role}, privileges: {}, resource: {resource}}}", json!(permit.names))
+}
+
+fn revoke(grant: &Member) -> String {
+    format!("- !revoke {{role: {}, member: {}}}", reference(&grant.role), reference(&grant.member))
+}
+
+fn reference(id: &Id) -> String {
+    format!("!{} {}", id.kind().as_str(), json!(id.identifier()))
 }

@@ -553,7 +553,7 @@ fn a_later_file_revokes_what_vault_no_longer_allows() {
     {
         // A file that is replaced before it was loaded must not lose its revocations.
         for _ in 0..2 {
-            file = revocations::append(render(&translate(inventory).0), &file).0;
+            file = revocations::append(render(&translate(inventory).0), &file).unwrap().0;
         }
         imported.load(&file);
         let found = [("kept", "execute"), ("kept", "write"), ("gone", "execute")].map(
@@ -563,6 +563,30 @@ fn a_later_file_revokes_what_vault_no_longer_allows() {
         );
         assert_eq!(found, expected, "{file}");
     }
+}
+
+#[test]
+fn the_layout_of_the_earlier_file_does_not_change_what_is_revoked() {
+    let with = |policy: &str, roles: Value| {
+        let text = format!(r#"path "secret/data/a/*" {{ policy = "{policy}" }}"#);
+        let methods = vec![method("approle", "approle", roles)];
+        render(&translate(&vault(&["a/b"], &[("p", text.as_str())], methods)).0)
+    };
+    let role = json!({"token_policies": ["p"]});
+    let wide = with("write", json!({"kept": role, "gone": role}));
+    let narrow = with("read", json!({"kept": role}));
+    let expected = revocations::append(narrow.clone(), &wide).unwrap();
+    assert_eq!(expected.1, 4, "{}", expected.0);
+    for earlier in [
+        wide.replace("}\n", "} # reviewed\n"),
+        wide.replace("{role:", "{ role:"),
+        wide.replace(", resource:", ",\n    resource:"),
+        wide.replace('"', "'"),
+        format!("{wide}- !grant {{role: !group vault/policies/p, member: !user alice}}\n"),
+    ] {
+        assert_eq!(revocations::append(narrow.clone(), &earlier).unwrap(), expected, "{earlier}");
+    }
+    revocations::append(narrow, &format!("{wide}- !permit {{role:")).unwrap_err();
 }
 
 #[test]
