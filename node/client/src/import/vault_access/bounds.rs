@@ -14,6 +14,9 @@ pub(super) type Claims = BTreeMap<String, Vec<Value>>;
 /// Vault rounds larger numbers in a token.
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 
+/// The claims that a bound claim cannot name.
+const UNMATCHABLE: [&str; 7] = ["", "aud", "iss", "exp", "nbf", "iat", "jti"];
+
 /// The networks that satisfy all of the role's lists; empty if it has none.
 pub(super) fn networks(role: &Value) -> Result<Vec<String>, String> {
     let mut common: Option<BTreeSet<IpNet>> = None;
@@ -64,13 +67,10 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
     add_literals(&mut claims, "sub", optional(role, "bound_subject"))?;
     for (name, value) in role["bound_claims"].as_object().into_iter().flatten() {
         // With a leading slash, the name is a JSON pointer. Otherwise a slash is part of the name.
-        let claim = name
-            .strip_prefix('/')
-            .map_or_else(|| name.replace('~', "~0").replace('/', "~1"), str::to_owned);
+        let claim = name.strip_prefix('/').map_or_else(|| escape(name), str::to_owned);
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         // Vault refuses a token with an audience unless `bound_audiences` lists it.
-        let is_expressible = !["", "aud", "iss", "exp", "nbf", "iat", "jti"]
-            .contains(&claim.as_str())
+        let is_expressible = !UNMATCHABLE.contains(&claim.as_str())
             && !claims.contains_key(&claim)
             && !values.is_empty()
             && values.iter().all(is_comparable);
@@ -86,7 +86,19 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
     if claims.is_empty() {
         return Err("it has no bound audience, subject or claim".to_owned());
     }
+    // Vault refuses a token that lacks the claim for the user's name.
+    let name = text(role, "user_claim");
+    let pointer = name.strip_prefix('/').filter(|_| role["user_claim_json_pointer"] == true);
+    let claim = pointer.map_or_else(|| escape(name), str::to_owned);
+    if !UNMATCHABLE.contains(&claim.as_str()) {
+        claims.entry(claim).or_insert_with(|| vec![Value::from("*")]);
+    }
     Ok(claims)
+}
+
+/// A name as one segment of a JSON pointer.
+fn escape(name: &str) -> String {
+    name.replace('~', "~0").replace('/', "~1")
 }
 
 fn add_literals(

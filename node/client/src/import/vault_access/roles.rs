@@ -197,6 +197,11 @@ fn report_host(host: &Role, settings: &Value, report: &mut Report) {
         report
             .add(&host.source, "the namespace selector is left out; only listed namespaces match");
     }
+    let groups = text(settings, "groups_claim");
+    if !groups.is_empty() {
+        let message = format!("a token without the groups_claim {groups} is not refused");
+        report.add(&host.source, message);
+    }
     if settings["token_strictly_bind_ip"] == true {
         report.add(&host.source, "its tokens are not bound to the address that logged in");
     }

@@ -537,6 +537,23 @@ fn services_have_the_settings_that_vault_takes_from_its_defaults() {
 }
 
 #[test]
+fn a_jwt_role_requires_its_user_claim() {
+    let role = |claim: &str, is_pointer: bool| json!({"role_type": "jwt", "bound_subject": "s", "user_claim": claim, "user_claim_json_pointer": is_pointer});
+    let mut roles =
+        json!({"a": role("x/y", false), "b": role("/x/y", true), "c": role("sub", false)});
+    roles["c"]["groups_claim"] = json!("teams");
+    let imported = Imported::new(&vault(&[], &[], vec![method("ci", "jwt", roles)]));
+    for (name, claim, expected) in
+        [("a", "x~1y", r#"["*"]"#), ("b", "x/y", r#"["*"]"#), ("c", "sub", r#"["s"]"#)]
+    {
+        let host = id(&format!("host:conjur/authn-jwt/ci/roles/{name}"));
+        let found = imported.state.annotation(&host, &format!("authn-jwt-match/ci/{claim}"));
+        assert_eq!(found.unwrap().value, expected, "{name}");
+        assert_eq!(imported.reports(&format!("auth/ci/role/{name}")), name == "c");
+    }
+}
+
+#[test]
 fn a_later_file_revokes_what_vault_no_longer_allows() {
     let write = ("p", r#"path "secret/data/a/*" { policy = "write" }"#);
     let read = ("p", r#"path "secret/data/a/*" { policy = "read" }"#);
