@@ -95,7 +95,7 @@ async fn host_logs_in_with_its_vault_role_id_as_documented() {
     server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let policy = Example::read("approle.md", None).policy;
     server.load_policy("demo", &policy).await;
-    let role_id = policy.split_whitespace().last().unwrap();
+    let role_id = policy.split_whitespace().skip_while(|word| *word != "vault/role-id:").nth(1);
     let secret_id = "a-secret-id-from-vault";
     let body = json!({"secret_ids": [secret_id]}).to_string();
     let reply =

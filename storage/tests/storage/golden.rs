@@ -361,12 +361,12 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let settings = ClusterSettings { stored: values(), files: [(300, values())].into() };
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows.extend(kv_lifecycle_rows());
+    rows.push(kv_trash_row());
     rows.extend(secret_id_rows());
     rows.push((
         Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),
         RowKey::PeriodicToken(token),
     ));
-    rows.push(kv_trash_row());
     rows
 }
 

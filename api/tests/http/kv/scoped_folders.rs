@@ -14,7 +14,7 @@ async fn scopes_divide_the_reads_additions_and_lists_of_a_folder() {
     let kv = Kv::start().await;
     let permits =
         permit("user own", ALL, "secret/shop/.") + &permit("user below", ALL, "secret/shop/./*");
-    kv.conjur(ROOT, format!("- [!user own, !user below]\n{permits}")).await.is(201);
+    kv.load_policy("demo", &format!("- [!user own, !user below]\n{permits}")).await;
     for (path, allowed, refused) in
         [("shop", "own", "below"), ("shop/a", "below", "own"), ("shop/a/b", "below", "own")]
     {
