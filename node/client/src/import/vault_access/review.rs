@@ -121,6 +121,9 @@ fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> V
         if !creates && (updates || rule.has("patch")) {
             found.push("without create and update, keys cannot be added to a secret".to_owned());
         }
+        if rule.has("patch") && !rule.has("read") {
+            found.push("without read, a patch cannot merge into an object".to_owned());
+        }
     }
     for mount in mounts.iter().filter(|mount| mount.is_versioned) {
         let lost = lost_requests(rule, mount, granted);
