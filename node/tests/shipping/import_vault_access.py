@@ -25,13 +25,16 @@ TYPICAL = {
     "single": {"secret/data/a": ["create", "read", "update", "patch"], "secret/metadata/a": ["read"],
                "secret/metadata/": ["list"]},
     "owner": {path: ["create", "read", "update", "delete", "list"] for path in ("secret/*", "team/old/*")},
+    "tofu": {f"secret/{endpoint}/a/*": ["create", "read", "update", "delete", "list"]
+             for endpoint in ("data", "metadata")},
     "everything": {"secret/*": ["create", "read", "update", "patch", "delete", "list"]},
 }
 FUTURE = [prefix + path for prefix in ("secret/data/", "team/old/") for path in ("new", "a/new", "a/new/b", "b/new")]
 DATA = {"data": {"k": "v"}}
-# Requests that have a privilege of their own, and those that `manage` allows together.
+# Requests that have a privilege of their own, and those that `destroy` and `manage` allow.
 SINGLE = ["GET data", "GET metadata", "PATCH data", "POST data", "DELETE data"]
-MANAGING = ["POST delete", "POST undelete", "POST destroy", "DELETE metadata"]
+DESTROYING = ["POST delete", "POST undelete", "POST destroy"]
+REMOVING = [*DESTROYING, "DELETE metadata"]
 
 
 class Server:
@@ -132,7 +135,7 @@ def probe(server: Server, token: str, path: str) -> set[str]:
     requests = ["GET data", "POST data", "DELETE data"]
     if is_versioned:
         # After the deletion of the metadata, writing it creates a path.
-        requests = [*SINGLE, "PATCH metadata", "POST metadata", *MANAGING, "PUT metadata"]
+        requests = [*SINGLE, "PATCH metadata", "POST metadata", *REMOVING, "PUT metadata"]
     allowed = set()
     for request in requests:
         method, endpoint = request.split()
@@ -144,7 +147,7 @@ def probe(server: Server, token: str, path: str) -> set[str]:
         assert status in (200, 204, 403, 404), (request, path, status, response)
         if status < 300:
             allowed.add(request)
-    if allowed & {"DELETE data", *MANAGING}:
+    if allowed & {"DELETE data", *REMOVING}:
         put(server, path)
     return allowed
 
@@ -181,15 +184,17 @@ def compare(bao: Server, secrets: set[str], roles: list[str], created: dict[str,
         for path in paths:
             there, here = probe(bao, before, path), probe(conclave, after, path)
             kept = there if role in TYPICAL else there & set(SINGLE) if path in secrets else set()
-            if path in secrets and there >= {*MANAGING, "POST metadata", "PUT metadata"}:
-                kept = kept | set(MANAGING)
+            if path in secrets and there >= set(DESTROYING):
+                kept = kept | set(DESTROYING)
+            if path in secrets and there >= {"DELETE metadata", "POST metadata", "PUT metadata"}:
+                kept = kept | {"DELETE metadata"}
             assert kept <= here <= there, (role, path, here ^ there, FILE.read_text())
-            outcomes |= {(request, request in here) for request in SINGLE + MANAGING}
+            outcomes |= {(request, request in here) for request in SINGLE + REMOVING}
         for directory in sorted(directories):
             there, here = entries(bao, before, directory), entries(conclave, after, directory)
             assert here == there or not (here or role in TYPICAL), (role, directory, here, there, FILE.read_text())
             outcomes.add(("LIST", bool(here)))
-    assert len(outcomes) == 2 * (len(SINGLE + MANAGING) + 1), outcomes
+    assert len(outcomes) == 2 * (len(SINGLE + REMOVING) + 1), outcomes
 
 
 inside_dev_cluster(voters=1, followers=0)

@@ -288,7 +288,7 @@ impl Load<'_> {
                 format!(
                     "{} has the unknown privilege '{name:.100}'. Use read, execute, update or \
                      create. In a mount with kv/deletion: vault, you can also use list, metadata, \
-                     write, patch, delete and manage.",
+                     write, patch, delete, destroy and manage.",
                     permit()
                 )
             });

@@ -127,8 +127,9 @@ impl Inquiry<'_> {
         } else {
             adds || on_folder("read") || keys().any(|id| is_visible(self.state, self.subject(), id))
         };
-        let [writes_data, patches, deletes, manages] = ["write", "patch", "delete", "manage"]
-            .map(|one| kv::may_change(self.state, self.subject(), one, path));
+        let [writes_data, patches, deletes, destroys, manages] =
+            ["write", "patch", "delete", "destroy", "manage"]
+                .map(|one| kv::may_change(self.state, self.subject(), one, path));
         let writes = [("create", adds), ("update", writes_data), ("delete", deletes)];
         match (version, endpoint) {
             (MountVersion::V1, _) => {
@@ -148,7 +149,7 @@ impl Inquiry<'_> {
             }
             (MountVersion::V2, "subkeys") => findings.push(("read", reads)),
             (MountVersion::V2, "delete" | "undelete" | "destroy") => {
-                findings.push(("update", manages));
+                findings.push(("update", destroys));
             }
             (MountVersion::V2, _) => {}
         }

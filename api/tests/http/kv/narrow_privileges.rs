@@ -6,7 +6,8 @@ use super::fixture::{Kv, Status as _, permit};
 
 const ANNOTATION: &str = "- !policy {id: secret, annotations: {kv/deletion: vault}}";
 /// Each has a user of the same name.
-const PRIVILEGES: [&str; 7] = ["execute", "list", "metadata", "write", "patch", "manage", "create"];
+const PRIVILEGES: [&str; 8] =
+    ["execute", "list", "metadata", "write", "patch", "destroy", "manage", "create"];
 const DATA: &str = r#"{"data":{"k":"2"}}"#;
 
 async fn start() -> Kv {
@@ -47,7 +48,9 @@ async fn each_request_needs_its_own_privilege() {
         ("patch", "PATCH secret/data/shop/a", DATA, 200, "patch"),
         ("patch", "PATCH secret/data/shop/empty", r#"{"data":{}}"#, 200, "patch"),
         ("patch", "PATCH secret/data/shop/deleted", DATA, 404, "patch"),
-        ("manage", "PUT secret/undelete/shop/deleted", r#"{"versions":[1]}"#, 204, "update"),
+        ("destroy", "PUT secret/undelete/shop/deleted", r#"{"versions":[1]}"#, 204, "update"),
+        ("destroy", "PUT secret/delete/shop/deleted", r#"{"versions":[1]}"#, 204, "update"),
+        ("destroy", "PUT secret/destroy/shop/deleted", r#"{"versions":[1]}"#, 204, "update"),
         ("manage", "DELETE secret/metadata/shop/deleted", "", 204, "delete"),
     ] {
         let inquiry = json!({ "path": request.split_once(' ').unwrap().1 }).to_string();
@@ -66,6 +69,13 @@ async fn each_request_needs_its_own_privilege() {
     }
     kv.call("list", "GET sys/internal/ui/mounts/secret/shop", "").await.is(200);
     kv.refuses("stranger", "GET secret/metadata/shop/a", "", 404).await;
+
+    let custom = r#"{"custom_metadata":{"a":"b"}}"#;
+    for user in ["user destroy", "user manage"] {
+        kv.load_policy("demo", &permit(user, "create", "secret/shop")).await;
+    }
+    kv.refuses("destroy", "PUT secret/metadata/shop/a", custom, 403).await;
+    kv.call("manage", "PUT secret/metadata/shop/a", custom).await.is(204);
 }
 
 #[tokio::test]

@@ -18,8 +18,9 @@ use crate::state::{CERTIFICATE_ANNOTATION, State};
 /// Maximum length of a key that a write adds.
 pub const KEY_BYTES_MAX: usize = 512;
 /// The parts of `read` and `update` that can be permitted separately where [`has_narrow_privileges`] holds.
-pub const NARROW_PRIVILEGES: [&str; 6] = ["list", "metadata", "write", "patch", "delete", "manage"];
-const PARTS_OF_UPDATE: [&str; 4] = ["write", "patch", "delete", "manage"];
+pub const NARROW_PRIVILEGES: [&str; 7] =
+    ["list", "metadata", "write", "patch", "delete", "destroy", "manage"];
+const PARTS_OF_UPDATE: [&str; 5] = ["write", "patch", "delete", "destroy", "manage"];
 /// The settings of authenticators, issuers and CAs are below this path.
 const SETTINGS_PREFIX: &str = "conjur/";
 const CA_VARIABLE_ANNOTATIONS: [&str; 3] =

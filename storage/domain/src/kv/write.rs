@@ -78,8 +78,8 @@ fn privilege_for(state: &State, path: &KvPath, command: &KvCommand) -> &'static 
         KvCommand::Write { replace: false, .. } => "patch",
         KvCommand::Delete(_) => "delete",
         KvCommand::Purge(_) if !is_versioned(state, path) => "delete",
+        KvCommand::ChangeVersions(..) => "destroy",
         KvCommand::Purge(_)
-        | KvCommand::ChangeVersions(..)
         | KvCommand::SetMetadata(..)
         | KvCommand::ChangeMetadata { is_patch: false, .. }
         | KvCommand::Configure(..) => "manage",

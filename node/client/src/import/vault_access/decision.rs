@@ -14,7 +14,9 @@ pub(super) enum Access {
     Write,
     Patch,
     Delete,
-    /// Changing versions and metadata.
+    /// Deleting, undeleting and destroying selected versions.
+    Destroy,
+    /// Writing and deleting metadata.
     Manage,
     /// Includes the other changes, and patching metadata.
     Update,
@@ -29,13 +31,14 @@ const VERSION_CHANGES: [Request; 3] =
     [("delete", &["update"]), ("undelete", &["update"]), ("destroy", &["update"])];
 
 impl Access {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Read,
         Self::List,
         Self::Metadata,
         Self::Write,
         Self::Patch,
         Self::Delete,
+        Self::Destroy,
         Self::Manage,
         Self::Update,
         Self::Create,
@@ -44,23 +47,24 @@ impl Access {
     /// What Vault must allow for it. Empty if the mount has no such access; a version 1 mount has no endpoints.
     pub(super) fn requests(self, is_versioned: bool) -> Vec<Request> {
         let first: Request = match self {
-            Self::Metadata | Self::Patch | Self::Manage if !is_versioned => return Vec::new(),
+            Self::Metadata | Self::Patch | Self::Destroy | Self::Manage if !is_versioned => {
+                return Vec::new();
+            }
             Self::Read => ("data", &["read"]),
             Self::List => ("metadata", &["list"]),
             Self::Metadata => ("metadata", &["read"]),
             Self::Write => ("data", &["update"]),
             Self::Patch => ("data", &["patch"]),
             Self::Delete => ("data", &["delete"]),
+            Self::Destroy => return VERSION_CHANGES.to_vec(),
             Self::Manage => ("metadata", &["create", "update", "delete"]),
             Self::Update if is_versioned => ("data", &["update", "patch", "delete"]),
             Self::Update => ("data", &["update", "delete"]),
             Self::Create => ("data", &["create", "update"]),
         };
         let mut requests = vec![first];
-        if is_versioned && matches!(self, Self::Manage | Self::Update) {
-            requests.extend(VERSION_CHANGES);
-        }
         if is_versioned && self == Self::Update {
+            requests.extend(VERSION_CHANGES);
             requests.push(("metadata", &["create", "update", "patch", "delete"]));
         }
         requests
@@ -71,14 +75,18 @@ impl Access {
         match self {
             Self::Metadata => Some(&["read"]),
             Self::Manage | Self::Update => Some(&["read", "update"]),
-            Self::Read | Self::List | Self::Write | Self::Patch | Self::Delete | Self::Create => {
-                None
-            }
+            Self::Read
+            | Self::List
+            | Self::Write
+            | Self::Patch
+            | Self::Delete
+            | Self::Destroy
+            | Self::Create => None,
         }
     }
 
     pub(super) fn is_part_of_update(self) -> bool {
-        matches!(self, Self::Write | Self::Patch | Self::Delete | Self::Manage)
+        matches!(self, Self::Write | Self::Patch | Self::Delete | Self::Destroy | Self::Manage)
     }
 
     pub(super) fn privilege(self) -> &'static str {
@@ -89,6 +97,7 @@ impl Access {
             Self::Write => "write",
             Self::Patch => "patch",
             Self::Delete => "delete",
+            Self::Destroy => "destroy",
             Self::Manage => "manage",
             Self::Update => "update",
             Self::Create => "create",
@@ -193,6 +202,7 @@ impl<'a> Acl<'a> {
             Access::Write
             | Access::Patch
             | Access::Delete
+            | Access::Destroy
             | Access::Manage
             | Access::Update
             | Access::Create => Limit::Nothing,

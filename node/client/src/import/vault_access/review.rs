@@ -12,9 +12,9 @@ use super::rules::Rule;
 /// The requests to a version 2 mount that have no privilege of their own: endpoint, capability and required access.
 const SHARED: [(&str, &str, &[Access]); 10] = [
     ("subkeys", "read", &[Access::Read]),
-    ("delete", "update", &[Access::Manage]),
-    ("undelete", "update", &[Access::Manage]),
-    ("destroy", "update", &[Access::Manage]),
+    ("delete", "update", &[Access::Destroy]),
+    ("undelete", "update", &[Access::Destroy]),
+    ("destroy", "update", &[Access::Destroy]),
     ("metadata", "delete", &[Access::Manage]),
     ("metadata", "create", &[Access::Manage, Access::Create]),
     ("metadata", "update", &[Access::Manage, Access::Create]),

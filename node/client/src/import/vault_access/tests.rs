@@ -229,7 +229,7 @@ fn reference_lists(rules: &[&Generated], entity: &str, path: &str) -> bool {
 }
 
 /// Each privilege, with the requests that it allows, as `ENDPOINT:CAPABILITY`.
-const REQUESTS: [(&str, &str); 9] = [
+const REQUESTS: [(&str, &str); 10] = [
     ("execute", "data:read"),
     ("list", "metadata:list"),
     ("metadata", "metadata:read"),
@@ -237,10 +237,8 @@ const REQUESTS: [(&str, &str); 9] = [
     ("write", "data:update"),
     ("patch", "data:patch"),
     ("delete", "data:delete"),
-    (
-        "manage",
-        "delete:update undelete:update destroy:update metadata:create metadata:update metadata:delete",
-    ),
+    ("destroy", "delete:update undelete:update destroy:update"),
+    ("manage", "metadata:create metadata:update metadata:delete"),
     (
         "update",
         "data:update data:patch data:delete delete:update undelete:update destroy:update \
@@ -302,7 +300,10 @@ fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
                 for (privilege, requests) in REQUESTS {
                     let here = imported.allows(role, privilege, &variable)
                         || (updates
-                            && matches!(privilege, "write" | "patch" | "delete" | "manage"));
+                            && matches!(
+                                privilege,
+                                "write" | "patch" | "delete" | "destroy" | "manage"
+                            ));
                     allowed += usize::from(here);
                     granted.extend(here.then_some((privilege, is_future)));
                     for entity in ["a", "b/a", "nobody"] {
@@ -333,6 +334,30 @@ fn managing_a_whole_mount_needs_access_to_its_settings() {
             let on_mount = is_allowed(&imported.state, &id(role), privilege, &id("folder:secret"));
             assert_eq!(on_mount, covers_mount, "{privilege} for {path}");
         }
+    }
+}
+
+#[test]
+fn metadata_and_version_changes_are_imported_separately() {
+    let policy = |endpoints: &[&str]| {
+        let all = r#"["create", "read", "update", "delete", "patch", "list"]"#;
+        let rule = |one: &&str| format!(r#"path "secret/{one}/tf/*" {{ capabilities = {all} }}"#);
+        endpoints.iter().map(rule).collect::<Vec<_>>().join("\n")
+    };
+    for (text, expected) in [
+        (policy(&["data", "metadata"]), "execute list metadata create write patch delete manage"),
+        (policy(&["delete", "undelete", "destroy"]), "destroy"),
+        (policy(&["delete", "undelete"]), ""),
+    ] {
+        let imported = Imported::new(&vault(&["tf/a"], &[("p", text.as_str())], vec![]));
+        let all = REQUESTS.iter().map(|(privilege, _)| *privilege);
+        let held: Vec<_> = all
+            .filter(|privilege| {
+                imported.allows("group:vault/policies/p", privilege, "secret/tf/a/k")
+            })
+            .collect();
+        assert_eq!(held.join(" "), expected, "{text}");
+        assert_eq!(imported.reports("policy p"), expected != "destroy", "{text}");
     }
 }
 
