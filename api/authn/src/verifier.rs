@@ -74,7 +74,7 @@ impl Verifier {
                 let (token, basis) =
                     identify_token(call, state, header, *accepts_audience, account.as_ref())?;
                 let usual = call.services.settings().vault_token_seconds.into();
-                if token.is_long_lived(state, usual) && !self.is_login_allowed(state, &token) {
+                if token.needs_login_check(usual) && !self.is_login_allowed(state, &token) {
                     let reason = "the login that returned the token is no longer allowed";
                     let denied = Denied::with_refusal(TokenError::Invalid.into(), reason);
                     return Err(denied.for_role(&token.role));

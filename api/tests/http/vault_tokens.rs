@@ -476,8 +476,11 @@ async fn long_first_period_ends_when_the_login_is_no_longer_allowed() {
     assert_eq!(fixture.set_period("86400").await, 201);
     let token = fixture.log_in_with_jwt().await;
     assert_eq!(fixture.ttl(&token).await, Some(86400));
+    let child = fixture.child(&token, json!({"ttl": "60s"})).await;
+    assert_eq!(fixture.ttl(&child).await, Some(60));
     fixture.change_privilege("deny").await;
     assert_eq!(fixture.ttl(&token).await, None);
+    assert_eq!(fixture.ttl(&child).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

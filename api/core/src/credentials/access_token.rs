@@ -175,16 +175,12 @@ impl VerifiedToken {
         (until > self.expires_at).then_some(until)
     }
 
-    /// Whether it was issued for more than the usual number of seconds, or the token of its login has been extended:
-    /// this one, or the first that it descends from.
-    pub fn is_long_lived(&self, state: &State, usual_seconds: i64) -> bool {
-        if self.signed_expires_at.saturating_sub(self.issued_at) > usual_seconds {
-            return true;
-        }
-        match self.parents.iter().flatten().next() {
-            Some(first) => state.leases().token_extension(TokenId(first.value)).is_some(),
-            None => self.expires_at > self.signed_expires_at,
-        }
+    /// Whether it is valid only while its login is allowed: it was issued for more than the usual number of seconds,
+    /// has been extended, or is a child. A child does not record the lifetime of its parents.
+    pub fn needs_login_check(&self, usual_seconds: i64) -> bool {
+        self.parents.is_some()
+            || self.expires_at > self.signed_expires_at
+            || self.signed_expires_at.saturating_sub(self.issued_at) > usual_seconds
     }
 
     /// Whether the role had this API key when the token was issued.
