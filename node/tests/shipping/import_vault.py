@@ -274,9 +274,10 @@ def check_changes_in_conclave_are_kept_or_named(url: str) -> None:
     imported(url, "--mount=team/old")
     write("team/old/a/b", other="conclave")
     assert send(OWN_SERVER, "DELETE", "team/old/numbers")[0] == 204
-    assert "--overwrite" in refusal(7, *import_command(url, "--mount=team/old"), input="root")
+    for options in (["--check"], []):
+        assert "--overwrite" in refusal(7, *import_command(url, "--mount=team/old", *options), input="root")
     assert run(CONCLAVE, "variable", "get", "-i", "team/old/a/b/other") == "conclave"
-    for options in (["--check"], ["--overwrite"]):
+    for options in (["--check", "--overwrite"], ["--overwrite"]):
         replaced, created = imported(url, "--mount=team/old", *options)["warnings"]
         assert replaced.startswith("secret team/old/a/b:") and "cannot be recovered" in replaced, replaced
         assert created.startswith("secret team/old/numbers: it is copied"), created
@@ -299,6 +300,8 @@ def check_imports_have_recorded_no_failure(url: str) -> None:
     for _ in range(2):
         bao(url, "POST", "secret/data/types", data=TYPES)
     bao(url, "POST", "secret/destroy/types", versions=[3])
+    run(CONCLAVE, "policy", "load", "-b", "root", "-f", "-",
+        input="[!group auditors, !permit {role: !group auditors, privilege: read, resource: !folder secret}]")
     assert imported(url)["only_here"] == []
     imported(url, "--mount=team/old")
 

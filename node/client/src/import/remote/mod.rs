@@ -156,6 +156,10 @@ pub(super) async fn import(
         missing_grants: mount.iter().flat_map(|mount| kv::missing_grants(mount, &target)).collect(),
         warnings,
     };
+    if args.from_vault.is_some() {
+        // Permissions are not read from Vault, so there are none to compare.
+        report.only_here.clear();
+    }
     if let Some(mount) = &mount {
         report.only_here.extend(if kv::exists(mount, &target) {
             copies.only_here(mount)
@@ -174,14 +178,15 @@ pub(super) async fn import(
             Text::line(format_args!("{records} records and {values} values can be copied"))
                 .then(report.last_line())
         })?;
+    }
+    if is_refused {
         let text = format!(
             "nothing was imported because {} of the source's items cannot be copied; correct the \
              reported items, or omit --strict",
             report.not_copied.len()
         );
-        return if is_refused { Err(Failure::new(Exit::Refused, text)) } else { Ok(()) };
+        return Err(Failure::new(Exit::Refused, text));
     }
-
     let irreversible =
         mount.as_ref().map_or(0, |mount| kv_changes::irreversible_count(mount, &copies));
     if irreversible > 0 && !args.overwrite {
@@ -191,6 +196,10 @@ pub(super) async fn import(
         );
         return Err(Failure::new(Exit::Refused, text));
     }
+    if is_check {
+        return Ok(());
+    }
+
     ensure_appendable(keys_file)?;
     let mut summary = ImportSummary::default();
     let sent = async {
