@@ -10,6 +10,7 @@ use conclave_domain::access_change::Preview;
 use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::folder;
+use conclave_domain::folder_scope::Scope;
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::kv;
 use conclave_domain::kv::convention::word;
@@ -302,8 +303,12 @@ impl Load<'_> {
                 )
             });
         }
-        if let Ok(id) = ResourceId::new(resource.account().clone(), ResourceKind::Variable, path)
+        // With a scope or in a mount, the variable on the same path is a key of another secret.
+        if resource.scope() == Scope::Whole
+            && let Ok(id) =
+                ResourceId::new(resource.account().clone(), ResourceKind::Variable, path)
             && self.before.resource(&id).is_some()
+            && kv::mount(self.after(), resource.account(), path).is_none()
             && self.sees(&id)
         {
             warnings.add(|| {

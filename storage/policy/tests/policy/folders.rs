@@ -177,6 +177,21 @@ fn scoped_permit_stays_in_its_branch_hides_no_wider_one_and_ends_with_its_policy
 }
 
 #[test]
+fn variable_on_the_same_path_is_suggested_only_for_a_plain_folder_outside_a_mount() {
+    let mut fixture = with_scopes();
+    let records = "- !policy {id: secret, annotations: {kv/version: '2'}}\n- !host web\n\
+                   - !variable secret/shop/prod\n- !variable shop/prod\n";
+    load(&mut fixture, LoadMode::Append, records);
+    for (path, count) in
+        [("shop/prod", 1), ("shop/prod/.", 0), ("shop/prod/./*", 0), ("secret/shop/prod", 0)]
+    {
+        let text =
+            format!("- !permit {{role: !host web, privilege: read, resource: !folder '{path}'}}");
+        assert_eq!(load(&mut fixture, LoadMode::Append, &text).len(), count, "{path}");
+    }
+}
+
+#[test]
 fn large_folder_is_one_change_one_preview_entry_and_a_capped_count() {
     let mut fixture = PolicyFixture::with_folders();
     let mut text = "- !policy shop\n- !host web\n- !group devs\n".to_owned();
