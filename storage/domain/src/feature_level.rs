@@ -20,7 +20,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 19;
+pub const NEWEST: u32 = 20;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -99,6 +99,9 @@ pub const FOLDERS: u32 = 18;
 
 /// KV versions can be deleted and restored as in Vault, hosts can have secret IDs, and folders can have a scope.
 pub const VAULT_MIGRATION: u32 = 19;
+
+/// The passwords of leases and of MySQL rotations contain symbols. Older members cannot derive them.
+pub const PARTNERS: u32 = 20;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
