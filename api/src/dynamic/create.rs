@@ -68,6 +68,7 @@ pub(super) async fn request_users(
 
 async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<LeaseId, ApiError> {
     let (id, variable) = (LeaseId(unique_id()?), permit.resource());
+    let level = call.version().view().state.feature_level();
     let command = LeaseCommand::Create {
         id,
         variable: variable.clone(),
@@ -76,7 +77,7 @@ async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<Leas
             call.version().view().state,
         ),
         token: call.caller()?.lease_token(call.now),
-        key_check: call.services.cipher()?.lease_key_check(),
+        key_check: call.services.cipher()?.lease_key_check(level),
     };
     delivery::register(call, variable, id);
     log::commit(call, command).await?.inspect_err(|_| delivery::unregister(call))?;

@@ -62,7 +62,7 @@ pub struct Lease {
     pub token: Option<TokenId>,
     /// The name of the database user.
     pub username: String,
-    /// Identifies the root key from which the password is derived. A node with another key must not derive it.
+    /// Identifies the root key and the alphabet of the password. A node with another key must not derive it.
     pub key_check: [u8; 8],
     /// When the lease was requested.
     pub issued_at: Timestamp,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aws_lc_rs::hmac;
+use conclave_domain::feature_level::PARTNERS;
 use conclave_domain::id::ResourceId;
 use conclave_domain::lease_types::{Lease, LeaseId};
 use conclave_domain::records::{Fingerprint, Sealed, Version};
@@ -15,6 +16,7 @@ use zeroize::Zeroizing;
 
 use super::aead::{SealingKey, label_aad};
 use super::keyring::{Keyring, RootKey};
+use super::password::password_with_symbols;
 use super::secret::Secret;
 use crate::encoding::Reader;
 use crate::error::StorageError;
@@ -188,24 +190,29 @@ impl Cipher {
         RotationBytes { key: &self.rotations, info, block: None, blocks: 0, position: 0 }
     }
 
-    /// Identifies the root key from which [`Cipher::lease_password`] derives passwords.
-    pub fn lease_key_check(&self) -> [u8; 8] {
-        self.hmac_tag("lease key check", &[]).first_chunk().copied().unwrap_or_default()
+    /// Identifies the root key and the alphabet with which [`Cipher::lease_password`] derives the password of a lease
+    /// that is requested at this feature level. So a lease keeps its password when the level rises.
+    pub fn lease_key_check(&self, level: u32) -> [u8; 8] {
+        let purpose = if level < PARTNERS { "lease key check" } else { "lease key check v2" };
+        self.hmac_tag(purpose, &[]).first_chunk().copied().unwrap_or_default()
     }
 
-    /// The password of a leased user: 32 letters and digits, the same on every node, and stored nowhere. `None` if
+    /// The password of a leased user: 32 characters, the same on every node, and stored nowhere. `None` if
     /// the lease was requested under another root key.
     pub fn lease_password(&self, id: LeaseId, lease: &Lease) -> Option<Zeroizing<String>> {
         const LENGTH: usize = 32;
-        if lease.key_check != self.lease_key_check() {
-            return None;
-        }
         // No secret has version 0, so no rotation uses the same stream.
         let mut stream = self.rotation_bytes(
             &lease.variable,
             Version(0),
             &[&id.0, lease.username.as_bytes()].concat(),
         );
+        if lease.key_check == self.lease_key_check(PARTNERS) {
+            return Some(password_with_symbols(LENGTH, || stream.next_byte()));
+        }
+        if lease.key_check != self.lease_key_check(PARTNERS - 1) {
+            return None;
+        }
         let characters = std::iter::repeat_with(|| char::from(stream.next_byte() & 0x7f));
         let mut password = Zeroizing::new(String::with_capacity(LENGTH));
         password.extend(characters.filter(char::is_ascii_alphanumeric).take(LENGTH));

@@ -20,6 +20,7 @@ mod cipher;
 mod keyring;
 mod master;
 mod passphrase;
+mod password;
 mod secret;
 mod stream;
 
@@ -28,5 +29,6 @@ pub use cipher::{Cipher, KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX}
 pub use keyring::{Keyring, RootKey};
 pub use master::MasterKey;
 pub use passphrase::{PASSPHRASE_CHARS_MIN, PassphraseParams};
+pub use password::{PASSWORD_CHARS_MIN, password_with_symbols};
 pub use secret::Secret;
 pub(crate) use stream::{CHUNK_BYTES, ChunkCipher, OpenedChunk, TAG_BYTES};

@@ -3,10 +3,13 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use conclave_domain::feature_level::{NEWEST, PARTNERS};
 use conclave_domain::id::ResourceKind;
+use conclave_domain::lease_types::{Lease, LeaseId, LeaseState};
 use conclave_domain::records::{Sealed, Version, WrappedKeyring};
+use conclave_domain::time::Timestamp;
 use conclave_storage::StorageError;
-use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret, password_with_symbols};
 
 use crate::fixtures::{id, variable};
 use crate::golden::{hex, unhex};
@@ -206,4 +209,56 @@ fn rotation_bytes_depend_only_on_root_key_and_inputs() {
     assert!(different.iter().all(|one| *one != first));
     // Blocks do not repeat.
     assert_ne!(first[..32], first[32..64]);
+}
+
+fn cipher_of(byte: u8) -> Cipher {
+    let root = RootKey::from_secret(&Secret::new(vec![byte; 32])).unwrap();
+    Cipher::new(&root, &Keyring::generate().unwrap())
+}
+
+#[test]
+fn lease_keeps_the_password_of_the_level_at_which_it_was_requested() {
+    let (cipher, other) = (cipher_of(7), cipher_of(8));
+    // The first row is what release 0.1.0 derives.
+    for (level, key_check, password) in [
+        (PARTNERS - 1, [157, 169, 197, 139, 246, 65, 54, 59], "HIPIrbM98Wf5h0fK9fMbQ1WzuelAv86E"),
+        (NEWEST, [59, 104, 112, 162, 255, 59, 50, 34], "DMXXQ2J_RqiagtV69_1UUHaY4gCxaFpx"),
+    ] {
+        assert_eq!(cipher.lease_key_check(level), key_check);
+        let lease = Lease {
+            variable: "acme:variable:data/dynamic/db/rw".parse().unwrap(),
+            issuer: "shop".into(),
+            database_role: "rw".into(),
+            holder: "acme:host:h".parse().unwrap(),
+            groups: Vec::new(),
+            token: None,
+            username: "cv_user".into(),
+            key_check,
+            issued_at: Timestamp(4),
+            renewed_at: None,
+            expires_at: Timestamp(6),
+            max_expires_at: Timestamp(7),
+            state: LeaseState::Creating,
+        };
+        assert_eq!(cipher.lease_password(LeaseId([1; 16]), &lease).unwrap().as_str(), password);
+        assert!(other.lease_password(LeaseId([1; 16]), &lease).is_none());
+    }
+}
+
+#[test]
+fn password_with_symbols_has_two_characters_of_each_class() {
+    let cipher = cipher_of(7);
+    let mut random = cipher.rotation_bytes(&variable(), Version(1), b"");
+    for length in [0, 16, 20, 32, 256].repeat(100) {
+        let password = password_with_symbols(length, || random.next_byte());
+        let counts = [
+            password.matches(char::is_uppercase).count(),
+            password.matches(char::is_lowercase).count(),
+            password.matches(char::is_numeric).count(),
+            password.matches(['-', '_']).count(),
+        ];
+        assert!(counts.iter().all(|count| *count >= 2), "{counts:?}");
+        assert_eq!([password.len(), counts.iter().sum::<usize>()], [length.max(16); 2]);
+        assert!(!password.starts_with(['-', '_']));
+    }
 }

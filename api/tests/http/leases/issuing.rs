@@ -30,6 +30,7 @@ async fn every_fetch_gets_its_own_user_and_one_record_without_the_password() {
     for (issued, id) in [(conjur, "id"), (vault, "lease_id"), (batch, "id")] {
         let password = issued["data"]["password"].as_str().unwrap();
         assert!(password.len() == 32 && !format!("{records:?}").contains(password));
+        assert!(password.contains(['-', '_']));
         assert_eq!(
             records.iter().filter(|record| record["subject"]["lease"] == issued[id]).count(),
             1

@@ -127,7 +127,8 @@ impl Connector {
             .map_err(|error| DatabaseError::new(ErrorKind::Unavailable, error))?;
         let username =
             UserName { mark: &self.mark, max_expires_at: like.max_expires_at }.to_text(id);
-        let trial = Lease { username, key_check: cipher.lease_key_check(), ..like.clone() };
+        let level = self.node.core.state.read(|view| view.state.feature_level());
+        let trial = Lease { username, key_check: cipher.lease_key_check(level), ..like.clone() };
         let password = cipher.lease_password(id, &trial).ok_or_else(|| invalid("no password"))?;
         let created = database.create_user(&user_of(&trial, &password)).await;
         // If it remains, the sweep finds it without a lease.
