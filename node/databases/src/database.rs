@@ -30,6 +30,16 @@ pub struct NewUser<'a> {
     pub valid_until: Timestamp,
 }
 
+/// The passwords of one rotation. Together they must include every password that an interrupted attempt may have set.
+pub struct Passwords {
+    /// The passwords to set, of which the first that the server's policy accepts is used.
+    pub next: Vec<Zeroizing<String>>,
+    /// Passwords that are not set, but kept if the login already has one of them.
+    pub kept: Vec<Zeroizing<String>>,
+    /// Passwords that are replaced if the login has one of them.
+    pub abandoned: Vec<Zeroizing<String>>,
+}
+
 /// One login at one database server.
 ///
 /// Every step can be cancelled and repeated. The steps for users wait for one of [`crate::CONNECTIONS_MAX`]
@@ -60,11 +70,10 @@ pub trait Database: Send + Sync {
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<String>, DatabaseError>>;
 
-    /// Changes the login's own password to `next`, and tests it. An interrupted attempt may have set `next` already, or
-    /// one of `abandoned`. Further steps need new [`Settings`].
+    /// Changes the login's own password unless an interrupted attempt has done so, and returns the new password
+    /// after testing it. Further steps need new [`Settings`].
     fn change_password<'a>(
         &'a self,
-        next: &'a str,
-        abandoned: &'a [Zeroizing<String>],
-    ) -> BoxFuture<'a, Result<(), DatabaseError>>;
+        passwords: &'a Passwords,
+    ) -> BoxFuture<'a, Result<&'a str, DatabaseError>>;
 }

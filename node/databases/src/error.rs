@@ -13,6 +13,8 @@ pub enum ErrorKind {
     Credentials,
     /// The server refused the step, and would refuse it again.
     Refused,
+    /// The server rejected a new password by its policy, and changed nothing. It may accept another password.
+    PasswordRejected,
     /// A new password was in use for a moment, and then the old one was restored.
     Undone,
 }
@@ -37,6 +39,21 @@ impl DatabaseError {
     /// What the failure means for the next attempt.
     pub fn kind(&self) -> ErrorKind {
         self.kind
+    }
+
+    /// Whether the server is working, and would refuse the same step again.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.kind, ErrorKind::Refused | ErrorKind::PasswordRejected)
+    }
+
+    /// Adds a remedy, if the server's policy has rejected a password.
+    #[must_use]
+    pub fn with_password_remedy(self, remedy: &str) -> Self {
+        if self.kind == ErrorKind::PasswordRejected {
+            Self { text: format!("{self}; {remedy}"), ..self }
+        } else {
+            self
+        }
     }
 
     /// PostgreSQL's SQLSTATE or MySQL's error number, if the server sent one.

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
-use crate::database::{Database, NewUser};
+use crate::database::{Database, NewUser, Passwords};
 use crate::driver::{Driver, Request};
 use crate::error::{DatabaseError, ErrorKind};
 
@@ -72,10 +72,10 @@ impl<D: Driver> Pool<D> {
     /// Logs in with the first password that the server accepts.
     async fn connect_with_any<'a>(
         &self,
-        passwords: Vec<&'a str>,
+        passwords: &[&'a str],
     ) -> Result<(D::Connection, &'a str), DatabaseError> {
         let mut refusal = String::new();
-        for password in passwords {
+        for &password in passwords {
             match within(STEP_TIMEOUT, self.driver.connect(password)).await {
                 Err(error) if error.kind() == ErrorKind::Credentials => refusal = error.to_string(),
                 result => return Ok((result?, password)),
@@ -89,6 +89,21 @@ impl<D: Driver> Pool<D> {
                  variable"
             ),
         ))
+    }
+
+    /// Runs in a task of its own, so that it finishes even if the caller is cancelled.
+    async fn set_password(
+        &self,
+        connection: D::Connection,
+        current: &str,
+        next: &str,
+    ) -> Result<(), DatabaseError> {
+        let driver = self.driver.clone();
+        let [current, next] = [current, next].map(|text| Zeroizing::new(text.to_owned()));
+        let change = tokio::spawn(async move {
+            within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next)).await
+        });
+        change.await.map_err(|_| DatabaseError::refused("the rotator panicked; see the log"))?
     }
 }
 
@@ -145,23 +160,32 @@ impl<D: Driver> Database for Pool<D> {
 
     fn change_password<'a>(
         &'a self,
-        next: &'a str,
-        abandoned: &'a [Zeroizing<String>],
-    ) -> BoxFuture<'a, Result<(), DatabaseError>> {
-        let mut passwords = vec![self.password.as_str(), next];
-        passwords.extend(abandoned.iter().map(|password| password.as_str()));
+        passwords: &'a Passwords,
+    ) -> BoxFuture<'a, Result<&'a str, DatabaseError>> {
+        let Passwords { next, kept, abandoned } = passwords;
+        // The likeliest come first, because failed logins can lock the account.
+        let mut known = vec![self.password.as_str()];
+        let others = next.iter().take(1).chain(kept).chain(next.iter().skip(1)).chain(abandoned);
+        known.extend(others.map(|password| password.as_str()));
         Box::pin(async move {
-            let (connection, current) = self.connect_with_any(passwords).await?;
-            if current == next {
-                return Ok(());
+            let mut rejection = DatabaseError::refused("there is no new password");
+            for password in next {
+                let (connection, current) = self.connect_with_any(&known).await?;
+                if next.iter().chain(kept).any(|one| one.as_str() == current) {
+                    return Ok(current);
+                }
+                match self.set_password(connection, current, password).await {
+                    Ok(()) => return Ok(password.as_str()),
+                    Err(error) if error.kind() != ErrorKind::PasswordRejected => return Err(error),
+                    Err(error) if current == self.password.as_str() => rejection = error,
+                    // The usual remedy is a new version, from which `current` could not be derived.
+                    Err(error) => {
+                        let remedy = "relax the policy, and do not change this variable";
+                        rejection = DatabaseError::refused(error.with_password_remedy(remedy));
+                    }
+                }
             }
-            let driver = self.driver.clone();
-            let [current, next] = [current, next].map(|text| Zeroizing::new(text.to_owned()));
-            // In a task of its own, so that it finishes even if the caller is cancelled.
-            let change = tokio::spawn(async move {
-                within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next)).await
-            });
-            change.await.map_err(|_| DatabaseError::refused("the rotator panicked; see the log"))?
+            Err(rejection)
         })
     }
 }
@@ -180,6 +204,7 @@ mod tests {
     struct Fake {
         password: Mutex<String>,
         logins: AtomicUsize,
+        offered: Mutex<Vec<String>>,
     }
 
     impl Driver for Fake {
@@ -222,6 +247,10 @@ mod tests {
         }
 
         fn change_password(&self, (): (), _: &str, next: &str) -> impl Request<()> {
+            self.offered.lock().unwrap().push(next.to_owned());
+            if next.starts_with("weak") {
+                return ready(Err(DatabaseError::new(ErrorKind::PasswordRejected, "rejected")));
+            }
             next.clone_into(&mut self.password.lock().unwrap());
             ready(Ok(()))
         }
@@ -242,16 +271,47 @@ mod tests {
         assert_eq!(pool.driver.logins.load(Relaxed), 2);
     }
 
+    fn pool_of_login_with(password: &str) -> Pool<Fake> {
+        Pool::new(Fake { password: Mutex::new(password.to_owned()), ..Fake::default() }, "current")
+    }
+
+    fn passwords(next: [&str; 2]) -> Passwords {
+        let own = |text: &str| Zeroizing::new(text.to_owned());
+        Passwords {
+            next: next.map(own).into(),
+            kept: vec![own("kept")],
+            abandoned: vec![own("abandoned")],
+        }
+    }
+
     #[tokio::test]
     async fn password_change_resumes_from_any_interrupted_attempt() {
-        let abandoned = [Zeroizing::new("abandoned".to_owned())];
-        for (before, after) in
-            [("current", "next"), ("next", "next"), ("abandoned", "next"), ("other", "other")]
-        {
-            let fake = Fake { password: Mutex::new(before.to_owned()), ..Fake::default() };
-            let pool = Pool::new(fake, "current");
-            assert_eq!(pool.change_password("next", &abandoned).await.is_ok(), after == "next");
-            assert_eq!(*pool.driver.password.lock().unwrap(), after);
+        let passwords = passwords(["first", "second"]);
+        for (before, after) in [
+            ("current", Ok("first")),
+            ("first", Ok("first")),
+            ("second", Ok("second")),
+            ("kept", Ok("kept")),
+            ("abandoned", Ok("first")),
+            ("other", Err(ErrorKind::Credentials)),
+        ] {
+            let pool = pool_of_login_with(before);
+            assert_eq!(pool.change_password(&passwords).await.map_err(|error| error.kind()), after);
+            assert_eq!(*pool.driver.password.lock().unwrap(), after.unwrap_or(before));
+        }
+    }
+
+    #[tokio::test]
+    async fn rejected_password_is_followed_by_another() {
+        for (before, next, after) in [
+            ("current", ["weak", "strong"], Ok("strong")),
+            ("current", ["weak", "weaker"], Err(ErrorKind::PasswordRejected)),
+            ("abandoned", ["weak", "weaker"], Err(ErrorKind::Refused)),
+        ] {
+            let (pool, passwords) = (pool_of_login_with(before), passwords(next));
+            assert_eq!(pool.change_password(&passwords).await.map_err(|error| error.kind()), after);
+            assert_eq!(*pool.driver.offered.lock().unwrap(), next);
+            assert_eq!(*pool.driver.password.lock().unwrap(), after.unwrap_or(before));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use crate::error::DatabaseError;
-use crate::error::ErrorKind::{Credentials, Refused, Unavailable};
+use crate::error::ErrorKind::{Credentials, PasswordRejected, Refused, Unavailable};
 
 pub(super) const NO_SUCH_CONNECTION: &str = "1094";
 pub(super) const USER_LIMIT_REACHED: [&str; 2] = ["1203", "1226"];
@@ -22,7 +22,7 @@ pub(super) fn describe(number: u16) -> DatabaseError {
         1095 => (Refused, "the user is not allowed to terminate connections"),
         1142 | 1143 | 1227 => (Refused, "the user has insufficient privileges"),
         1959 | 3523 => (Refused, "the role does not exist"),
-        1819 => (Refused, "the password does not satisfy the server's password policy"),
+        1819 => (PasswordRejected, "the password does not satisfy the server's password policy"),
         4006 => (Refused, "the user is the definer of a view or stored program"),
         1040 | 1203 | 1226 => (Unavailable, "too many connections"),
         1053 | 1317 | 1927 => (Unavailable, "the statement was interrupted"),

@@ -4,7 +4,7 @@ use conclave_common::exit::error_chain;
 use tokio_postgres::error::SqlState;
 
 use crate::error::DatabaseError;
-use crate::error::ErrorKind::{Credentials, Refused, Unavailable};
+use crate::error::ErrorKind::{Credentials, PasswordRejected, Refused, Unavailable};
 use crate::tls::NO_TLS_HINT;
 
 /// Length of an SQLSTATE code.
@@ -30,6 +30,8 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> DatabaseError {
     };
     let code: String =
         state.code().chars().filter(char::is_ascii_alphanumeric).take(CODE_LEN).collect();
+    let is_about_password =
+        error.as_db_error().is_some_and(|one| one.message().starts_with("password "));
     let (kind, meaning) = match *state {
         SqlState::INVALID_PASSWORD => (Credentials, "password authentication failed"),
         // Poolers use the next two codes for a rejected password, too.
@@ -37,6 +39,10 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> DatabaseError {
             (Credentials, "the role is not allowed to connect, or not from this address")
         }
         SqlState::PROTOCOL_VIOLATION => (Credentials, "a connection pooler rejected the request"),
+        // The module passwordcheck has no code of its own.
+        SqlState::INVALID_PARAMETER_VALUE if is_about_password => {
+            (PasswordRejected, "the password does not satisfy the server's password policy")
+        }
         SqlState::INVALID_CATALOG_NAME => (Refused, "the database does not exist"),
         SqlState::INSUFFICIENT_PRIVILEGE => (Refused, "the role has insufficient privileges"),
         SqlState::UNDEFINED_OBJECT => (Refused, "the role does not exist"),

@@ -19,19 +19,19 @@ use crate::process::metrics::ROTATIONS_FAILING;
 #[error("{text}")]
 pub struct RotationError {
     text: String,
-    /// Whether a new value was in use for a moment.
-    pub(crate) was_undone: bool,
+    /// The kind of the database's error, if it is one.
+    kind: Option<ErrorKind>,
 }
 
 impl RotationError {
     pub(crate) fn new(text: impl std::fmt::Display) -> Self {
-        Self { text: text.to_string(), was_undone: false }
+        Self { text: text.to_string(), kind: None }
     }
 }
 
 impl From<DatabaseError> for RotationError {
     fn from(error: DatabaseError) -> Self {
-        Self { text: error.to_string(), was_undone: error.kind() == ErrorKind::Undone }
+        Self { text: error.to_string(), kind: Some(error.kind()) }
     }
 }
 
@@ -65,6 +65,7 @@ struct RotationState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotationTrigger {
     pub(crate) version: Version,
+    pub(crate) level: u32,
     pub(crate) expires_at: Option<Timestamp>,
     pub(crate) annotations: Vec<String>,
     pub(crate) siblings: [Option<Version>; SIBLINGS.len()],
@@ -106,13 +107,16 @@ impl Rotations {
         one.in_progress = false;
         one.error = failed.map(ToString::to_string);
         if let Some(error) = failed {
-            let pause = if error.was_undone {
+            let pause = if error.kind == Some(ErrorKind::PasswordRejected) {
+                // The same trigger would give the same passwords.
+                Duration::MAX
+            } else if error.kind == Some(ErrorKind::Undone) {
                 PAUSE_UNDONE
             } else {
                 PAUSE_FIRST.saturating_mul(1 << one.failures.min(16)).min(PAUSE_MAX)
             };
             one.failures = one.failures.saturating_add(1);
-            one.retry_at = uptime + pause;
+            one.retry_at = uptime.saturating_add(pause);
         } else {
             (one.failures, one.retry_at) = (0, uptime);
         }
@@ -158,6 +162,7 @@ mod tests {
     fn trigger(version: u32) -> RotationTrigger {
         RotationTrigger {
             version: Version(version),
+            level: 0,
             expires_at: None,
             annotations: Vec::new(),
             siblings: [None; SIBLINGS.len()],
@@ -192,6 +197,18 @@ mod tests {
             rotations.lock().get_mut(&resource).unwrap().in_progress = false;
         }
         assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600, 600]);
+    }
+
+    #[test]
+    fn rejected_passwords_are_not_retried_until_something_changes() {
+        let (rotations, resource) = (Rotations::default(), variable());
+        let error = RotationError::from(DatabaseError::new(ErrorKind::PasswordRejected, "weak"));
+        for trigger in [trigger(1), trigger(2), RotationTrigger { level: 1, ..trigger(2) }] {
+            assert!(rotations.start(&resource, trigger.clone(), at(1)));
+            rotations.finish(&resource, Some(&error), at(1));
+            assert!(!rotations.start(&resource, trigger, at(1 << 40)));
+        }
+        assert_eq!(rotations.status()[0].failures, 3);
     }
 
     #[test]

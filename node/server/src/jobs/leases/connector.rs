@@ -20,6 +20,10 @@ use zeroize::Zeroizing;
 
 use crate::running_node::RunningNode;
 
+const PASSWORD_REMEDY: &str = "make sure that the cluster has reached feature level 20, and that \
+                               the policy accepts 32 characters with two each of uppercase \
+                               letters, lowercase letters, digits and symbols";
+
 pub(super) struct Connector {
     node: Arc<RunningNode>,
     pub(super) key: IssuerKey,
@@ -94,7 +98,9 @@ impl Connector {
             .after(CREATE_TIMEOUT)
             .since(self.node.core.control.clock().access_time());
         match timeout(time_left, self.database().await?.create_user(&user)).await {
-            Ok(created) => created.map(|()| Step::Activate),
+            Ok(created) => created
+                .map(|()| Step::Activate)
+                .map_err(|error| error.with_password_remedy(PASSWORD_REMEDY)),
             Err(_elapsed) => Ok(Step::Fail(Failure::TimedOut)),
         }
     }
@@ -155,7 +161,7 @@ impl Connector {
     /// Fails unless a primary accepts the issuer's login.
     pub(super) async fn probe(&self) -> Result<(), DatabaseError> {
         match self.database().await?.list_users("cv_probe_").await {
-            Err(error) if error.kind() != ErrorKind::Refused => Err(error),
+            Err(error) if !error.is_refusal() => Err(error),
             _ => Ok(()),
         }
     }

@@ -296,7 +296,7 @@ impl Worker {
     fn created(&mut self, (id, username, result): (LeaseId, String, Result<Step, DatabaseError>)) {
         let step = match result.inspect_err(|error| self.report("create a user", error)) {
             Ok(step) => step,
-            Err(error) if error.kind() == ErrorKind::Refused => refusal(&error),
+            Err(error) if error.is_refusal() => refusal(&error),
             Err(_) => return self.delay(id, Phase::Creating, &username),
         };
         self.finished.push(Finished { id, username, step, is_locked: false });
@@ -376,7 +376,7 @@ impl Worker {
         let text = format!("failed to {action}: {error}");
         tracing::warn!(account = %self.key.account, issuer = self.key.issuer, error = text, "lease.database");
         self.handle.findings().last_error = Some((self.log.now(), text));
-        if error.kind() != ErrorKind::Refused {
+        if !error.is_refusal() {
             self.outage.get_or_insert_default();
         }
     }

@@ -13,9 +13,10 @@
 //! With two alternating users, the password of the spare one changes, and the commit swaps them. So
 //! the pair that clients have read keeps working until the next rotation.
 //!
-//! A failed rotation is retried with growing pauses. It shows up in the log, the audit trail, a
-//! metric and `conclave cluster status`.
+//! A failed rotation is retried with growing pauses, unless the database's policy has rejected all
+//! its passwords. It shows up in the log, the audit trail, a metric and `conclave cluster status`.
 
+mod passwords;
 mod plan;
 mod rotator;
 
@@ -133,6 +134,7 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     let annotations = view.state.annotations(resource);
     Some(RotationTrigger {
         version: *version,
+        level: view.state.feature_level(),
         expires_at: record.expires_at,
         annotations: annotations.map(|(name, one)| format!("{name}={}", one.value)).collect(),
         siblings: SIBLINGS.map(|name| {
@@ -195,14 +197,13 @@ async fn rotate(
     let keys = node.core.keys.current().map_err(RotationError::new)?;
     let cipher = keys.cipher();
     let plan = node.core.state.read(|view| Plan::read(view, &cipher, resource))?;
-    let next = plan.next_password(&cipher);
     // An interrupted attempt may have set a password that was derived from an earlier root key.
     let retired = keys.retired_ciphers(plan.possible_since().before(CLOCK_TOLERANCE));
-    let abandoned: Vec<_> = retired.map(|cipher| plan.next_password(&cipher)).collect();
+    let passwords = plan.passwords(&cipher, retired);
     let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
-    database.change_password(&next, &abandoned).await.map_err(|error| plan.explain(error))?;
+    let next = database.change_password(&passwords).await.map_err(|error| plan.explain(error))?;
     let now = control.now();
-    let change = Change::from(plan.command(&cipher, &next, now)?);
+    let change = Change::from(plan.command(&cipher, next, now)?);
     let committed = control.commit(change.audited(vec![record(resource, None, now)])).await;
     committed.map(drop).map_err(RotationError::new)
 }

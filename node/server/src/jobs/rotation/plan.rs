@@ -1,8 +1,8 @@
 //! The variables that one rotation reads, and the values that it stores.
 
-use conclave_databases::{DatabaseError, Settings};
+use conclave_databases::{DatabaseError, Passwords, Settings};
 use conclave_domain::command::Command;
-use conclave_domain::feature_level::SECRET_DELIVERY;
+use conclave_domain::feature_level::{PARTNERS, SECRET_DELIVERY};
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::records::{Fingerprint, NewValue, RotatedValue, Version};
@@ -12,12 +12,14 @@ use conclave_storage::View;
 use conclave_storage::seal::{Cipher, Secret};
 use zeroize::Zeroizing;
 
+use super::passwords::Derivation;
 use super::rotator::{ALTERNATE, Rotator};
 use crate::running_node::rotations::RotationError;
 
 /// Everything that a rotation needs, from one consistent view.
 pub(super) struct Plan {
     pub(super) rotator: Rotator,
+    level: u32,
     url: Variable,
     ca_cert: Option<Variable>,
     /// The user that clients read.
@@ -58,7 +60,7 @@ impl Plan {
         } else {
             None
         };
-        Ok(Self { rotator, url, ca_cert, active, spare })
+        Ok(Self { rotator, level: view.state.feature_level(), url, ca_cert, active, spare })
     }
 
     /// The user whose password changes.
@@ -75,8 +77,16 @@ impl Plan {
         }
     }
 
-    /// Names the variable that an error is about, if it is not the rotated one.
+    /// Adds the remedy for a rejected password, and names the variable that an error is about if it is not the rotated
+    /// one.
     pub(super) fn explain(&self, error: DatabaseError) -> DatabaseError {
+        let error = error.with_password_remedy(if self.level < PARTNERS {
+            "passwords contain no symbols below feature level 20: finish the upgrade of the \
+             cluster"
+        } else {
+            "increase the password length in the rotator's annotation, or relax the policy and \
+             store the current password in this variable again"
+        });
         match self.spare {
             Some(_) => {
                 DatabaseError::new(error.kind(), format!("variable spare-password: {error}"))
@@ -90,10 +100,21 @@ impl Plan {
         self.target().password.created_at
     }
 
-    pub(super) fn next_password(&self, cipher: &Cipher) -> Zeroizing<String> {
-        let Variable { id, version, created_at, fingerprint, .. } = &self.target().password;
-        let seed = [created_at.0.to_be_bytes().as_slice(), &fingerprint.0].concat();
-        self.rotator.password(cipher.rotation_bytes(id, *version, &seed))
+    pub(super) fn passwords(
+        &self,
+        cipher: &Cipher,
+        retired: impl Iterator<Item = Cipher>,
+    ) -> Passwords {
+        let current = &self.target().password;
+        let derivation = Derivation {
+            engine: self.rotator.engine,
+            length: self.rotator.length,
+            variable: &current.id,
+            version: current.version,
+            created_at: current.created_at,
+            fingerprint: current.fingerprint,
+        };
+        derivation.passwords(self.level, cipher, retired)
     }
 
     /// Stores the password that the database has accepted, and swaps the users if there are two.

@@ -7,8 +7,7 @@ use std::time::Duration;
 use conclave_domain::duration;
 use conclave_domain::lease::Engine;
 use conclave_domain::state::ROTATOR_ANNOTATION;
-use conclave_storage::seal::RotationBytes;
-use zeroize::Zeroizing;
+use conclave_storage::seal::PASSWORD_CHARS_MIN;
 
 use crate::running_node::rotations::RotationError;
 
@@ -20,10 +19,8 @@ const TTLS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_h
 /// The annotation that makes two users take turns.
 pub(super) const ALTERNATE: &str = "rotation/alternate";
 const LENGTH_DEFAULT: usize = 20;
-/// Shorter passwords could be guessed; longer ones are not accepted everywhere.
-const LENGTHS: RangeInclusive<usize> = 16..=256;
-/// Characters that need no quoting anywhere.
-const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+/// Longer passwords are not accepted everywhere.
+const LENGTHS: RangeInclusive<usize> = PASSWORD_CHARS_MIN..=256;
 
 type Annotations<'a> = BTreeMap<&'a str, &'a str>;
 
@@ -32,7 +29,7 @@ pub(super) struct Rotator {
     pub(super) engine: Engine,
     pub(super) ttl: Duration,
     pub(super) alternates: bool,
-    length: usize,
+    pub(super) length: usize,
 }
 
 impl Rotator {
@@ -49,19 +46,6 @@ impl Rotator {
             })
         })?;
         Ok(Self { engine, ttl: ttl(annotations)?, alternates, length: length(annotations, name)? })
-    }
-
-    /// The same bytes give the same password.
-    pub(super) fn password(&self, mut random: RotationBytes<'_>) -> Zeroizing<String> {
-        let mut password = Zeroizing::new(String::with_capacity(self.length));
-        while password.len() < self.length {
-            // 248 is the largest multiple of 62 below 256, so all characters are equally likely.
-            let byte = usize::from(random.next_byte());
-            if byte < 248 {
-                password.push(char::from(LETTERS[byte % LETTERS.len()]));
-            }
-        }
-        password
     }
 }
 
