@@ -178,9 +178,10 @@ impl<D: Driver> Database for Pool<D> {
                     Ok(()) => return Ok(password.as_str()),
                     Err(error) if error.kind() != ErrorKind::PasswordRejected => return Err(error),
                     Err(error) if current == self.password.as_str() => rejection = error,
-                    // The usual remedy is a new version, from which `current` could not be derived.
+                    // The usual remedy is another length, with which `current` could not be derived.
                     Err(error) => {
-                        let remedy = "relax the policy, and do not change this variable";
+                        let remedy =
+                            "relax the policy, and do not change this variable or its length";
                         rejection = DatabaseError::refused(error.with_password_remedy(remedy));
                     }
                 }

@@ -30,6 +30,7 @@ pub(super) struct Rotator {
     pub(super) ttl: Duration,
     pub(super) alternates: bool,
     pub(super) length: usize,
+    pub(super) length_annotation: String,
 }
 
 impl Rotator {
@@ -45,7 +46,9 @@ impl Rotator {
                 RotationError::new(format!("{ALTERNATE} = {text:?} must be true or false"))
             })
         })?;
-        Ok(Self { engine, ttl: ttl(annotations)?, alternates, length: length(annotations, name)? })
+        let length_annotation = format!("rotation/{name}/length");
+        let (ttl, length) = (ttl(annotations)?, length(annotations, &length_annotation)?);
+        Ok(Self { engine, ttl, alternates, length, length_annotation })
     }
 }
 
@@ -60,9 +63,8 @@ fn ttl(annotations: &Annotations<'_>) -> Result<Duration, RotationError> {
     })
 }
 
-fn length(annotations: &Annotations<'_>, rotator: &str) -> Result<usize, RotationError> {
-    let name = format!("rotation/{rotator}/length");
-    let Some(text) = annotations.get(name.as_str()) else { return Ok(LENGTH_DEFAULT) };
+fn length(annotations: &Annotations<'_>, name: &str) -> Result<usize, RotationError> {
+    let Some(text) = annotations.get(name) else { return Ok(LENGTH_DEFAULT) };
     text.parse().ok().filter(|length| LENGTHS.contains(length)).ok_or_else(|| {
         let (least, most) = LENGTHS.into_inner();
         RotationError::new(format!("{name} = {text:?} must be a number from {least} to {most}"))
