@@ -16,6 +16,7 @@ import requests
 
 sys.path.extend(str(pathlib.Path(__file__).parent.parent / name) for name in ["backup", "support"])
 import databases  # noqa: F401
+import hardened_postgresql  # noqa: F401
 from machines import ACCOUNT, CONCLAVE, PATIENCE_S, Case, Machine, leads, run, run_all, until  # noqa: F401
 
 TERMS = {"long": "dynamic/ttl: 3600", "short": "dynamic/ttl: 5", "capped": "dynamic/max-ttl: 15"}

@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import hvac
+import postgresql_cases
 from lease_cases import (
     expiry_closes_connections_and_drops_the_user,
     leader_is_killed_at_each_step,
@@ -14,7 +15,20 @@ from lease_cases import (
     refusal,
     roles_are_refused,
 )
-from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, Machine, Proxy, databases, patiently, run, run_all, until
+from lease_cluster import (
+    PATIENCE_S,
+    Case,
+    Cluster,
+    Issuer,
+    Machine,
+    Proxy,
+    databases,
+    hardened_postgresql,
+    patiently,
+    run,
+    run_all,
+    until,
+)
 
 
 def role_inherits_the_tables_of_a_dropped_user(cluster, database):
@@ -185,7 +199,7 @@ def users_work_until_their_maximum_ttl_after_a_restore():
 
 def main():
     with (databases.server("postgresql-15") as old, databases.server("postgresql-18") as new,
-          ThreadPoolExecutor() as pool):
+          hardened_postgresql.servers() as (hardened, standby), ThreadPoolExecutor() as pool):
         cluster = Cluster("n", 3)
         # These mostly wait, so they run beside the first cases.
         outage = pool.submit(outage_delays_only_the_issuers_own_revocations, cluster, new, old)
@@ -201,6 +215,19 @@ def main():
             Case(role_that_can_create_a_login_is_not_granted, cluster, old, name="creator_15"),
             Case(leases_are_revoked_once_their_role_can_create_a_login, cluster, old),
             Case(role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep, cluster, old),
+            Case(postgresql_cases.user_gets_the_settings_of_its_role, cluster, old),
+            Case(postgresql_cases.issuer_may_get_its_privileges_from_its_default_role, cluster, old),
+            *(Case(function, cluster, hardened, name=f"{function.__name__}-hardened") for function in [
+                expiry_closes_connections_and_drops_the_user,
+                user_that_cannot_be_dropped_stays_locked_and_is_named,
+                role_inherits_the_tables_of_a_dropped_user,
+                role_that_can_log_in_is_not_granted,
+                role_that_can_create_a_login_is_not_granted,
+                postgresql_cases.user_gets_the_settings_of_its_role,
+                postgresql_cases.issuer_may_get_its_privileges_from_its_default_role,
+                postgresql_cases.passwords_of_both_users_are_rotated,
+            ]),
+            Case(postgresql_cases.work_waits_for_the_primary_during_a_switchover, cluster, hardened, standby),
             Case(outage.result, name="outage"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),
             Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),

@@ -163,10 +163,13 @@ class Server(abc.ABC):
         )
         assert done.returncode == 0, done.stdout + done.stderr
 
-    def set_up(self) -> None:
+    def _prepare_directory(self) -> None:
         if UNPRIVILEGED:
             os.chown(self.directory, NOBODY, NOBODY)
         self._run("touch", self.log_file)
+
+    def set_up(self) -> None:
+        self._prepare_directory()
         if self.tls:
             self._run(toolbox.program("openssl"), "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2",
                       "-subj", "/CN=127.0.0.1", "-keyout", self.key, "-out", self.certificate)
@@ -190,7 +193,7 @@ class PostgreSql(Server):
 
     def program(self, name: str) -> str:
         """The path of a program such as psql."""
-        home = "conda/postgresql" if self.kind == "postgresql-18" else "servers/usr/lib/postgresql/*"
+        home = "conda/postgresql" if self.kind.startswith("postgresql-18") else "servers/usr/lib/postgresql/*"
         return str(toolbox.installed(f"{home}/bin/{name}"))
 
     def connect(self, username: str, password: str, database: str = "shop") -> Connection:

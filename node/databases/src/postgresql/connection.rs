@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use tokio::task::AbortHandle;
-use tokio_postgres::config::SslNegotiation;
+use tokio_postgres::config::{SslNegotiation, TargetSessionAttrs};
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 use zeroize::Zeroizing;
 
@@ -20,10 +20,34 @@ use crate::tls;
 
 /// How long connecting may take.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(8);
-/// Users must not be able to substitute their own functions or operators, or to block a step with a lock. The settings
-/// are local to the transaction, because a pooler may give the session to others.
-const SAFEGUARDS: &str =
-    "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL lock_timeout = '1s'";
+/// Overrides the inherited settings that a step depends on. The overrides are local to the transaction, because a pooler
+/// may give the session to others.
+///
+/// - A standby refuses `READ WRITE`, so no transaction can take its data for that of the primary.
+/// - Users must not be able to substitute their own functions or operators, or to block a step with a lock.
+/// - A change that was reported must survive a crash, and a failover to a synchronous standby.
+/// - A default role is kept only if it can manage users, because the login may have no other way to use `CREATEROLE`.
+/// - `transaction_timeout` exists since PostgreSQL 17.
+pub(super) const SAFEGUARDS: &str = "\
+    SET LOCAL statement_timeout = '15s'; \
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; \
+    SET LOCAL search_path = pg_catalog, pg_temp; \
+    SET LOCAL lock_timeout = '1s'; \
+    SET LOCAL idle_in_transaction_session_timeout = 0; \
+    SET LOCAL exit_on_error = off; \
+    SELECT WHERE concat( \
+        CASE WHEN current_setting('transaction_timeout', true) <> '0' \
+            THEN set_config('transaction_timeout', '0', true) END, \
+        CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') \
+            THEN set_config('synchronous_commit', 'on', true) END, \
+        CASE WHEN (SELECT NOT (rolcreaterole OR rolsuper) FROM pg_roles WHERE rolname = current_user) \
+            THEN set_config('role', 'none', true) END \
+    ) IS NULL";
+/// Finds a server that was made read-only as a whole, as the former primary is in a switchover without a restart.
+const READ_ONLY_SERVER: &str = "\
+    SELECT 1 WHERE current_setting('default_transaction_read_only')::bool AND EXISTS ( \
+        SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' \
+            AND source IN ('configuration file', 'command line'))";
 
 /// Where, how and as whom to log in.
 #[derive(Clone)]
@@ -64,6 +88,15 @@ impl LoginTarget {
         let mut target = self.clone();
         target.config.user(name);
         target
+    }
+
+    /// Keeps `target_session_attrs` from taking the primary for a standby because the user is read-only by default.
+    pub(super) fn override_read_only_default(&mut self) {
+        if self.config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite {
+            let options = self.config.get_options().unwrap_or_default();
+            let options = format!("{options} -c default_transaction_read_only=off");
+            self.config.options(options);
+        }
     }
 
     pub(super) fn for_database(&self, name: &str) -> Self {
@@ -119,6 +152,20 @@ impl Login {
         statements: &str,
     ) -> Result<Vec<String>, DatabaseError> {
         self.query(&Zeroizing::new(format!("{SAFEGUARDS}; {statements}"))).await
+    }
+
+    /// Fails on a standby.
+    pub(super) async fn ensure_primary(&mut self) -> Result<(), DatabaseError> {
+        self.transact("").await.map(drop)
+    }
+
+    /// Fails on a standby, and on a server that is configured to be read-only.
+    pub(super) async fn ensure_writable(&mut self) -> Result<(), DatabaseError> {
+        if self.transact(READ_ONLY_SERVER).await?.is_empty() {
+            Ok(())
+        } else {
+            Err(DatabaseError::replica())
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Describes PostgreSQL's errors without the server's own text.
 
 use conclave_common::exit::error_chain;
-use tokio_postgres::error::SqlState;
+use tokio_postgres::error::{DbError, SqlState};
 
 use crate::error::DatabaseError;
 use crate::error::ErrorKind::{Credentials, PasswordRejected, Refused, Unavailable};
@@ -28,6 +28,11 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> DatabaseError {
             },
         );
     };
+    // This is how a standby refuses `READ WRITE`. The message depends on the server's language.
+    let routine = error.as_db_error().and_then(DbError::routine);
+    if *state == SqlState::FEATURE_NOT_SUPPORTED && routine == Some("call_bool_check_hook") {
+        return DatabaseError::replica();
+    }
     let code: String =
         state.code().chars().filter(char::is_ascii_alphanumeric).take(CODE_LEN).collect();
     let is_about_password =

@@ -4,6 +4,7 @@
 mod connection;
 mod error;
 mod password;
+mod role_settings;
 mod scram;
 mod stream;
 mod tested_roles;
@@ -20,6 +21,7 @@ use zeroize::Zeroizing;
 
 use self::connection::{Login, LoginTarget};
 use self::error::has_state;
+use self::role_settings::RoleSettings;
 use self::tested_roles::TestedRoles;
 use crate::database::{NewUser, Settings};
 use crate::driver::Driver;
@@ -77,11 +79,13 @@ impl Driver for PostgreSql {
     type Connection = Login;
 
     async fn connect(&self, password: &str) -> Result<Login, DatabaseError> {
-        self.target.log_in(password).await
+        let mut login = self.target.log_in(password).await?;
+        login.ensure_writable().await?;
+        Ok(login)
     }
 
     async fn ping(login: &mut Login) -> Result<(), DatabaseError> {
-        login.query("").await.map(drop)
+        login.ensure_writable().await
     }
 
     async fn create_user(
@@ -90,6 +94,7 @@ impl Driver for PostgreSql {
         user: &NewUser<'_>,
     ) -> Result<(), DatabaseError> {
         refuse_lasting_access(login, user.role).await?;
+        let settings = RoleSettings::read(login, user.role).await?;
         let (name, role) = (escape_identifier(user.name), escape_identifier(user.role));
         let verifier = self.target.verifier(user.password)?;
         let nanoseconds = i128::from(user.valid_until.0) * 1_000_000;
@@ -99,8 +104,9 @@ impl Driver for PostgreSql {
         // Sessions act as the role, so that it owns the tables that they create.
         let create = Zeroizing::new(format!(
             "CREATE ROLE {name} LOGIN PASSWORD '{}' VALID UNTIL '{expiry}' IN ROLE {role}; \
-             ALTER ROLE {name} SET role = {role}",
-            *verifier
+             ALTER ROLE {name} SET role = {role}; {}",
+            *verifier,
+            settings.statements(&name)
         ));
         let created = login.transact(&create).await;
         // A user that already existed may be locked, so it is always tested.
@@ -114,8 +120,12 @@ impl Driver for PostgreSql {
             let hint = "grant the issuer's login CREATEROLE, and the role WITH ADMIN OPTION";
             return Err(error.with_hint(SqlState::INSUFFICIENT_PRIVILEGE.code(), hint));
         }
-        let tested = self.target.for_user(user.name).log_in(user.password).await;
-        tested.map(drop).map_err(DatabaseError::of_new_user)?;
+        let mut target = self.target.for_user(user.name);
+        if settings.has_read_only_default() {
+            target.override_read_only_default();
+        }
+        let mut tested = target.log_in(user.password).await.map_err(DatabaseError::of_new_user)?;
+        tested.ensure_primary().await.map_err(DatabaseError::of_new_user)?;
         self.tested.insert(user.role);
         Ok(())
     }
@@ -134,7 +144,8 @@ impl Driver for PostgreSql {
                 "it does not exist; restore its name, or revoke its leases",
             ));
         }
-        refuse_lasting_access(login, role).await.map(|()| true)
+        refuse_lasting_access(login, role).await?;
+        RoleSettings::read(login, role).await?.ensure_complete(role).map(|()| true)
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
@@ -171,9 +182,6 @@ impl Driver for PostgreSql {
     }
 
     async fn list_users(login: &mut Login, prefix: &str) -> Result<Vec<String>, DatabaseError> {
-        if login.transact("SELECT pg_is_in_recovery()").await? != ["f"] {
-            return Err(DatabaseError::replica());
-        }
         let prefix = escape_literal(prefix);
         login
             .transact(&format!("SELECT rolname FROM pg_roles WHERE starts_with(rolname, {prefix})"))

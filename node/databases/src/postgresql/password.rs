@@ -4,7 +4,7 @@ use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::error::SqlState;
 use zeroize::Zeroizing;
 
-use super::connection::{Login, LoginTarget};
+use super::connection::{Login, LoginTarget, SAFEGUARDS};
 use super::error::has_state;
 use super::scram::{ITERATIONS, ScramParameters};
 use crate::error::{DatabaseError, ErrorKind};
@@ -18,8 +18,10 @@ pub(super) async fn change(
     current: &str,
     next: &str,
 ) -> Result<(), DatabaseError> {
+    // A session can change only the password of its current role.
+    let begin = format!("BEGIN; {SAFEGUARDS}; SET LOCAL ROLE NONE");
     // In a transaction, a pooler keeps the server connection for this client.
-    let served_by = login.query("BEGIN; SELECT pg_backend_pid()").await?;
+    let served_by = login.query(&format!("{begin}; SELECT pg_backend_pid()")).await?;
     let is_pooled = login.backend_pid.is_some_and(|pid| served_by != [pid.to_string()]);
     if is_pooled && login.scram.is_none() {
         return Err(DatabaseError::refused(format!(
@@ -29,21 +31,26 @@ pub(super) async fn change(
     }
     let role = escape_identifier(target.username());
     let before = login.scram.take().map_or_else(|| ScramParameters::generate(ITERATIONS), Ok)?;
-    set_password(&mut login, &role, &target.verifier(next)?, "BEGIN").await?;
-    match target.log_in(next).await {
+    set_password(&mut login, &role, &target.verifier(next)?, &begin).await?;
+    let mut tested = match target.log_in(next).await {
         Err(error) if has_state(&error, &SqlState::TOO_MANY_CONNECTIONS) => {
             // There may be room for one connection only.
             drop(login);
-            target.log_in(next).await.map(drop)
+            target.log_in(next).await?
         }
         // Nobody can have logged in with the new password, so it is safe to restore the old one.
         Err(error) if error.kind() == ErrorKind::Credentials => {
             let restored = set_password(&mut login, &role, &before.verifier(current), "").await;
-            Err(error.after_restoring(restored, POOLER_REMEDY))
+            return Err(error.after_restoring(restored, POOLER_REMEDY));
         }
         // After any other error, the next attempt will find that the new password works.
-        tested => tested.map(drop),
-    }
+        tested => {
+            // A pooler may need this server connection for the next statement.
+            drop(login);
+            tested?
+        }
+    };
+    tested.ensure_primary().await
 }
 
 /// Sets the password in the open transaction, commits it, and runs `then` in the same statement,
