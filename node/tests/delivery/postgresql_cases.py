@@ -110,3 +110,6 @@ def work_waits_for_the_primary_during_a_switchover(cluster, primary, standby):
     until("the new setting", lambda: standby.sql("SHOW default_transaction_read_only") == [("on",)])
     revocation_waits(later_lease, later_login)
     assert standby.accepts(*later_login)
+    standby.sql("ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()")
+    until("the revocation", lambda: issuer.sweep() and later_login[0] not in issuer.leases())
+    assert not standby.accepts(*later_login)
