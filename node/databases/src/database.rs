@@ -58,7 +58,8 @@ pub trait Database: Send + Sync {
         user: Option<&'a NewUser<'a>>,
     ) -> BoxFuture<'a, Result<bool, DatabaseError>>;
 
-    /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user.
+    /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user. On MySQL, it
+    /// also drops the user if possible.
     fn lock_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>>;
 
     /// Drops a user that [`Self::lock_user`] has locked, but none of its data. It succeeds if there is no such user.

@@ -21,9 +21,13 @@ const CLIENT_LONG_PASSWORD: u32 = 1;
 const CLIENT_PROTOCOL_41: u32 = 1 << 9;
 const CLIENT_SSL: u32 = 1 << 11;
 const CLIENT_SECURE_CONNECTION: u32 = 1 << 15;
+const CLIENT_MULTI_RESULTS: u32 = 1 << 17;
 const CLIENT_PLUGIN_AUTH: u32 = 1 << 19;
-const CAPABILITIES: u32 =
-    CLIENT_LONG_PASSWORD | CLIENT_PROTOCOL_41 | CLIENT_SECURE_CONNECTION | CLIENT_PLUGIN_AUTH;
+const CAPABILITIES: u32 = CLIENT_LONG_PASSWORD
+    | CLIENT_PROTOCOL_41
+    | CLIENT_SECURE_CONNECTION
+    | CLIENT_MULTI_RESULTS
+    | CLIENT_PLUGIN_AUTH;
 
 const SWITCH_PLUGIN: u8 = 0xfe;
 const MORE_DATA: u8 = 1;
@@ -132,6 +136,23 @@ pub(crate) struct Login {
 impl Login {
     pub(super) async fn query(&mut self, statement: &str) -> Result<Vec<String>, DatabaseError> {
         self.wire.query(statement).await
+    }
+
+    pub(super) async fn call(&mut self, procedure: &str, id: u64) -> Result<(), DatabaseError> {
+        self.wire.call(&format!("CALL {procedure}({id})")).await
+    }
+
+    /// Fails on a replica. The server cannot be relied on to refuse a write, because `read_only` does not apply to
+    /// logins with `CONNECTION_ADMIN`. Aurora's readers set only `innodb_read_only`.
+    pub(super) async fn require_primary(&mut self) -> Result<(), DatabaseError> {
+        let mysql_only = if self.is_mariadb { "" } else { ", @@super_read_only" };
+        let query = format!("SELECT CONCAT_WS(',', @@read_only, @@innodb_read_only{mysql_only})");
+        let flags = self.query(&query).await?.concat();
+        if flags.split(',').all(|flag| matches!(flag, "0" | "OFF")) {
+            Ok(())
+        } else {
+            Err(DatabaseError::replica())
+        }
     }
 }
 

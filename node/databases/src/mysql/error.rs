@@ -6,14 +6,26 @@ use crate::error::DatabaseError;
 use crate::error::ErrorKind::{Credentials, PasswordRejected, Refused, Unavailable};
 
 pub(super) const NO_SUCH_CONNECTION: &str = "1094";
+pub(super) const KILL_DENIED: &str = "1095";
+/// The procedure does not exist, or the user may not run it.
+pub(super) const NO_USABLE_PROCEDURE: [&str; 2] = ["1305", "1370"];
 pub(super) const USER_LIMIT_REACHED: [&str; 2] = ["1203", "1226"];
 pub(super) const PRIVILEGE_MISSING: &str = "1227";
 pub(super) const PREVENTED_BY_OPTION: &str = "1290";
+pub(super) const PASSWORD_NOT_VALID: &str = "1819";
 
 pub(super) fn describe(number: u16) -> DatabaseError {
     let (kind, meaning) = match number {
         1045 | 1698 => (Credentials, "access denied"),
         1130 => (Refused, "connections from this address are not allowed"),
+        1129 => (
+            Refused,
+            "this host is blocked after too many connection errors; flush the server's host cache",
+        ),
+        3955 | 4150 => (
+            Refused,
+            "the account is blocked after too many failed logins; unlock it or run FLUSH PRIVILEGES",
+        ),
         3118 | 4151 => (Refused, "the account is locked"),
         1820 | 1862 => (Refused, "the password has expired"),
         3159 => (Refused, "the server requires TLS"),
@@ -41,4 +53,18 @@ pub(super) fn malformed() -> DatabaseError {
     DatabaseError::refused(
         "the server sent an invalid response: check that the variable url points to MySQL or MariaDB",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocked_host_or_account_is_explained_and_not_taken_for_a_wrong_password() {
+        for number in [1129, 3955, 4150] {
+            let error = describe(number);
+            assert_eq!(error.kind(), Refused);
+            assert!(error.to_string().contains("blocked"), "{error}");
+        }
+    }
 }

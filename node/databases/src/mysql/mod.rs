@@ -1,5 +1,8 @@
-//! The steps for MySQL and MariaDB. For leases, the login needs `CREATE USER`, `PROCESS`, `CONNECTION_ADMIN`, `SELECT`
-//! on `mysql.user`, and the roles that it grants `WITH ADMIN OPTION`.
+//! The steps for MySQL and MariaDB. For leases, the login needs `CREATE USER`, `PROCESS`, `SELECT` on `mysql.user`,
+//! the roles that it grants `WITH ADMIN OPTION`, and either `CONNECTION_ADMIN` or a provider's kill procedure.
+//!
+//! A step gets its connection from `connect` or after `ping`, both of which fail on a replica. A step that writes checks
+//! again afterward, because a server that was demoted in between does not pass the change on.
 //!
 //! This module speaks the small part of the protocol that it needs. `mysql_async` accepts no certificate verifier, so
 //! it could not follow the rules of [`crate::tls`], and `mysql_common` would add a second implementation of RSA.
@@ -10,16 +13,18 @@ mod connection;
 mod error;
 mod grants;
 mod plugin;
+mod quoting;
+mod sessions;
 mod url;
 mod wire;
 
 use zeroize::Zeroizing;
 
 use self::connection::{Login, LoginTarget};
-use self::error::{
-    NO_SUCH_CONNECTION, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED, malformed,
-};
+use self::error::{PASSWORD_NOT_VALID, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED};
 use self::plugin::native_hash;
+use self::quoting::{account, identifier, literal};
+use self::sessions::end_sessions;
 use crate::database::{NewUser, Settings};
 use crate::driver::Driver;
 use crate::error::{DatabaseError, ErrorKind};
@@ -41,6 +46,7 @@ impl MySql {
         let mut login = self.target.log_in(user.name, user.password).await?;
         if login.is_mariadb {
             let role = identifier(user.role);
+            login.require_primary().await?;
             login.query(&format!("SET DEFAULT ROLE {role}")).await?;
             login.query(&format!("SET ROLE {role}")).await?;
         }
@@ -65,11 +71,12 @@ impl Driver for MySql {
             u64::MAX
         );
         login.query(&session).await?;
+        login.require_primary().await?;
         Ok(login)
     }
 
     async fn ping(login: &mut Login) -> Result<(), DatabaseError> {
-        login.query("DO 0").await.map(drop)
+        login.require_primary().await
     }
 
     async fn create_user(
@@ -92,6 +99,7 @@ impl Driver for MySql {
         if !login.is_mariadb {
             login.query(&format!("ALTER USER {account} DEFAULT ROLE {role}")).await?;
         }
+        login.require_primary().await?;
         let mut session = self.activate(user).await.map_err(DatabaseError::of_new_user)?;
         refuse_lasting_access(&mut session, user.role).await
     }
@@ -114,25 +122,32 @@ impl Driver for MySql {
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
-        login.query(&format!("ALTER USER IF EXISTS {} ACCOUNT LOCK", account(name))).await?;
+        lock_account(login, name).await?;
         // Without PROCESS, the process list silently omits other users, whereas this table reports an error.
         let probe = login.query("SELECT 1 FROM information_schema.innodb_cmp LIMIT 1").await;
         probe.map_err(|error| {
             error.with_hint(PRIVILEGE_MISSING, "grant the issuer's login PROCESS")
         })?;
-        end_connections(login, name).await
+        end_sessions(login, name).await?;
+        // The revocation is reported after this step. A user that cannot be dropped stays locked, and `drop_user`
+        // reports the reason.
+        if let Err(error) = drop_account(login, name).await
+            && error.kind() != ErrorKind::Refused
+        {
+            return Err(error);
+        }
+        // A login that was in progress when the user was locked was not listed then.
+        end_sessions(login, name).await?;
+        login.require_primary().await
     }
 
     async fn drop_user(&self, login: &mut Login, name: &str, _: &str) -> Result<(), DatabaseError> {
-        login.query(&format!("DROP USER IF EXISTS {}", account(name))).await?;
-        // A login that was in progress when the user was locked was not listed then.
-        end_connections(login, name).await
+        drop_account(login, name).await?;
+        end_sessions(login, name).await?;
+        login.require_primary().await
     }
 
     async fn list_users(login: &mut Login, prefix: &str) -> Result<Vec<String>, DatabaseError> {
-        if !matches!(login.query("SELECT @@read_only").await?.concat().as_str(), "0" | "OFF") {
-            return Err(DatabaseError::replica());
-        }
         let mut names = login.query("SELECT user FROM mysql.user WHERE host = '%'").await?;
         names.retain(|name| name.starts_with(prefix));
         Ok(names)
@@ -145,6 +160,7 @@ impl Driver for MySql {
         next: &str,
     ) -> Result<(), DatabaseError> {
         set_password(&mut login, current, next).await?;
+        login.require_primary().await?;
         match self.connect(next).await {
             Err(error) if error.code().is_some_and(|code| USER_LIMIT_REACHED.contains(&code)) => {
                 // There may be room for one connection only.
@@ -153,6 +169,7 @@ impl Driver for MySql {
             }
             // Nobody can have logged in with the new password, so it is safe to restore the old one.
             Err(error) if error.kind() == ErrorKind::Credentials => {
+                login.require_primary().await?;
                 let restored = set_password(&mut login, next, current).await;
                 Err(error
                     .after_restoring(restored, "point the variable url at the database itself"))
@@ -174,6 +191,22 @@ async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), Da
         .map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
 }
 
+async fn lock_account(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
+    match login.query(&format!("ALTER USER IF EXISTS {} ACCOUNT LOCK", account(name))).await {
+        // If the user does not exist, MySQL validates an empty password before it considers IF EXISTS.
+        Err(error) if error.code() == Some(PASSWORD_NOT_VALID) => {
+            let query =
+                format!("SELECT 1 FROM mysql.user WHERE host = '%' AND user = {}", *literal(name));
+            if login.query(&query).await?.is_empty() { Ok(()) } else { Err(error) }
+        }
+        result => result.map(drop),
+    }
+}
+
+async fn drop_account(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
+    login.query(&format!("DROP USER IF EXISTS {}", account(name))).await.map(drop)
+}
+
 /// Unlike `ALTER USER` on MariaDB, `SET PASSWORD` needs no privilege.
 async fn set_password(login: &mut Login, old: &str, new: &str) -> Result<(), DatabaseError> {
     let statement = Zeroizing::new(if login.is_mariadb {
@@ -187,32 +220,4 @@ async fn set_password(login: &mut Login, old: &str, new: &str) -> Result<(), Dat
 fn with_hash_hint(error: DatabaseError) -> DatabaseError {
     let hint = "if MariaDB has a password validation plugin, disable strict_password_validation";
     error.with_hint(PREVENTED_BY_OPTION, hint)
-}
-
-async fn end_connections(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
-    let query =
-        format!("SELECT id FROM information_schema.processlist WHERE user = {}", *literal(name));
-    for id in login.query(&query).await? {
-        let id: u64 = id.parse().map_err(|_| malformed())?;
-        if let Err(error) = login.query(&format!("KILL CONNECTION {id}")).await
-            && error.code() != Some(NO_SUCH_CONNECTION)
-        {
-            return Err(error);
-        }
-    }
-    Ok(())
-}
-
-fn account(name: &str) -> String {
-    format!("{}@'%'", identifier(name))
-}
-
-fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
-
-/// Only for sessions with `NO_BACKSLASH_ESCAPES`.
-fn literal(text: &str) -> Zeroizing<String> {
-    let escaped = Zeroizing::new(text.replace('\'', "''"));
-    Zeroizing::new(["'", &escaped, "'"].concat())
 }

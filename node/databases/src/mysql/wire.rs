@@ -93,6 +93,23 @@ impl Wire {
         }
     }
 
+    /// Runs a `CALL` statement, and discards the results that the procedure sends before its status.
+    pub(super) async fn call(&mut self, statement: &str) -> Result<(), DatabaseError> {
+        self.sequence = 0;
+        self.send(&[&[COM_QUERY], statement.as_bytes()]).await?;
+        loop {
+            match self.receive().await?[..] {
+                [OK, ..] => return Ok(()),
+                // The number of columns.
+                [1..=SHORT_BYTES_MAX] => {}
+                _ => return Err(malformed()),
+            }
+            for _part in ["columns", "rows"] {
+                while self.receive().await?.first() != Some(&END) {}
+            }
+        }
+    }
+
     /// Announces the end if that needs no waiting. Otherwise the server logs an aborted connection.
     pub(super) fn quit(&mut self) {
         self.sequence = 0;
@@ -125,6 +142,19 @@ mod tests {
                 ErrorKind::Unavailable
             );
         }
+    }
+
+    #[tokio::test]
+    async fn call_leaves_no_result_for_the_next_statement() {
+        let (client, server) = tokio::io::duplex(1024);
+        let (mut client, mut server) = (Wire::new(client), Wire::new(server));
+        let of_call: [&[u8]; 7] = [&[2], b"one", b"two", &[END], b"\x00\x00", &[END], &[OK]];
+        let of_query: [&[u8]; 5] = [&[1], b"column", &[END], b"\x03app", &[END]];
+        for packet in of_call.into_iter().chain(of_query) {
+            server.send(&[packet]).await.unwrap();
+        }
+        client.call("CALL report()").await.unwrap();
+        assert_eq!(client.query("SELECT user").await.unwrap(), ["app"]);
     }
 
     #[tokio::test]
