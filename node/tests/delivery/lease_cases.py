@@ -49,14 +49,15 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     kept, *doomed = (issuer.take(kind)[1] for kind in ["long", "promoted", *roles])
     sessions = [database.connect(*login) for login in doomed]
     # Conclave can then no longer log in as this user.
-    sessions[-1].sql(*{"mysql": ["SET PASSWORD = 'mine'"], "mariadb": ["SET PASSWORD = PASSWORD('mine')"]}.get(
-        database.kind, ["SET ROLE NONE", "ALTER ROLE SESSION_USER PASSWORD 'mine'"]))
+    own = "My-0wn-password"
+    sessions[-1].sql(*{"mysql": [f"SET PASSWORD = '{own}'"], "mariadb": [f"SET PASSWORD = PASSWORD('{own}')"]}.get(
+        database.kind, ["SET ROLE NONE", f"ALTER ROLE SESSION_USER PASSWORD '{own}'"]))
     issuer.sweep()
     if database.kind == "mariadb":
         database.sql("SET GLOBAL max_password_errors = 3")
         for _ in range(4):
             issuer.sweep()
-        assert database.accepts(doomed[-1][0], "mine")
+        assert database.accepts(doomed[-1][0], own)
         database.sql("SET GLOBAL max_password_errors = DEFAULT")
     everyone = {login[0] for login in [kept, *doomed]}
     assert set(issuer.leases()) == everyone and all(session.is_open() for session in sessions)

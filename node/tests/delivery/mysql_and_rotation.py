@@ -7,6 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hvac
 import lease_cases
+import mysql_hardened
+import mysql_hardened_cases
 import rotation_cases
 from lease_cluster import Case, Cluster, Issuer, databases, run, run_all, until
 
@@ -99,7 +101,24 @@ def scram_iterations_are_lowered_only_on_request(cluster, database):
 
 
 def case(function, cluster, database, *arguments):
-    return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.kind}")
+    profile = "hardened" if isinstance(database, mysql_hardened.Pair) else "default"
+    return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.kind}-{profile}")
+
+
+def hardened_cases(cluster, database, other_mysql, postgresql):
+    """They run one at a time, because some of them reconfigure, switch or stop the server."""
+    return [
+        case(user_has_only_the_privileges_of_its_role, cluster, database),
+        case(lease_cases.leases_are_revoked_once_their_role_can_create_a_login, cluster, database),
+        case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, cluster, database, postgresql),
+        case(mysql_hardened_cases.revocation_ends_sessions_with_the_providers_procedure, cluster, database),
+        case(mysql_hardened_cases.revocation_ends_a_session_inside_another_users_routine, cluster, database),
+        case(mysql_hardened_cases.lease_of_a_missing_user_is_revoked, cluster, database),
+        case(mysql_hardened_cases.revocation_follows_a_switchover, cluster, database),
+        case(mysql_hardened_cases.rotation_waits_until_the_address_leads_to_the_primary, cluster, database),
+        case(lease_cases.expiry_closes_connections_and_drops_the_user, cluster, database),
+        case(lease_cases.outage_delays_only_the_issuers_own_revocations, cluster, database, other_mysql),
+    ]
 
 
 def started(pool, one):
@@ -111,14 +130,13 @@ def started(pool, one):
 
 def main():
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(32) as pool, ThreadPoolExecutor(1) as queue:
-        kinds = ["postgresql-18", "mariadb", "mysql", "mariadb", "mysql"]
-        servers = pool.map(stack.enter_context, [databases.server(kind, tls=True) for kind in kinds])
-        stable, failing = Cluster("stable", 1), Cluster("failing", 3)
-        postgresql, mariadb, mysql, *stopped = servers
+        default = [databases.server(kind, tls=True) for kind in ["postgresql-18", "mariadb", "mysql"]]
+        servers = pool.map(stack.enter_context, [*default, *map(mysql_hardened.pair, ["mariadb", "mysql"])])
+        # The same case declares the same names in both profiles, so each profile has a cluster.
+        stable, managed, failing = Cluster("stable", 1), Cluster("managed", 1), Cluster("failing", 3)
+        postgresql, mariadb, mysql, *hardened = servers
         both = [mariadb, mysql]
         waiting = [
-            *(case(lease_cases.outage_delays_only_the_issuers_own_revocations, stable, *pair)
-              for pair in zip(stopped, both, strict=True)),
             *(case(rotation_cases.login_works_for_one_more_ttl_after_it_is_due, stable, one)
               for one in [postgresql, *both]),
             case(rotation_cases.vault_agent_renders_each_rotation, stable, postgresql),
@@ -137,12 +155,15 @@ def main():
             case(rotation_cases.unsafe_alternation_changes_nothing, stable, postgresql),
             case(open_transaction_does_not_block_a_revocation, stable, postgresql),
         ]
+        queues = [stack.enter_context(ThreadPoolExecutor(1)) for _ in hardened]
         run_all([
             *(case(lease_cases.leader_is_killed_at_each_step, failing, one) for one in both),
             case(rotation_cases.next_leader_finishes_a_password_change, failing, mariadb, False),
             case(rotation_cases.next_leader_finishes_a_password_change, failing, mysql, True),
             *(started(pool, one) for one in waiting),
             *(started(queue, one) for one in brief),
+            *(started(own_queue, one) for own_queue, database, other in zip(queues, hardened, both, strict=True)
+              for one in hardened_cases(managed, database, other, postgresql)),
         ])
 
 

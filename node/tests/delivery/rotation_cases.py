@@ -14,7 +14,7 @@ from machines import WORK
 from toolbox import program
 
 PAGE = (Path(__file__).resolve().parent / "../../docs/rotation.md").read_text()
-FIRST, SPARE = "first päss\"word", "spare password"
+FIRST, SPARE = "1st Päss\"word", "2nd Password!"
 
 
 def examples(language):

@@ -28,7 +28,7 @@ pymysql = importlib.import_module("pymysql")
 
 KINDS = ("postgresql-15", "postgresql-18", "mariadb", "mysql")
 ERRORS = (psycopg.Error, pymysql.Error)
-ISSUER_PASSWORD = "first-password-of-the-issuer"
+ISSUER_PASSWORD = "1st-Password-of-the-issuer"
 TIMEOUT = 120
 NOBODY = 65534
 # The servers refuse to run as root.
