@@ -75,11 +75,16 @@ fn copy_of_a_follower_is_useless_after_all_keys_are_rotated() {
 }
 
 #[test]
-fn database_users_match_leases_after_the_leader_and_the_database_are_killed() {
+fn database_users_match_leases_after_kills_and_a_database_switchover() {
     let report = drill("leases", &["--trials", "3", "--seed", "7"]);
-    for count in
-        ["both killed", "logins", "renewed", "revoked", "users that match the remaining leases"]
-    {
+    for count in [
+        "both killed",
+        "database switched over",
+        "logins",
+        "renewed",
+        "revoked",
+        "users that match the remaining leases",
+    ] {
         assert!(report["leases"][count].as_u64() > Some(0), "{count}: {report:#}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -25,7 +25,8 @@ const HELD_MAX: usize = 24;
 pub(super) struct Shared {
     pub(super) voters: Vec<Arc<NodeClient>>,
     pub(super) identity: Arc<Identity>,
-    pub(super) database_port: u16,
+    /// Logins bypass the shared address, because only the primary shows whether a change has taken effect.
+    pub(super) primary_port: Arc<AtomicU16>,
     pub(super) issued: AtomicU64,
     pub(super) stop: AtomicBool,
 }
@@ -125,7 +126,7 @@ impl LeaseHolder {
 
     async fn revoke(&mut self, held: &Held) {
         let Login { username, password } = &held.lease.data;
-        let connection = log_in(self.shared.database_port, username, password).await;
+        let connection = log_in(self.primary_port(), username, password).await;
         let response = self.send(self.lease_request(Method::DELETE, held)).await;
         if !response.is_some_and(|response| response.status.is_success()) {
             return;
@@ -158,7 +159,7 @@ impl LeaseHolder {
     async fn works(&self, held: &Held) -> Option<bool> {
         let Login { username, password } = &held.lease.data;
         let query = async {
-            log_in(self.shared.database_port, username, password)
+            log_in(self.primary_port(), username, password)
                 .await?
                 .batch_execute("TABLE orders")
                 .await
@@ -166,6 +167,10 @@ impl LeaseHolder {
         let Err(error) = query.await else { return Some(true) };
         // The SQLSTATE classes for failed authorization and for violated access rules.
         matches!(error.code()?.code().get(..2)?, "28" | "42").then_some(false)
+    }
+
+    fn primary_port(&self) -> u16 {
+        self.shared.primary_port.load(Ordering::Relaxed)
     }
 
     fn lease_request(&self, method: Method, held: &Held) -> Asked {

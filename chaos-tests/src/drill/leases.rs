@@ -1,5 +1,6 @@
-//! Kills the leader, PostgreSQL or both while clients obtain, renew and revoke database credentials. Every
-//! credential must work until its lease expires, and afterward the database's users must match the leases.
+//! Kills the leader, and kills PostgreSQL or switches it over to its standby, while clients obtain, renew and revoke
+//! database credentials. Every credential must work until its lease expires, and afterward the database's users must
+//! match the leases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use crate::process::cluster::{ACCOUNT, Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
 use crate::process::poll::poll_until;
 use crate::process::postgres::Postgres;
+use crate::process::postgres_pair::PostgresPair;
 use crate::rng::Rng;
 
 const HOLDERS: usize = 8;
@@ -29,15 +31,27 @@ const HOLDERS: usize = 8;
 const LEASES_PER_TRIAL: u64 = 20;
 /// Two sweeps, or the longest backoff and one sweep.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(130);
-/// The name of each fault, and whether it kills the leader and the database.
-const FAULTS: [(&str, bool, bool); 3] =
-    [("leader killed", true, false), ("database killed", false, true), ("both killed", true, true)];
+/// The name of each fault, whether it kills the leader, and what it does to the database.
+const FAULTS: [(&str, bool, Option<DatabaseFault>); 5] = [
+    ("leader killed", true, None),
+    ("database switched over", false, Some(DatabaseFault::Switchover)),
+    ("both killed", true, Some(DatabaseFault::Crash)),
+    ("database killed", false, Some(DatabaseFault::Crash)),
+    ("database switched over and leader killed", true, Some(DatabaseFault::Switchover)),
+];
+
+#[derive(Clone, Copy)]
+enum DatabaseFault {
+    Crash,
+    /// While it lasts, the issuer's address leads to the former primary, which is now a standby.
+    Switchover,
+}
 
 pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut database = Postgres::create().await?;
+    let mut database = PostgresPair::create().await?;
     let api_settings = "outbound_networks = [\"127.0.0.0/8\"]\n";
     let mut cluster =
         Cluster::create(options.adapt(ClusterConfig { api_settings, ..ClusterConfig::default() }))
@@ -50,7 +64,7 @@ pub(super) async fn run(
             .map(|voter| cluster.client(voter))
             .collect::<Result<_, _>>()?,
         identity: Arc::clone(&cluster.admin),
-        database_port: database.port,
+        primary_port: Arc::clone(&database.primary_port),
         issued: 0.into(),
         stop: false.into(),
     });
@@ -60,14 +74,16 @@ pub(super) async fn run(
         .collect();
 
     wait_for_leases(&shared).await?;
-    for (fault, kills_leader, kills_database) in
+    for (fault, kills_leader, database_fault) in
         FAULTS.into_iter().cycle().take(options.trials as usize)
     {
         cluster.log_in().await?;
         let leader = cluster.wait_leader(None).await?;
         sleep(Duration::from_millis(rng.below(500))).await;
-        if kills_database {
-            database.crash().await?;
+        match database_fault {
+            Some(DatabaseFault::Crash) => database.primary.crash().await?,
+            Some(DatabaseFault::Switchover) => database.switch_over().await?,
+            None => {}
         }
         if kills_leader {
             cluster.nodes[leader].kill().await?;
@@ -76,8 +92,10 @@ pub(super) async fn run(
         if kills_leader {
             cluster.nodes[leader].start()?;
         }
-        if kills_database {
-            database.start().await?;
+        match database_fault {
+            Some(DatabaseFault::Crash) => database.primary.start().await?,
+            Some(DatabaseFault::Switchover) => database.move_address(),
+            None => {}
         }
         cluster.wait_healthy_under_load().await?;
         wait_for_leases(&shared).await?;
@@ -87,7 +105,9 @@ pub(super) async fn run(
     shared.stop.store(true, Ordering::Relaxed);
     let holders = holders.join_all().await;
 
-    match poll_until(SETTLE_TIMEOUT, async || matching_users(&cluster, &database).await).await {
+    match poll_until(SETTLE_TIMEOUT, async || matching_users(&cluster, &database.primary).await)
+        .await
+    {
         Ok(count) => {
             report.leases.extend([("users that match the remaining leases", count as u64)]);
         }
@@ -104,13 +124,13 @@ pub(super) async fn run(
     }
     verify(&mut cluster, &History::default(), report).await?;
     finish(cluster, options, report);
-    database.crash().await
+    database.stop().await
 }
 
-async fn set_up(cluster: &Cluster, database: &Postgres) -> Result<(), HarnessError> {
+async fn set_up(cluster: &Cluster, database: &PostgresPair) -> Result<(), HarnessError> {
     let roles = "CREATE USER issuer CREATEROLE PASSWORD 'drill' IN ROLE pg_signal_backend;
         CREATE ROLE app ADMIN issuer; CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
-    database.superuser().await?.batch_execute(roles).await?;
+    database.primary.superuser().await?.batch_execute(roles).await?;
     let issuer = "- !policy
   id: conjur/issuers/db
   annotations: {issuer/type: postgresql, issuer/roles: app}

@@ -22,5 +22,6 @@ pub mod network;
 pub mod node;
 pub(crate) mod poll;
 pub(crate) mod postgres;
+pub(crate) mod postgres_pair;
 mod setup;
 pub(crate) mod wan;

@@ -1,7 +1,9 @@
-//! A PostgreSQL server that drills crash and restart.
+//! A PostgreSQL server that drills crash, restart and promote.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -32,17 +34,56 @@ impl From<tokio_postgres::Error> for HarnessError {
 }
 
 impl Postgres {
-    pub(crate) async fn create() -> Result<Self, HarnessError> {
+    /// Two stopped servers with the same data. Whichever is started as a standby replicates the other.
+    pub(super) fn create_replicas() -> Result<[Self; 2], HarnessError> {
+        let (first, second) = (Self::without_data()?, Self::without_data()?);
+        run_command(&[vec!["setpriv".to_owned()], first.commands.initialize()].concat())?;
+        run_command(&[PathBuf::from("cp"), PathBuf::from("-a"), first.data(), second.data()])?;
+        for (server, other) in [(&first, &second), (&second, &first)] {
+            let (host, port) = (other.directory.path().display(), other.port);
+            let settings = format!(
+                "primary_conninfo = 'host={host} port={port} user={SUPERUSER}'\n\
+                 wal_keep_size = 64MB\nwal_retrieve_retry_interval = 100ms\n"
+            );
+            fs::write(server.data().join("postgresql.auto.conf"), settings)?;
+        }
+        Ok([first, second])
+    }
+
+    fn without_data() -> Result<Self, HarnessError> {
         let directory = tempfile::tempdir()?;
         let commands = Commands::new(conclave_toolbox::installed(PROGRAMS)?, directory.path())?;
-        run_command(&[vec!["setpriv".to_owned()], commands.initialize()].concat())?;
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let port = socket.local_addr()?.port();
-        let mut server = Self { port, process: None, commands, directory, _reservation: socket };
-        server.start().await?;
-        Ok(server)
+        Ok(Self { port, process: None, commands, directory, _reservation: socket })
+    }
+
+    fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    pub(super) async fn start_as_standby(&mut self) -> Result<(), HarnessError> {
+        fs::write(self.data().join("standby.signal"), "")?;
+        self.start().await
+    }
+
+    /// Waits until a standby streams this server's log.
+    pub(super) async fn wait_for_standby(&self) -> Result<(), HarnessError> {
+        let query = "SELECT EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')";
+        poll_until(START_TIMEOUT, async || self.ensure(query).await).await
+    }
+
+    /// Makes this standby a primary, once it has replayed all that it has received.
+    pub(super) async fn promote(&self) -> Result<(), HarnessError> {
+        self.ensure("SELECT pg_promote()").await
+    }
+
+    /// Fails unless the query returns true.
+    async fn ensure(&self, query: &str) -> Result<(), HarnessError> {
+        let is_true: bool = self.superuser().await?.query_one(query, &[]).await?.try_get(0)?;
+        is_true.then_some(()).ok_or_else(|| HarnessError(format!("{query} returned false")))
     }
 
     pub(crate) async fn start(&mut self) -> Result<(), HarnessError> {
@@ -55,9 +96,18 @@ impl Postgres {
 
     /// Aborts all of the server's processes, so the next start performs crash recovery.
     pub(crate) async fn crash(&mut self) -> Result<(), HarnessError> {
+        self.stop(Signal::QUIT).await
+    }
+
+    /// Ends all sessions, and exits cleanly.
+    pub(super) async fn shut_down(&mut self) -> Result<(), HarnessError> {
+        self.stop(Signal::INT).await
+    }
+
+    async fn stop(&mut self, signal: Signal) -> Result<(), HarnessError> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
         if let Some(pid) = process.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            kill_process(pid, Signal::QUIT).map_err(std::io::Error::from)?;
+            kill_process(pid, signal).map_err(std::io::Error::from)?;
         }
         process.wait().await?;
         Ok(())
