@@ -1,12 +1,13 @@
 //! A real OpenLDAP server from the distribution's package, with users and groups.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use conclave_toolbox::{program, slapd_preamble};
-use ldap3::LdapConnAsync;
+use ldap3::{LdapConnAsync, Mod};
 use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
@@ -117,6 +118,11 @@ fn append_groups_ldif(text: &mut String) {
     }
 }
 
+/// The attributes of a new entry, each with one value.
+pub(crate) fn attribute_sets(pairs: &[(&str, &str)]) -> Vec<(String, HashSet<String>)> {
+    pairs.iter().map(|&(name, value)| (name.to_owned(), [value.to_owned()].into())).collect()
+}
+
 fn base64(text: &str) -> String {
     use base64::Engine;
     base64::engine::general_purpose::STANDARD.encode(text)
@@ -140,7 +146,7 @@ impl Slapd {
         fs::write(at.join("key.pem"), key.serialize_pem()).unwrap();
         fs::create_dir(at.join("data")).unwrap();
         let config = format!(
-            "{preamble}\
+            "{preamble}moduleload ppolicy\n\
              attributetype ( 1.3.6.1.4.1.24552.500.1.1.1.13 NAME 'sshPublicKey' EQUALITY octetStringMatch \
              SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
              pidfile {}\n\
@@ -151,7 +157,8 @@ impl Slapd {
              directory {}\nmaxsize 67108864\nindex objectClass,uid eq\n\
              limits dn.exact=\"cn=searcher,dc=example,dc=org\" size.soft=100 size.hard=100 size.prtotal=unlimited\n\
              access to attrs=userPassword by anonymous auth by * none\n\
-             access to * by dn.exact=\"cn=searcher,dc=example,dc=org\" read by anonymous auth by * none\n",
+             access to * by dn.exact=\"cn=searcher,dc=example,dc=org\" read by anonymous auth by * none\n\
+             overlay ppolicy\n",
             path("slapd.pid"),
             path("ca.pem"),
             path("cert.pem"),
@@ -245,6 +252,27 @@ impl Slapd {
         let bound = ldap.simple_bind("cn=root,dc=example,dc=org", "root-4711").await.unwrap();
         bound.success().unwrap();
         ldap
+    }
+
+    /// Marks the password of an entry as reset by an administrator, under a policy that requires a change.
+    pub(crate) async fn mark_password_reset(&self, dn: &str) {
+        let mut root = self.connect_as_root().await;
+        let policy = "cn=passwords,dc=example,dc=org";
+        let mut attributes = attribute_sets(&[
+            ("cn", "passwords"),
+            ("pwdAttribute", "userPassword"),
+            ("pwdMustChange", "TRUE"),
+        ]);
+        attributes.push((
+            "objectClass".to_owned(),
+            ["organizationalRole".to_owned(), "pwdPolicy".to_owned()].into(),
+        ));
+        root.add(policy, attributes).await.unwrap().success().unwrap();
+        let changes = vec![
+            Mod::Replace("pwdPolicySubentry", HashSet::from([policy])),
+            Mod::Replace("pwdReset", HashSet::from(["TRUE"])),
+        ];
+        root.modify(dn, changes).await.unwrap().success().unwrap();
     }
 
     pub(crate) fn start_tls_url(&self) -> String {

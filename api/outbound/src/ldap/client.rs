@@ -11,7 +11,7 @@ pub use crate::ldap::connection::{
 use conclave_domain::digest::sha256;
 use ldap3::adapters::PagedResults;
 use ldap3::{
-    DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult, ldap_escape,
+    DerefAliases, Ldap, LdapError, LdapResult, Scope, SearchEntry, SearchOptions, ldap_escape,
     parse_filter,
 };
 use rustls::ClientConfig;
@@ -20,9 +20,9 @@ use zeroize::Zeroizing;
 
 use crate::client::OutboundClient;
 use crate::ldap::connection::{connect, with_deadline};
-use crate::ldap::dn::common_name;
+use crate::ldap::groups::find_groups;
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
-use crate::ldap::ranged_attributes;
+use crate::ldap::{password_policy, ranged_attributes};
 
 /// The placeholder for the login in a filter.
 pub(crate) const LOGIN_PLACEHOLDER: &str = "%s";
@@ -391,12 +391,15 @@ impl LdapClient {
                 (name, called, password)
             }
         };
-        let trying = |ldap| bind(ldap, &name, password);
-        let (code, session) = self.with_connection(&context, BoundAs::AnyUser, trying).await?;
-        let outcome = match code {
+        let trying = |ldap| bind_user(ldap, &name, password);
+        let (bound, session) = self.with_connection(&context, BoundAs::AnyUser, trying).await?;
+        let outcome = match bound.rc {
+            0 if password_policy::requires_change(&bound.ctrls) => QueryOutcome::Rejected(
+                "the password was reset (pwdReset); change it in the directory first".to_owned(),
+            ),
             0 => QueryOutcome::Authenticated(called),
             // Wrong password, entry gone, account locked or expired, or login not allowed.
-            19 | 32 | 34 | 48 | 49 | 50 | 53 => {
+            code @ (19 | 32 | 34 | 48 | 49 | 50 | 53) => {
                 QueryOutcome::Rejected(format!("the directory rejected the password ({code})"))
             }
             code => {
@@ -465,7 +468,7 @@ impl LdapClient {
     /// Logs in the search user; the outer error is that of the connection.
     async fn bind_search_user(&self, ldap: &Ldap) -> Result<Result<(), DirectoryError>, LdapError> {
         let Some((name, password)) = &self.search_user else { return Ok(Ok(())) };
-        Ok(match bind(ldap.clone(), name, password).await? {
+        Ok(match ldap.clone().simple_bind(name, password).await?.rc {
             0 => Ok(()),
             code => Err(DirectoryError::new(format!(
                 "the search user cannot log in ({code}); check the bind DN and password"
@@ -576,33 +579,9 @@ fn single_value(entry: &SearchEntry, attribute: &str) -> Result<String, String> 
     }
 }
 
-/// The common names of the groups below a DN that an entry is in, by its own DN or, as in RFC 2307,
-/// by its `uid`. The outer error is that of the connection.
-async fn find_groups(
-    mut ldap: Ldap,
-    base: &str,
-    entry: &str,
-    uid: Option<&str>,
-    timeout: Duration,
-) -> Result<Result<Vec<String>, DirectoryError>, LdapError> {
-    let entry = ldap_escape(entry);
-    let by_uid = uid.map_or_else(String::new, |uid| format!("(memberUid={})", ldap_escape(uid)));
-    let filter = format!("(|(member={entry})(uniqueMember={entry}){by_uid})");
-    let seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX).max(1);
-    let options = SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
-    let found = ldap.with_search_options(options).search(base, Scope::Subtree, &filter, ["1.1"]);
-    let SearchResult(entries, ended) = found.await?;
-    if ended.rc != 0 {
-        let reason = format!("the directory returned {} for the group search", ended.rc);
-        return Ok(Err(DirectoryError::new(reason)));
-    }
-    let entries = entries.into_iter().filter(|entry| !entry.is_ref() && !entry.is_intermediate());
-    Ok(Ok(entries.filter_map(|entry| common_name(&SearchEntry::construct(entry).dn)).collect()))
-}
-
-/// The result code of a login with name and password.
-async fn bind(mut ldap: Ldap, name: &str, password: &str) -> Result<u32, LdapError> {
-    Ok(ldap.simple_bind(name, password).await?.rc)
+/// Logs in as a user, and asks for the state of the password.
+async fn bind_user(mut ldap: Ldap, name: &str, password: &str) -> Result<LdapResult, LdapError> {
+    ldap.with_controls(vec![password_policy::request()]).simple_bind(name, password).await
 }
 
 /// The context of a query to one server.

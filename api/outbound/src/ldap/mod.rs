@@ -3,5 +3,7 @@
 pub mod client;
 pub mod connection;
 pub mod dn;
+mod groups;
+mod password_policy;
 pub mod pool;
 mod ranged_attributes;

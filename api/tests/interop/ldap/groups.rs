@@ -1,25 +1,17 @@
 //! Groups of a directory, which a login with `authn-ldap` puts into the access token.
 
-use std::collections::HashSet;
-
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::LdapFixture;
 use crate::harness::token_header;
-use crate::slapd::SEARCHER_PASSWORD;
+use crate::slapd::{SEARCHER_PASSWORD, attribute_sets};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
     let fixture = LdapFixture::new().await;
     let base = "ou=teams,dc=example,dc=org";
     let mut root = fixture.slapd.connect_as_root().await;
-    let added = |attributes: Vec<(&str, &str)>| {
-        attributes
-            .into_iter()
-            .map(|(name, value)| (name.to_owned(), [value.to_owned()].into()))
-            .collect()
-    };
     for (dn, attributes) in [
         (base.to_owned(), vec![("objectClass", "organizationalUnit"), ("ou", "teams")]),
         (
@@ -40,8 +32,7 @@ async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
             ],
         ),
     ] {
-        let attributes: Vec<(String, HashSet<String>)> = added(attributes);
-        root.add(&dn, attributes).await.unwrap().success().unwrap();
+        root.add(&dn, attribute_sets(&attributes)).await.unwrap().success().unwrap();
     }
     let uri = fixture.slapd.start_tls_url();
     fixture
@@ -70,4 +61,14 @@ async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
         assert_eq!(who("alice", password).await, (json!([eng, ops]), StatusCode::OK));
     }
     assert_eq!(who("bob", "bob-Secret1!").await, (Value::Null, StatusCode::NOT_FOUND));
+
+    // The directory returns at most 100 entries at a time, and `ops` is now the last of 122 groups.
+    root.delete(&format!("cn=ops,{base}")).await.unwrap().success().unwrap();
+    for name in (0..120).map(|number| format!("team{number}")).chain(["ops".to_owned()]) {
+        let member = "cn=alice,ou=people,dc=example,dc=org";
+        let attributes =
+            attribute_sets(&[("objectClass", "groupOfNames"), ("cn", &name), ("member", member)]);
+        root.add(&format!("cn={name},{base}"), attributes).await.unwrap().success().unwrap();
+    }
+    assert_eq!(who("alice", "alice-Secret1!").await, (json!([eng, ops]), StatusCode::OK));
 }

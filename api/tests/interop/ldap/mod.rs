@@ -177,6 +177,10 @@ async fn directory_users_log_in_and_authenticate() {
         .await;
     assert_eq!(fixture.login("corp", "many1999", "many-Secret1!").await.status, StatusCode::OK);
     fixture.slapd.assert_entry_counts(NUMBERED_USERS, GROUP_COUNT);
+    // A password that was reset is refused, and the next user of the pooled connection is not affected.
+    fixture.slapd.mark_password_reset("cn=many 1999,ou=people,dc=example,dc=org").await;
+    let reply = fixture.login("corp", "many1999", "many-Secret1!").await;
+    fixture.server.assert_refused("a reset password", &reply, 401, "pwdReset");
     // On a follower without a leader.
     fixture.server.become_follower_without_leader();
     assert_eq!(fixture.login("corp", "alice", "alice-Secret1!").await.status, StatusCode::OK);

@@ -1,0 +1,65 @@
+//! The search for the groups of a user.
+
+use std::time::Duration;
+
+use ldap3::adapters::PagedResults;
+use ldap3::{DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions, ldap_escape};
+
+use crate::ldap::connection::DirectoryError;
+use crate::ldap::dn::common_name;
+
+/// Bounds the memory of a search whose pages never end.
+const ENTRIES_MAX: usize = 200_000;
+
+const SIZE_LIMIT_EXCEEDED: u32 = 4;
+const ADMIN_LIMIT_EXCEEDED: u32 = 11;
+
+/// The common names of the groups below a DN that an entry is in, by its own DN or, as in RFC 2307,
+/// by its `uid`. The outer error is that of the connection.
+pub(super) async fn find_groups(
+    mut ldap: Ldap,
+    base: &str,
+    entry: &str,
+    uid: Option<&str>,
+    timeout: Duration,
+) -> Result<Result<Vec<String>, DirectoryError>, LdapError> {
+    let entry = ldap_escape(entry);
+    let by_uid = uid.map_or_else(String::new, |uid| format!("(memberUid={})", ldap_escape(uid)));
+    let filter = format!("(|(member={entry})(uniqueMember={entry}){by_uid})");
+    let seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX).max(1);
+    let options = || SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
+    // A directory can forbid paging, or pages above some size, so only a truncated search is paged (RFC 2696).
+    let found =
+        ldap.with_search_options(options()).search(base, Scope::Subtree, &filter, ["1.1"]).await?;
+    let (mut entries, mut code) = (found.0, found.1.rc);
+    if code == SIZE_LIMIT_EXCEEDED && !entries.is_empty() {
+        let pages = PagedResults::new(i32::try_from(entries.len()).unwrap_or(i32::MAX));
+        let mut search = ldap
+            .with_search_options(options())
+            .streaming_search_with(pages, base, Scope::Subtree, &filter, vec!["1.1".to_owned()])
+            .await?;
+        entries.clear();
+        while let Some(entry) = search.next().await? {
+            if entries.len() >= ENTRIES_MAX {
+                let reason = format!("the directory returned more than {ENTRIES_MAX} groups");
+                return Ok(Err(DirectoryError::new(reason)));
+            }
+            entries.push(entry);
+        }
+        code = search.finish().await.rc;
+    }
+    let entries = entries.into_iter().filter(|entry| !entry.is_ref() && !entry.is_intermediate());
+    Ok(match code {
+        0 => {
+            Ok(entries.filter_map(|entry| common_name(&SearchEntry::construct(entry).dn)).collect())
+        }
+        SIZE_LIMIT_EXCEEDED | ADMIN_LIMIT_EXCEEDED => Err(DirectoryError::new(format!(
+            "the directory returned {code} for the group search, which exceeds its limits: raise \
+             the paged search limit of the bind user (size.prtotal in OpenLDAP), or narrow \
+             group_base_dn"
+        ))),
+        code => {
+            Err(DirectoryError::new(format!("the directory returned {code} for the group search")))
+        }
+    })
+}
