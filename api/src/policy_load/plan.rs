@@ -152,6 +152,7 @@ fn review_certificates(
 ) -> Result<Vec<String>, PlanError> {
     let has_cas = before.service_cas().cas_in(account).any(|(ca, _)| !ca.is_reserved());
     let (mut annotated, mut affects_cas) = (BTreeSet::new(), false);
+    let mut signing = BTreeSet::new();
     for change in changes {
         if let Event::AnnotationSet { resource, name, .. }
         | Event::AnnotationRemoved { resource, name } = change
@@ -159,13 +160,17 @@ fn review_certificates(
             annotated.extend(review::is_reviewed(name).then_some(resource));
         } else if let Event::ResourceAdded { resource, .. } = change {
             affects_cas |= CaId::of_webservice(resource).is_some();
+        } else if let Event::PermissionAdded { key, .. } = change {
+            if key.privilege == "sign" {
+                signing.extend(CaId::of_webservice(&key.resource).filter(|ca| !ca.is_reserved()));
+            }
         } else {
             // Removing a role also removes what it owns.
             affects_cas |= has_cas
                 && matches!(change, Event::ResourceRemoved { .. } | Event::RoleRemoved { .. });
         }
     }
-    if annotated.is_empty() && !affects_cas {
+    if annotated.is_empty() && signing.is_empty() && !affects_cas {
         return Ok(Vec::new());
     }
     let after = after()?;
@@ -179,7 +184,9 @@ fn review_certificates(
             return Err(PolicyError::Invalid { object, location: None }.into());
         }
     }
-    Ok(review::warnings(before, &after, account))
+    let mut warnings = review::warnings(before, &after, account);
+    warnings.extend(signing.iter().filter_map(|ca| review::sign_permit_warning(&after, ca)));
+    Ok(warnings)
 }
 
 /// Refuses changes that nest groups too deeply. Nesting that already exists is never refused.

@@ -6,7 +6,7 @@ use conclave_api_core::pki::rules::{self, Refusal};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::certificates::Certificate;
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType, conjur_names};
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType, TTL_MAX, conjur_names};
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::duration;
 use conclave_domain::id::ResourceKind;
@@ -100,6 +100,13 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let issued = call.certificate_issuer().await?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     call.warn_if_capped(wanted_end, &issued.certificate);
+    if settings.max_ttl.is_none() && issued.certificate.not_after > call.now.after(TTL_MAX) {
+        call.warn(format!(
+            "the certificate is valid for more than {}, which some clients reject; request a \
+             shorter TTL, and set ca/max_ttl on the CA",
+            duration::describe(TTL_MAX)
+        ));
+    }
     let certificate = issued.certificate.to_pem();
     let wants_pem = call.headers.get_all(ACCEPT).iter().any(|value| {
         value.to_str().is_ok_and(|text| text.split(',').any(|one| one.trim().starts_with(PEM)))

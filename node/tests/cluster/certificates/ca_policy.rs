@@ -7,7 +7,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::company::{Company, permit};
 use super::internal_ca::{InternalCa, NAME};
-use super::pki::{Chain, Rejected, Verifier};
+use super::pki::{Chain, Csr, Rejected, Verifier};
 use super::vault::login;
 use crate::fixture::{ACCOUNT, Client, DevCluster, LOOPBACK_NAMES, Machine, Response, wait_for};
 
@@ -122,6 +122,28 @@ async fn ca_with_its_own_root_is_not_trusted_by_clients_of_other_cas() {
         bundle.text().contains(&base64(&root)) && !bundle.text().contains(&base64(&shared_root)),
         "{bundle:?}"
     );
+
+    assert_unlimited_signing_causes_warnings(&ca, "team").await;
+}
+
+/// The CA `name` has no `ca/max_ttl`, unlike the CA `internal`.
+async fn assert_unlimited_signing_causes_warnings(ca: &InternalCa, name: &str) {
+    for (target, is_unlimited) in [("internal", false), (name, true)] {
+        let policy = format!(
+            "- !permit {{role: !host auditor, privileges: [sign], resource: !webservice conjur/{target}/ca}}"
+        );
+        let loaded = load(&ca.admin, &policy).await.assert_status(StatusCode::CREATED).json();
+        assert_eq!(loaded["warnings"].to_string().contains("ca/max_ttl"), is_unlimited, "{loaded}");
+    }
+    let host = ca.login("host/auditor").await;
+    let csr = Csr::new(&[]).pem();
+    for (ttl, is_long) in [("P30D", false), ("P3Y", true)] {
+        let request = host.post(&format!("/ca/{ACCOUNT}/{name}/sign"));
+        let response = request.form(&[("csr", &csr), ("ttl", ttl)]).send().await;
+        let mut warnings = response.headers.get_all("warning").iter();
+        let warns = warnings.any(|text| text.to_str().unwrap().contains("ca/max_ttl"));
+        assert_eq!((response.status, warns), (StatusCode::CREATED, is_long), "{response:?}");
+    }
 }
 
 #[tokio::test]

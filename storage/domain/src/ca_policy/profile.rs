@@ -23,7 +23,7 @@ const TTL: Duration = Duration::from_hours(24 * 90);
 /// Validity of certificates for workloads.
 const WORKLOAD_TTL: Duration = Duration::from_hours(1);
 /// Longest validity if a CA or profile does not set it: what Apple's clients accept at most.
-const TTL_MAX: Duration = Duration::from_hours(24 * 825);
+pub const TTL_MAX: Duration = Duration::from_hours(24 * 825);
 /// The default of `ca/keep`.
 pub const KEPT: Duration = Duration::from_hours(24 * 30);
 /// How often bundles should be fetched, unless a CA says otherwise.

@@ -223,6 +223,18 @@ pub fn warnings(before: &State, after: &State, account: &AccountName) -> Vec<Str
     warnings
 }
 
+/// The warning for a new permit of `sign` on a CA itself. Conjur's sign route has no profile that limits the TTL.
+pub fn sign_permit_warning(state: &State, ca: &CaId) -> Option<String> {
+    CaSettings::read(state, ca)?.ok()?.max_ttl.is_none().then(|| {
+        format!(
+            "The CA '{}' has no maximum TTL, so a host with the sign privilege on it can obtain a certificate for \
+             the last segment of its own ID that is valid until the CA expires. Annotate the CA with ca/max_ttl, \
+             and restrict its names with ca/names.",
+            ca.name
+        )
+    })
+}
+
 fn renews_too_early(state: &State, policy: &ResourceId) -> bool {
     let duration = |name| Annotations::of(state, policy).duration(name).ok().flatten();
     let ttl = duration("certificate/life").or_else(|| duration("certificate/ttl"));
