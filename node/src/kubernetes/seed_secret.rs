@@ -44,8 +44,8 @@ struct SecretDocument {
 impl SeedSecret {
     pub(crate) fn in_pod(name: &str) -> Result<Self, Failure> {
         let url = KubernetesEnvironment::read().api_url.ok_or_else(|| {
-            let text = "KUBERNETES_SERVICE_HOST or KUBERNETES_SERVICE_PORT is not set; run this command \
-                        in a pod, or use `cluster seed` and `cluster join`";
+            let text = "KUBERNETES_SERVICE_HOST is not set; run this command in a pod, or \
+                        use `cluster seed` and `cluster join`";
             Failure::new(Exit::Configuration, text)
         })?;
         let namespace = read_account_file("namespace")?;

@@ -90,14 +90,15 @@ impl KubernetesEnvironment {
         let host = text_var("KUBERNETES_SERVICE_HOST");
         let port = text_var("KUBERNETES_SERVICE_PORT");
         Self {
-            api_url: host.zip(port).map(|(host, port)| kubernetes_url(&host, &port)),
+            api_url: host.map(|host| kubernetes_url(&host, port.as_deref())),
             exec_timeout: text_var(EXEC_TIMEOUT),
         }
     }
 }
 
 /// The URL of the Kubernetes API.
-fn kubernetes_url(host: &str, port: &str) -> String {
+fn kubernetes_url(host: &str, port: Option<&str>) -> String {
+    let port = port.unwrap_or("443");
     let is_v6 = host.parse::<std::net::Ipv6Addr>().is_ok();
     if is_v6 { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") }
 }
@@ -157,9 +158,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kubernetes_url_brackets_ipv6_addresses() {
-        assert_eq!(kubernetes_url("10.96.0.1", "443"), "https://10.96.0.1:443");
-        assert_eq!(kubernetes_url("fd00::1", "6443"), "https://[fd00::1]:6443");
-        assert_eq!(kubernetes_url("api.example", "443"), "https://api.example:443");
+    fn kubernetes_url_brackets_ipv6_addresses_and_defaults_to_port_443() {
+        assert_eq!(kubernetes_url("10.96.0.1", Some("443")), "https://10.96.0.1:443");
+        assert_eq!(kubernetes_url("fd00::1", Some("6443")), "https://[fd00::1]:6443");
+        assert_eq!(kubernetes_url("api.example", None), "https://api.example:443");
     }
 }
