@@ -561,9 +561,10 @@ impl ClusterIssuer<'_> {
     fn leaf(
         &self,
         key: CertificateKey,
-        requirements: LeafRequirements,
+        mut requirements: LeafRequirements,
         nodes: Vec<String>,
     ) -> Result<NewCertificate, CertificateError> {
+        plan::prefer_dns_name(&key.name, &nodes, &mut requirements.names);
         let (signer, authority, life) = self.leaf_signer()?;
         let issued = self.sign_leaf(&authority, requirements.role, &requirements.names, life)?;
         Ok(NewCertificate {
@@ -757,6 +758,23 @@ mod tests {
             (certificate.key.generation, certificate.nodes.as_slice()),
             (2, &["f1".to_owned(), "f2".to_owned()][..])
         );
+    }
+
+    #[test]
+    fn common_name_of_a_follower_is_its_group_or_else_its_dns_name() {
+        let cluster = TestCluster::new();
+        for (group, names, expected) in [
+            ("f1", &["10.0.0.1", "*.example.com", "f1.example.com"][..], "f1.example.com"),
+            ("f1", &["10.0.0.1"][..], "f1"),
+            ("readers", &["f1.example.com"][..], "readers"),
+        ] {
+            let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
+            let new =
+                cluster.issuer(NOW).follower_certificate("f1", group, &names).unwrap().unwrap();
+            let chain = parse_chain(&new.issued.certificate_pem).unwrap();
+            assert_eq!(chain[0].subject.common_name().as_deref(), Some(expected));
+            cluster.assert_valid(&new.issued.certificate_pem, &[group], NOW);
+        }
     }
 
     /// An external root that signs requests.

@@ -395,6 +395,19 @@ pub fn leaf_requirements(
     }
 }
 
+/// A follower without a group has a certificate that is named after the node, which is rarely a name that clients use.
+/// Moves its first fully qualified DNS name to the front, where it becomes the common name.
+pub(super) fn prefer_dns_name(certificate: &str, nodes: &[String], names: &mut [String]) {
+    let group = certificate.strip_prefix(FOLLOWER_PREFIX);
+    let is_ungrouped = nodes.iter().any(|node| Some(node.as_str()) == group);
+    let is_qualified = |name: &String| {
+        name.contains('.') && !name.starts_with('*') && name.parse::<IpAddr>().is_err()
+    };
+    if is_ungrouped && let Some(position) = names.iter().position(is_qualified) {
+        names[..=position].rotate_right(1);
+    }
+}
+
 /// The certificate of a member: for a follower the one that lists it, if any, else the cluster
 /// certificate.
 pub fn presented_by<'a>(
