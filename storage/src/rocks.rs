@@ -55,7 +55,9 @@ const BACKLOG_CHECK_BYTES: u64 = 1 << 20;
 /// key), since many tables only grow at their end. Compactions give each table files of its own, so that the rows
 /// of such tables move down the levels without being rewritten.
 /// `track_and_verify_wals` records the length and end of each write-ahead log in the next one, so that a
-/// missing or truncated log file counts as damage and later writes are not applied over the gap.
+/// missing or truncated log file counts as damage and later writes are not applied over the gap. RocksDB
+/// marks it as experimental, but the stable `track_and_verify_wals_in_manifest` covers only logs that were synced and
+/// closed. The tests in `wal_gaps.rs` check this behavior for each new version of RocksDB.
 const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=true;\
     memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1;\
     sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
