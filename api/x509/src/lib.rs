@@ -22,6 +22,7 @@ mod policies;
 mod private_key;
 mod public_key;
 mod revocation;
+pub mod server_verifier;
 mod signature;
 mod tls;
 mod trust_store;

@@ -89,6 +89,7 @@ fn explain_certificate(error: &CertificateError, ca_option: Option<&str>) -> Str
         CertificateError::NotValidYetContext { .. } => {
             "is not valid yet; check this machine's clock".to_owned()
         }
+        CertificateError::Other(reason) => format!("is invalid: {reason}"),
         other => format!("is invalid: {other}"),
     };
     format!("the server's certificate {problem}")

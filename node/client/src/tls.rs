@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_x509::{Certificate, file, rustls_chain};
+use conclave_x509::server_verifier::{self, NameCheck};
+use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -47,18 +49,21 @@ pub(crate) fn config(trusted: &TrustedRoots) -> Result<ClientConfig, Failure> {
         )
     };
     let mut roots = rustls::RootCertStore::empty();
+    let mut configured = Vec::new();
     let mut add = |bytes: &[u8]| -> Result<(), Failure> {
         for certificate in
             rustls_chain(&file::certificates(bytes).map_err(|error| unusable(&error))?)
         {
-            roots.add(certificate).map_err(|error| unusable(&error))?;
+            roots.add(certificate.clone()).map_err(|error| unusable(&error))?;
+            configured.push(certificate);
         }
         Ok(())
     };
     match trusted {
         TrustedRoots::System => {
             let found = rustls_native_certs::load_native_certs();
-            roots.add_parsable_certificates(found.certs);
+            roots.add_parsable_certificates(found.certs.iter().cloned());
+            configured = found.certs;
             if let (true, Some(error)) = (roots.is_empty(), found.errors.first()) {
                 return Err(unusable(error));
             }
@@ -72,7 +77,66 @@ pub(crate) fn config(trusted: &TrustedRoots) -> Result<ClientConfig, Failure> {
     if roots.is_empty() {
         return Err(unusable(&"it contains no certificate"));
     }
-    Ok(builder()?.with_root_certificates(roots).with_no_client_auth())
+    let chains =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(default_provider()));
+    let chains = chains.build().map_err(|error| unusable(&error))?;
+    let verifier = Arc::new(ConfiguredOrIssued { configured, chains });
+    Ok(builder()?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+/// Accepts a certificate that is itself configured, as nodes do. webpki rejects those with `CA:TRUE`, but still
+/// verifies chains, because the certificates of nodes are checked against it when they are issued.
+#[derive(Debug)]
+struct ConfiguredOrIssued {
+    configured: Vec<CertificateDer<'static>>,
+    chains: Arc<dyn ServerCertVerifier>,
+}
+
+impl ConfiguredOrIssued {
+    fn verifier_for(&self, leaf: &[u8]) -> Arc<dyn ServerCertVerifier> {
+        let configured = self.configured.iter().find(|one| one[..] == *leaf);
+        match configured.and_then(|der| Certificate::from_der(der).ok()) {
+            Some(own) => {
+                server_verifier::verifier(Arc::new(TrustStore::new(&[own])), NameCheck::Strict)
+            }
+            None => Arc::clone(&self.chains),
+        }
+    }
+}
+
+impl ServerCertVerifier for ConfiguredOrIssued {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.verifier_for(leaf).verify_server_cert(leaf, chain, host, ocsp_response, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier_for(leaf).verify_tls12_signature(message, leaf, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier_for(leaf).verify_tls13_signature(message, leaf, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chains.supported_verify_schemes()
+    }
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Failure> {

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::{Arc, mpsc};
 
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use tokio::net::{TcpListener, TcpStream};
@@ -94,29 +95,63 @@ async fn run_does_not_continue_without_the_listing_of_an_overriding_folder() {
     }
 }
 
+#[tokio::test]
+async fn configured_server_certificate_must_be_current_and_name_the_host() {
+    let mut expired = self_signed_for("127.0.0.1");
+    expired.not_after = date_time_ymd(2020, 1, 1);
+    for (certificate, code, requests) in [
+        (self_signed_for("127.0.0.1"), 6, 1),
+        (self_signed_for("other.example"), 8, 0),
+        (expired, 8, 0),
+    ] {
+        let (output, keys) = against_mock_with(&certificate, "whoami", &[NOT_FOUND]).await;
+        output.assert_exit_code(code);
+        assert_eq!(keys.len(), requests, "{}", output.stderr);
+    }
+}
+
+/// A certificate with `CA:TRUE`, as `openssl req -x509` creates it.
+fn self_signed_for(host: &str) -> CertificateParams {
+    let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
+}
+
 /// Runs a command against a server with fixed responses, and returns the idempotency key of each request.
 async fn against_mock(line: &str, responses: &'static [&str]) -> (Output, Vec<Option<String>>) {
-    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    against_mock_with(&self_signed_for("127.0.0.1"), line, responses).await
+}
+
+async fn against_mock_with(
+    certificate: &CertificateParams,
+    line: &str,
+    responses: &'static [&str],
+) -> (Output, Vec<Option<String>>) {
+    let signing_key = KeyPair::generate().unwrap();
+    let certificate = certificate.self_signed(&signing_key).unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let home = tempfile::tempdir().unwrap();
     let mut command = conclave(home.path());
     command.args(line.split(' ')).env("CONJUR_ACCOUNT", ACCOUNT).env("CONJUR_AUTHN_TOKEN", "{}");
     command.env("CONJUR_APPLIANCE_URL", listener.local_addr().unwrap().to_string());
-    command.env("CONJUR_SSL_CERTIFICATE", identity.cert.pem());
+    command.env("CONJUR_SSL_CERTIFICATE", certificate.pem());
     let config = ServerConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth();
-    let config = Arc::new(
-        config.with_single_cert(vec![identity.cert.into()], identity.signing_key.into()).unwrap(),
-    );
+    let config =
+        Arc::new(config.with_single_cert(vec![certificate.into()], signing_key.into()).unwrap());
     let (sender, keys) = mpsc::channel();
     std::thread::spawn(move || {
         for (response, socket) in responses.iter().zip(listener.incoming()) {
             let connection = ServerConnection::new(config.clone()).unwrap();
             let mut stream = BufReader::new(StreamOwned::new(connection, socket.unwrap()));
-            let lines = stream.by_ref().lines().map(Result::unwrap);
+            let lines = stream.by_ref().lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            // The client has rejected the certificate.
+            if head.is_empty() {
+                return;
+            }
             let header = |prefix: &str| head.iter().find_map(|line| line.strip_prefix(prefix));
             let length = header("content-length: ").map_or(0, |length| length.parse().unwrap());
             stream.read_exact(&mut vec![0; length]).unwrap();

@@ -8,7 +8,6 @@
 
 pub mod proxy;
 pub mod server_call;
-pub mod server_verifier;
 pub mod system_roots;
 pub mod target;
 
@@ -18,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_x509::server_verifier::{NameCheck, config_builder, describe};
 use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
@@ -35,7 +35,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
-use crate::client::server_verifier::{NameCheck, config_builder, describe};
 use crate::client::system_roots::system_roots;
 use crate::rehearsal;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};

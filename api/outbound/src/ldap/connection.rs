@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use conclave_x509::server_verifier::{certificate_error, describe};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, StdStream};
 use rustls::ClientConfig;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::client::server_verifier::{certificate_error, describe};
 use crate::client::{OutboundClient, OutboundError};
 
 /// Limit of servers for one directory.

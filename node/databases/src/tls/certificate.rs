@@ -1,7 +1,7 @@
 //! Explains why the certificate of a database was rejected.
 
-use conclave_outbound::client::server_verifier::path_error;
 use conclave_x509::PathError;
+use conclave_x509::server_verifier::path_error;
 use rustls::CertificateError;
 
 /// What is wrong with a certificate, and what to do. Contains no names: they are values of

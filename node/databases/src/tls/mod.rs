@@ -6,8 +6,8 @@ mod certificate;
 use std::io;
 use std::sync::Arc;
 
-use conclave_outbound::client::server_verifier::{NameCheck, certificate_error, config_builder};
 use conclave_outbound::client::system_roots::system_roots;
+use conclave_x509::server_verifier::{NameCheck, certificate_error, config_builder};
 use conclave_x509::{TrustStore, file};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;

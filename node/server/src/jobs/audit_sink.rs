@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_outbound::client::server_verifier::{NameCheck, config_builder, describe};
 use conclave_outbound::rehearsal;
+use conclave_x509::server_verifier::{NameCheck, config_builder, describe};
 use conclave_x509::{ReadError, TrustStore, file, rustls_chain};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,4 +1,4 @@
-//! Verifies the certificates of the servers that a node calls, with the validator of [`conclave_x509`].
+//! Verifies the certificates of the servers that Conclave calls, by adapting a [`TrustStore`] to rustls.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::{fmt, io};
 
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
-use conclave_x509::{Certificate, PathError, TrustStore};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, verify_server_name};
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -16,6 +16,10 @@ use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, OtherError,
     PeerMisbehaved, SignatureScheme,
 };
+
+use crate::certificate::Certificate;
+use crate::path::PathError;
+use crate::trust_store::TrustStore;
 
 /// How a server's certificate must name the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,17 +32,20 @@ pub enum NameCheck {
     Skip,
 }
 
+/// A verifier that trusts these certificates, as CAs or as the server's own.
+pub fn verifier(trusted: Arc<TrustStore>, names: NameCheck) -> Arc<dyn ServerCertVerifier> {
+    let algorithms = default_provider().signature_verification_algorithms;
+    Arc::new(ServerVerifier { trusted, names, algorithms })
+}
+
 /// Starts the configuration of a TLS client that trusts these certificates.
 pub fn config_builder(
     trusted: Arc<TrustStore>,
     names: NameCheck,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let verifier = ServerVerifier { trusted, names, algorithms };
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier(trusted, names)))
 }
 
 /// Why the certificate was rejected, if that is why a handshake has failed.
