@@ -10,6 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
+use conclave_outbound::client::Outage;
 use http::StatusCode;
 
 use super::jwt_verification::JwtError;
@@ -89,6 +90,19 @@ impl Denied {
     /// Denies with another response.
     pub(crate) fn with_refusal(refusal: ApiError, reason: impl Into<Cow<'static, str>>) -> Self {
         Self { refusal, reason: reason.into(), claimed_role: None }
+    }
+
+    /// Reports the outage of another server instead, if there is one. Clients then retry, and the login
+    /// does not count as failed.
+    pub(crate) fn or_outage(self, outage: Option<Outage>) -> Self {
+        let refusal = match outage {
+            None => return self,
+            Some(Outage::Busy) => ApiError::unavailable(
+                "the server that verifies this login is temporarily unavailable; try again later",
+            ),
+            Some(outage @ (Outage::Failed | Outage::TimedOut)) => ApiError::Empty(outage.status()),
+        };
+        Self { refusal, ..self }
     }
 
     /// Too many requests wait for a server already.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use conclave_api_core::error::ApiError;
 use conclave_domain::id::ResourceId;
-use conclave_outbound::client::{OutboundClient, Target, parse_ca_certs};
+use conclave_outbound::client::{Outage, OutboundClient, OutboundError, Target, parse_ca_certs};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ struct FetchBudget {
     started_at: VecDeque<Instant>,
     failures: u32,
     /// The last error, and until when it blocks further fetches.
-    last_failure: Option<(String, Instant)>,
+    last_failure: Option<(Failure, Instant)>,
 }
 
 impl KeyCache {
@@ -209,14 +209,20 @@ impl KeyCache {
             return Ok(cached);
         }
         match (slot.fetch(&self.outbound).await, known()) {
+            // What is missing may have been published since the last fetch.
+            (Err(FetchError::Failed(failure)), Some(cached))
+                if failure.outage.is_some() && !is_complete(&cached) =>
+            {
+                Err(failure.denied(code))
+            }
             (Ok(cached), _) | (Err(_), Some(cached)) => Ok(cached),
-            (Err(FetchError::Failed(reason)), None) => Err(Denied::new(format!("{code} {reason}"))),
+            (Err(FetchError::Failed(failure)), None) => Err(failure.denied(code)),
             (Err(FetchError::RateLimited), None) => Err(overloaded()),
         }
     }
 
     /// Fetches a source again, within the budget; `None` if its certificates are the same as
-    /// before or it cannot be fetched.
+    /// before or it cannot be used. An outage of the source is an error.
     pub(crate) async fn fetch_if_changed(
         &self,
         service: &ResourceId,
@@ -229,7 +235,12 @@ impl KeyCache {
         let known = slot.cached.load_full().filter(|cached| cached.fetched_at > before.fetched_at);
         let cached = match known {
             Some(cached) => Some(cached),
-            None => slot.fetch(&self.outbound).await.ok(),
+            None => match slot.fetch(&self.outbound).await {
+                Err(FetchError::Failed(failure)) if failure.outage.is_some() => {
+                    return Err(failure.denied("CONJ00011E"));
+                }
+                fetched => fetched.ok(),
+            },
         };
         Ok(cached.filter(|cached| cached.certificates() != before.certificates()))
     }
@@ -279,7 +290,7 @@ impl KeyCache {
         let _turn = slot.fetch_lock.lock().await;
         match slot.fetch(&self.outbound).await {
             Ok(_held) => Ok(()),
-            Err(FetchError::Failed(reason)) => Err(reason),
+            Err(FetchError::Failed(failure)) => Err(failure.reason),
             Err(FetchError::RateLimited) if slot.cached.load().is_some() => Ok(()),
             Err(FetchError::RateLimited) => {
                 Err("the keys were fetched too often; try again in a few minutes".to_owned())
@@ -315,10 +326,34 @@ fn overloaded() -> Denied {
     Denied::with_refusal(refusal, "CONJ00044E Too many requests are waiting for the issuer's keys")
 }
 
-/// Why a fetch failed.
+/// Why there is no new document.
 enum FetchError {
-    Failed(String),
+    Failed(Failure),
     RateLimited,
+}
+
+/// Why a fetch failed.
+#[derive(Clone)]
+struct Failure {
+    reason: String,
+    outage: Option<Outage>,
+}
+
+impl Failure {
+    fn of_request(reason: String, error: &OutboundError) -> Self {
+        Self { reason, outage: error.outage() }
+    }
+
+    fn denied(&self, code: &str) -> Denied {
+        Denied::new(format!("{code} {}", self.reason)).or_outage(self.outage)
+    }
+}
+
+/// The server responded, but with an invalid document.
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self { reason, outage: None }
+    }
 }
 
 impl CachedDocument {
@@ -354,7 +389,7 @@ impl CacheEntry {
                     BACKOFF_MIN.saturating_mul(1 << fetches.failures.min(8)).min(BACKOFF_MAX);
                 fetches.failures += 1;
                 fetches.last_failure = Some((why.clone(), Instant::now() + pause));
-                tracing::warn!(uri = ?self.source.uri, %why, "authn.keys");
+                tracing::warn!(uri = ?self.source.uri, why = %why.reason, "authn.keys");
                 Err(FetchError::Failed(why))
             }
         }
@@ -367,12 +402,13 @@ impl FetchBudget {
         while self.started_at.front().is_some_and(|begun| now - *begun > FETCHES_WINDOW) {
             self.started_at.pop_front();
         }
-        if let Some((reason, until)) = &self.last_failure
-            && now < *until
+        let is_spent = self.started_at.len() >= FETCHES_MAX;
+        if let Some((failure, until)) = &self.last_failure
+            && (now < *until || is_spent)
         {
-            return Err(FetchError::Failed(reason.clone()));
+            return Err(FetchError::Failed(failure.clone()));
         }
-        if self.started_at.len() >= FETCHES_MAX {
+        if is_spent {
             return Err(FetchError::RateLimited);
         }
         self.started_at.push_back(now);
@@ -395,7 +431,7 @@ fn refresh_in_background(slot: Arc<CacheEntry>, outbound: Arc<OutboundClient>) {
 async fn fetch(
     outbound: &OutboundClient,
     source: &KeySource,
-) -> Result<(KeyDocument, Duration), String> {
+) -> Result<(KeyDocument, Duration), Failure> {
     let authorities = source.authorities.as_deref();
     match source.kind {
         SourceKind::Jwks => {
@@ -413,7 +449,7 @@ async fn fetch(
                 format!("Trust bundle '{}' cannot be used: {reason}", source.uri)
             };
             let text = outbound.get(&source.uri, authorities, DOCUMENT_BYTES_MAX).await;
-            let text = text.map_err(|error| invalid(&error))?;
+            let text = text.map_err(|error| Failure::of_request(invalid(&error), &error))?;
             let bundle = spiffe::parse_bundle(&text).map_err(|reason| invalid(&reason))?;
             let TrustBundle { authorities: certificates, keys, refresh } = bundle;
             let document = KeyDocument { keys: Arc::new(keys), certificates, endpoints: None };
@@ -431,23 +467,24 @@ async fn fetch(
     }
 }
 
-async fn fetch_crls(outbound: &OutboundClient, uri: &str) -> Result<Vec<Vec<u8>>, String> {
+async fn fetch_crls(outbound: &OutboundClient, uri: &str) -> Result<Vec<Vec<u8>>, Failure> {
     let about =
         |reason: &dyn std::fmt::Display| format!("The CRL at '{uri}' cannot be fetched: {reason}");
     let list = outbound.get_signed(uri, None, crl::CRL_BYTES_MAX).await;
-    crl::parse_crls(&list.map_err(|error| about(&error))?).map_err(|error| about(&error))
+    let list = list.map_err(|error| Failure::of_request(about(&error), &error))?;
+    crl::parse_crls(&list).map_err(|error| about(&error).into())
 }
 
 async fn fetch_jwks(
     outbound: &OutboundClient,
     uri: &str,
     authorities: Option<&str>,
-) -> Result<KeySet, String> {
+) -> Result<KeySet, Failure> {
     let about =
         |reason: &dyn std::fmt::Display| format!("The keys at '{uri}' cannot be fetched: {reason}");
-    let document =
-        outbound.get(uri, authorities, DOCUMENT_BYTES_MAX).await.map_err(|error| about(&error))?;
-    KeySet::parse(&document).map_err(|error| about(&error))
+    let document = outbound.get(uri, authorities, DOCUMENT_BYTES_MAX).await;
+    let document = document.map_err(|error| Failure::of_request(about(&error), &error))?;
+    KeySet::parse(&document).map_err(|error| about(&error).into())
 }
 
 /// Fetches the configuration of an OpenID provider. Its issuer must be the URL from policy, except
@@ -456,7 +493,7 @@ async fn fetch_provider_metadata(
     outbound: &OutboundClient,
     uri: &str,
     authorities: Option<&str>,
-) -> Result<ProviderMetadata, String> {
+) -> Result<ProviderMetadata, Failure> {
     let base = uri.trim().trim_end_matches('/');
     let about =
         |reason: &dyn std::fmt::Display| format!("Provider '{base}' cannot be used: {reason}");
@@ -464,7 +501,7 @@ async fn fetch_provider_metadata(
     let document = outbound
         .get(&address, authorities, DOCUMENT_BYTES_MAX)
         .await
-        .map_err(|error| about(&error))?;
+        .map_err(|error| Failure::of_request(about(&error), &error))?;
     let document: Value = serde_json::from_slice(&document)
         .map_err(|_| about(&"its discovery document is not valid JSON"))?;
     let text = |name: &str| document.get(name).and_then(Value::as_str);

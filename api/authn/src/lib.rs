@@ -38,4 +38,4 @@ pub use jwt::bound_warning;
 pub use jwt_verification::TOKEN_BYTES_MAX;
 pub use ldap::test_ldap_password;
 pub use registry::Registry;
-pub use verifier::{Verifier, explain_directory_error, find_secret_id};
+pub use verifier::{Verifier, explain_directory_error, explain_provider_error, find_secret_id};

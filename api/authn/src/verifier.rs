@@ -233,11 +233,20 @@ impl Verifier {
 
 /// Conjur's clients get an empty response when a directory fails; the console shows a sentence.
 pub fn explain_directory_error(error: ApiError) -> ApiError {
+    explain_gateway_error("the directory", error)
+}
+
+/// As [`explain_directory_error`], for a server that verifies tokens or certificates.
+pub fn explain_provider_error(error: ApiError) -> ApiError {
+    explain_gateway_error("the identity provider", error)
+}
+
+fn explain_gateway_error(server: &str, error: ApiError) -> ApiError {
     if matches!(error, ApiError::Empty(StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)) {
-        return ApiError::unavailable(
-            "the directory is unreachable or misconfigured; an administrator can run `conclave \
-             authenticator status` for the cause, or `conclave authenticator disable`",
-        );
+        return ApiError::unavailable(format!(
+            "{server} is unreachable or misconfigured; an administrator can run `conclave \
+             authenticator status` for the cause, or `conclave authenticator disable`"
+        ));
     }
     error
 }

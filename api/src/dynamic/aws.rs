@@ -9,12 +9,12 @@ use conclave_api_core::services::Services;
 use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::rbac::{self, Permit};
 use conclave_outbound::aws_xml;
-use conclave_outbound::client::OutboundError;
 use conclave_outbound::client::server_call::ServerCall;
+use conclave_outbound::client::{Outage, OutboundError};
 use conclave_outbound::sigv4::{Credentials, Signer};
 use conclave_policy::dynamic::{AwsMethod, aws_issuer_of};
 use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
@@ -44,7 +44,7 @@ pub(crate) enum Failure {
     /// STS returned an error, such as `AccessDenied`.
     Refused { code: String },
     /// There was no valid response.
-    Unreachable { is_timeout: bool },
+    Unreachable(Outage),
 }
 
 /// Checks `execute` on the variable and calls STS. Adds the session name and the key ID to the request's audit event
@@ -82,8 +82,8 @@ pub(crate) async fn issue(
             (Failure::Api(blocked.into()), blocked.to_string())
         }
         Err(error) => {
-            let is_timeout = matches!(error, OutboundError::Timeout(_));
-            (Failure::Unreachable { is_timeout }, format!("the request to STS failed: {error}"))
+            let outage = error.outage().unwrap_or(Outage::Failed);
+            (Failure::Unreachable(outage), format!("the request to STS failed: {error}"))
         }
     };
     call.audit_reason = Some(reason.into());
@@ -150,11 +150,15 @@ async fn send(
     let (status, body) = services.outbound.call_server(call).await?;
     let body = Zeroizing::new(Vec::from(body));
     let xml = str::from_utf8(&body).unwrap_or_default();
-    match status {
-        200 => parse_session(xml, request).map(Reply::Issued).ok_or(INVALID_RESPONSE),
-        400..500 => parse_error(xml).ok_or(INVALID_RESPONSE),
-        _ => Err(status.try_into().map_or(INVALID_RESPONSE, OutboundError::Status)),
+    let status = StatusCode::from_u16(status).map_err(|_| INVALID_RESPONSE)?;
+    if status == StatusCode::OK {
+        return parse_session(xml, request).map(Reply::Issued).ok_or(INVALID_RESPONSE);
     }
+    let error = OutboundError::from_response(status, &body);
+    if status.is_client_error() && error.outage().is_none() {
+        return parse_error(xml).ok_or(INVALID_RESPONSE);
+    }
+    Err(error)
 }
 
 fn parse_session(xml: &str, request: &StsRequest) -> Option<Session> {

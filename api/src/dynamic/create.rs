@@ -10,6 +10,7 @@ use conclave_api_core::timeline;
 use conclave_domain::lease::is_entitled;
 use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState};
 use conclave_domain::rbac::Permit;
+use conclave_outbound::client::Outage;
 use zeroize::Zeroizing;
 
 use super::{delivery, failure, log};
@@ -114,8 +115,8 @@ pub(super) fn collect_user(
 fn error_of(failure: &Failure) -> ApiError {
     match failure {
         Failure::Refused { code, message } => failure::refused(DATABASE, code, message),
-        Failure::Unreachable => failure::unreachable(DATABASE, false),
-        Failure::TimedOut => failure::unreachable(DATABASE, true),
+        Failure::Unreachable => failure::unreachable(DATABASE, Outage::Failed),
+        Failure::TimedOut => failure::unreachable(DATABASE, Outage::TimedOut),
         Failure::KeyRotated => ApiError::unavailable(KEY_ROTATED),
     }
 }

@@ -1,7 +1,7 @@
 //! The errors for a database or STS that did not issue credentials. They never contain an address.
 
 use conclave_api_core::error::ApiError;
-use http::StatusCode;
+use conclave_outbound::client::Outage;
 
 const FAILED: &str = "Failed to create the dynamic secret";
 
@@ -12,11 +12,15 @@ pub(super) fn refused(server: &str, code: &str, description: &str) -> ApiError {
     ))
 }
 
-pub(super) fn unreachable(server: &str, is_timeout: bool) -> ApiError {
-    let (status, problem) = if is_timeout {
-        (StatusCode::GATEWAY_TIMEOUT, "did not respond in time")
-    } else {
-        (StatusCode::BAD_GATEWAY, "is unavailable")
+pub(super) fn unreachable(server: &str, outage: Outage) -> ApiError {
+    let problem = match outage {
+        Outage::Failed => "is unavailable",
+        Outage::Busy => {
+            return ApiError::unavailable(format!(
+                "{FAILED}: {server} is overloaded; try again later"
+            ));
+        }
+        Outage::TimedOut => "did not respond in time",
     };
-    ApiError::Plain(status, format!("{FAILED}: {server} {problem}; try again later"))
+    ApiError::Plain(outage.status(), format!("{FAILED}: {server} {problem}; try again later"))
 }

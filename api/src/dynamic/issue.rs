@@ -133,6 +133,6 @@ fn sts_error(failure: Failure) -> ApiError {
         Failure::Refused { code } => {
             failure::refused(STS, &code, "the audit record contains the details")
         }
-        Failure::Unreachable { is_timeout } => failure::unreachable(STS, is_timeout),
+        Failure::Unreachable(outage) => failure::unreachable(STS, outage),
     }
 }

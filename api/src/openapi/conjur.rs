@@ -66,7 +66,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(200, Json("Token"), "An access token")
             .responds(200, Text, "The base64-encoded token")
             .responds(200, Jwt, "The token as a compact JWT")
-            .errors([400, 401, 403, 413, 429])
+            .errors([400, 401, 403, 413, 429, 502, 504])
     };
     let administer = |name, about| {
         operation(name, about)
@@ -302,24 +302,22 @@ pub(super) fn operations() -> Vec<Operation> {
             "authn.authenticate_ldap_users",
             "Get an access token using the only enabled LDAP service",
         )
-        .errors([422, 502, 504]),
+        .errors([422]),
         operation("authn.login_service", "Get a role's API key using an authenticator service")
             .responds(200, Text, "The API key")
             .errors([401, 403, 429, 502, 504]),
-        authenticate("authn.authenticate", "Exchange an API key for an access token")
-            .errors([502, 504]),
+        authenticate("authn.authenticate", "Exchange an API key for an access token"),
         authenticate(
             "authn.authenticate_service",
             "Get an access token using an authenticator service",
         )
-        .errors([422, 502, 504]),
+        .errors([422]),
         authenticate("authn.authenticate_cert", "Get an access token using a client certificate"),
         authenticate(
             "authn.authenticate_gcp",
             "Exchange a Google Cloud identity token for an access token",
         ),
-        authenticate("authn.authenticate_jwt", "Exchange a JWT for an access token")
-            .errors([502, 504]),
+        authenticate("authn.authenticate_jwt", "Exchange a JWT for an access token"),
         authenticate("authn.authenticate_oidc", "Exchange an OIDC ID token for an access token"),
         operation(
             "authn.authenticate_oidc_code",
@@ -334,7 +332,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .responds(200, Json("Token"), "An access token")
         .responds(200, Text, "The base64-encoded token")
         .responds(200, Jwt, "The token as a compact JWT")
-        .errors([400, 401, 403, 429]),
+        .errors([400, 401, 403, 429, 502, 504]),
         operation("authn.k8s_inject", "Inject a client certificate into a Kubernetes pod")
             .header("Host-Id-Prefix", "The host ID prefix, with slashes replaced by dots")
             .accepts(Text, "A PEM-encoded CSR that contains the pod's SPIFFE ID")

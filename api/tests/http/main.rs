@@ -47,6 +47,7 @@ mod negative;
 mod oidc;
 mod openapi;
 mod out_of_sync;
+mod outages;
 mod outbound_proxy;
 mod panics;
 mod past;

@@ -194,7 +194,10 @@ pub(super) async fn log_in(
                 pause = (pause * 2).min(INTERVAL_MAX);
             }
             Err(failure) => return Err(failure),
-            Ok(answer) if answer.status.is_server_error() => {
+            Ok(answer)
+                if answer.status.is_server_error()
+                    || answer.status == StatusCode::TOO_MANY_REQUESTS =>
+            {
                 pause = (pause * 2).min(INTERVAL_MAX);
             }
             Ok(answer) => match handle_token_response(answer.status, &answer.body, pause)? {

@@ -13,14 +13,16 @@ use conclave_api_core::settings::Clouds;
 use conclave_domain::id::{ResourceId, RoleId};
 use conclave_outbound::client::{OutboundClient, OutboundError, Target};
 use futures::future::BoxFuture;
+use http::HeaderMap;
 use http::header::HOST;
-use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use crate::attempt::{Attempt, AuthnOutcome, Denied, StatusError, host_from_login};
 use crate::authenticator::Authenticator;
-use crate::iam::sigv4::{SignedRequest, assumed_role, extra_headers, is_account_id, is_role_name};
+use crate::iam::sigv4::{
+    SignedRequest, assumed_role, extra_headers, is_account_id, is_role_name, parse_endpoint,
+};
 use crate::variables::Variables;
 
 const NAME: &str = "authn-iam";
@@ -33,7 +35,9 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const REQUESTS_MAX: usize = 128;
 /// The only request that is sent. If the client signed another one, the signature does not match.
 const GET_CALLER_IDENTITY: &str = "/?Action=GetCallerIdentity&Version=2011-06-15";
-/// The endpoint for the status check.
+/// The variable with the endpoint for the status check.
+const STATUS_HOST: &str = "status-host";
+/// Its default.
 const GLOBAL_ENDPOINT: &str = "sts.amazonaws.com";
 
 pub(crate) struct IamAuthenticator {
@@ -79,14 +83,10 @@ impl IamAuthenticator {
         webservice: &ResourceId,
     ) -> Result<(), StatusError> {
         extra_signed_headers(call, webservice)?;
-        match self.get_caller_identity(GLOBAL_ENDPOINT, HeaderMap::new()).await {
-            Ok(_) => Ok(()),
-            Err(OutboundError::Status(status) | OutboundError::OAuth(status, _))
-                if status.is_client_error() =>
-            {
-                Ok(())
-            }
-            Err(error) => Err(Denied::new(sts_error(&error)).into()),
+        let host = status_host(call, webservice)?;
+        match self.get_caller_identity(&host, HeaderMap::new()).await {
+            Err(error) if !is_refusal(&error) => Err(Denied::new(sts_error(&error)).into()),
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -182,30 +182,31 @@ fn sts_error(error: &OutboundError) -> String {
     format!("CONJ00063E The request to STS failed: {error}")
 }
 
-/// Tells a rejected signature from a failed request in the audit record. The client gets the same
-/// response.
+/// Tells a rejected signature from a failed request.
 fn denied_by_sts(error: &OutboundError) -> Denied {
-    match error {
-        // Clients retry after a 503, but not after a 401.
-        OutboundError::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {
-            let refusal = ApiError::unavailable("STS is temporarily unavailable; try again later");
-            Denied::with_refusal(refusal, sts_error(error))
-        }
-        OutboundError::Status(status) | OutboundError::OAuth(status, _)
-            if status.is_client_error() =>
-        {
-            Denied::new(format!("CONJ00063E STS rejected the signature: {error}"))
-        }
-        OutboundError::Url(_)
-        | OutboundError::Authorities(_)
-        | OutboundError::Forbidden(_)
-        | OutboundError::Rehearsal(_)
-        | OutboundError::Unreachable(_)
-        | OutboundError::Timeout(_)
-        | OutboundError::Status(_)
-        | OutboundError::OAuth(..)
-        | OutboundError::InvalidResponse(_) => Denied::new(sts_error(error)),
+    if is_refusal(error) {
+        Denied::new(format!("CONJ00063E STS rejected the signature: {error}"))
+    } else {
+        Denied::new(sts_error(error)).or_outage(error.outage())
     }
+}
+
+fn is_refusal(error: &OutboundError) -> bool {
+    error.outage().is_none()
+        && matches!(error, OutboundError::Status(status) | OutboundError::OAuth(status, _) if status.is_client_error())
+}
+
+/// The endpoint for the status check. Each partition has its own, and a node may be unable to reach the others.
+fn status_host(call: &mut RequestContext, webservice: &ResourceId) -> Result<String, Denied> {
+    let variables = Variables::read(call, webservice, &[STATUS_HOST])?;
+    let host = variables.optional(STATUS_HOST)?.map_or(GLOBAL_ENDPOINT, str::trim);
+    if parse_endpoint(host).is_none() {
+        return Err(Denied::new(format!(
+            "CONJ00079E '{STATUS_HOST}' cannot be used: {host:?} is not an STS endpoint; specify \
+             a host name such as sts.us-gov-west-1.amazonaws.com"
+        )));
+    }
+    Ok(host.to_owned())
 }
 
 /// The client's ARN in the response, whose account must match.

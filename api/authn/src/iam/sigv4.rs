@@ -201,28 +201,36 @@ pub fn sts_host(region: &str) -> Option<String> {
 }
 
 /// The region and partition of an STS endpoint; `None` for any other host.
-fn parse_endpoint(host: &str) -> Option<(&str, &'static str)> {
+pub(super) fn parse_endpoint(host: &str) -> Option<(&str, &'static str)> {
     if host == "sts.amazonaws.com" {
         return Some((GLOBAL_REGION, "aws"));
     }
-    if let Some(rest) = host.strip_suffix(".amazonaws.com.cn") {
-        let region = rest.strip_prefix("sts.")?;
-        return CHINA_REGIONS.contains(&region).then_some((region, "aws-cn"));
+    let (service, rest) = host.split_once('.')?;
+    let (region, domain) = rest.split_at(rest.find('.')?);
+    // Dual-stack endpoints have the same regions as the others.
+    let domain = match domain {
+        ".api.aws" => ".amazonaws.com",
+        ".api.amazonwebservices.com.cn" => ".amazonaws.com.cn",
+        other => other,
+    };
+    match (service, domain) {
+        ("sts-fips", ".amazonaws.com") => {
+            return FIPS_REGIONS.contains(&region).then_some((region, "aws"));
+        }
+        ("sts", ".amazonaws.com.cn") => {
+            return CHINA_REGIONS.contains(&region).then_some((region, "aws-cn"));
+        }
+        ("sts", _) => {}
+        _ => return None,
     }
-    for (domain, start, partition) in PARTITIONS {
-        let region = host.strip_suffix(domain).and_then(|rest| rest.strip_prefix("sts."));
-        if let Some(region) = region.filter(|region| region.starts_with(start)) {
+    for (known, start, partition) in PARTITIONS {
+        if domain == known && region.starts_with(start) {
             return is_region(region).then_some((region, partition));
         }
     }
-    let rest = host.strip_suffix(".amazonaws.com")?;
-    if let Some(region) = rest.strip_prefix("sts-fips.") {
-        return FIPS_REGIONS.contains(&region).then_some((region, "aws"));
-    }
-    let region = rest.strip_prefix("sts.")?;
     let is_elsewhere = ["cn-", "eusc-"].iter().any(|start| region.starts_with(start))
         || region.split('-').any(|word| word.starts_with("iso"));
-    (is_region(region) && !is_elsewhere).then_some((region, "aws"))
+    (domain == ".amazonaws.com" && is_region(region) && !is_elsewhere).then_some((region, "aws"))
 }
 
 /// Whether a text looks like a region: `eu-central-1`, `us-gov-west-1`. New ones appear each year.
@@ -328,6 +336,10 @@ mod tests {
             ("sts-fips.us-west-2.amazonaws.com", "us-west-2", "aws"),
             ("sts.cn-north-1.amazonaws.com.cn", "cn-north-1", "aws-cn"),
             ("sts.cn-northwest-1.amazonaws.com.cn", "cn-northwest-1", "aws-cn"),
+            ("sts.eu-central-1.api.aws", "eu-central-1", "aws"),
+            ("sts.us-gov-west-1.api.aws", "us-gov-west-1", "aws-us-gov"),
+            ("sts-fips.us-east-1.api.aws", "us-east-1", "aws"),
+            ("sts.cn-north-1.api.amazonwebservices.com.cn", "cn-north-1", "aws-cn"),
             ("sts.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1", "aws-eusc"),
             ("sts.us-iso-east-1.c2s.ic.gov", "us-iso-east-1", "aws-iso"),
             ("sts.us-isob-west-1.sc2s.sgov.gov", "us-isob-west-1", "aws-iso-b"),
@@ -353,6 +365,11 @@ mod tests {
             "sts.evil-bucket.s3.amazonaws.com",
             "sts.a-b-1.s3.amazonaws.com",
             "sts..amazonaws.com",
+            "sts.api.aws",
+            "sts.cn-north-1.api.aws",
+            "sts.us-east-1.on.aws",
+            "sts.us-east-1.api.aws.evil.example",
+            "lambda.us-east-1.api.aws",
             "sts.us-east-1.amazonaws.com.cn",
             "sts.us-east-1#.amazonaws.com",
             "sts.us-east-1/.amazonaws.com",

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Kubernetes;
 use conclave_domain::id::ResourceId;
-use conclave_outbound::client::{OutboundClient, OutboundError, Target, parse_ca_certs};
+use conclave_outbound::client::{Outage, OutboundClient, OutboundError, Target, parse_ca_certs};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::Deserialize;
@@ -308,13 +307,12 @@ pub(super) fn api_error(error: &OutboundError) -> Denied {
         ""
     };
     let reason = format!("The request to the Kubernetes API failed: {error}{hint}");
-    Denied::with_refusal(gateway_error(error), reason)
+    blame_cluster(Denied::new(reason), error)
 }
 
-/// The response for a failure that is not the client's fault.
-pub(super) fn gateway_error(error: &OutboundError) -> ApiError {
-    let is_slow = matches!(error, OutboundError::Timeout(_));
-    ApiError::Empty(if is_slow { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY })
+/// Reports a failure that is never the client's fault, even if the cluster has refused the request.
+pub(super) fn blame_cluster(denied: Denied, error: &OutboundError) -> Denied {
+    denied.or_outage(error.outage().or(Some(Outage::Failed)))
 }
 
 /// Reads a file that Kubernetes mounts into a pod; `None` if it does not exist.

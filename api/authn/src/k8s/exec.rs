@@ -13,7 +13,7 @@ use std::time::Duration;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_domain::digest::hex;
-use conclave_outbound::client::{BoxedStream, OutboundClient, OutboundError, Target};
+use conclave_outbound::client::{BoxedStream, Outage, OutboundClient, OutboundError, Target};
 use futures::{SinkExt, StreamExt};
 use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use http::{HeaderValue, Request, StatusCode};
@@ -26,7 +26,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Bytes, Error, Message};
 
 use super::certificate_request::PodName;
-use super::client::{KubernetesClient, gateway_error};
+use super::client::{KubernetesClient, blame_cluster};
 use crate::attempt::Denied;
 
 const STDIN: u8 = 0;
@@ -62,14 +62,18 @@ pub(super) async fn write_certificate(
     fill_random(&mut nonce).map_err(|error| ApiError::Internal(error.to_string()))?;
     let done_marker = hex(&nonce);
     let script = script(pem, &done_marker);
+    let deadline = tokio::time::Instant::now() + time_max;
+    let connecting = tokio::time::timeout_at(deadline, connect(outbound, cluster, &target));
+    let timed_out = OutboundError::Timeout(time_max);
+    let (mut socket, protocol) =
+        connecting.await.map_err(|_elapsed| cluster_error(&timed_out, &timed_out))??;
     let running = async {
-        let (mut socket, protocol) = connect(outbound, cluster, &target).await?;
         let ended = run(&mut socket, protocol.as_deref(), script, &done_marker).await;
         // Only a courtesy: the result does not depend on it.
         drop(socket.close(None).await);
         ended
     };
-    match tokio::time::timeout(time_max, running).await {
+    match tokio::time::timeout_at(deadline, running).await {
         Ok(ended) => ended,
         Err(_elapsed) => Err(Denied::new(format!(
             "CONJ00033E The command in container '{container}' of pod '{pod}' did not finish within \
@@ -109,21 +113,20 @@ fn exec_error(why: impl std::fmt::Display) -> Denied {
 
 /// The same for a failure of the cluster, not of the client.
 fn cluster_error(error: &OutboundError, reason: impl std::fmt::Display) -> Denied {
-    Denied { refusal: gateway_error(error), ..exec_error(reason) }
+    blame_cluster(exec_error(reason), error)
 }
 
 /// Why a handshake failed. If the cluster is unavailable or does not let this node run commands,
 /// the client is not at fault.
 fn handshake_error(error: &Error) -> Denied {
-    let is_cluster_error = |status: &StatusCode| {
-        status.is_server_error()
-            || matches!(*status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+    let Error::Http(answer) = error else {
+        return exec_error(error).or_outage(Some(Outage::Failed));
     };
-    let status = if let Error::Http(answer) = error { Some(answer.status()) } else { None };
-    match status.filter(is_cluster_error) {
-        Some(status) => cluster_error(&OutboundError::Status(status), error),
-        None => exec_error(error),
+    let failure = OutboundError::Status(answer.status());
+    if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        return cluster_error(&failure, error);
     }
+    exec_error(error).or_outage(failure.outage())
 }
 
 async fn connect(
@@ -239,7 +242,7 @@ async fn run(
         || "it terminated without an exit status".to_owned(),
         |error| format!("the connection was lost: {error}"),
     );
-    Err(command_failed(&reason, &printable(&stderr)))
+    Err(command_failed(&reason, &printable(&stderr)).or_outage(Some(Outage::Failed)))
 }
 
 /// Whether the script has reported that the file is in place.

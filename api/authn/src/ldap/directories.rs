@@ -3,17 +3,15 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::LdapDefaults;
 use conclave_domain::id::ResourceId;
-use conclave_outbound::client::{OutboundClient, parse_ca_certs};
+use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
 use conclave_outbound::ldap::client::{
     DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, compact_filter,
     servers_from_annotations, validate_login_attribute, validate_template,
 };
 use conclave_outbound::ldap::pool::{ConnectionPool, REQUESTS_MAX};
-use http::StatusCode;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
@@ -73,12 +71,8 @@ impl Directories {
             known().insert(service.clone(), at);
         }
         answer.map_err(|error| {
-            let status = if error.is_timeout {
-                StatusCode::GATEWAY_TIMEOUT
-            } else {
-                StatusCode::BAD_GATEWAY
-            };
-            Denied::with_refusal(ApiError::Empty(status), directory_unavailable(&error))
+            let outage = if error.is_timeout { Outage::TimedOut } else { Outage::Failed };
+            Denied::new(directory_unavailable(&error)).or_outage(Some(outage))
         })
     }
 }

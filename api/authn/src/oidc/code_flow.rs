@@ -315,7 +315,9 @@ impl OidcCodeFlow {
     ) -> Result<(), Denied> {
         let endpoints = self.key_cache.provider_metadata(webservice, &service.source).await?;
         match self.request_token(service, &endpoints, TEST_CODE, TEST_CODE).await? {
-            Err(error) if is_client_rejected(&error) => Err(exchange_error(&error)),
+            Err(error) if is_client_rejected(&error) || error.outage().is_some() => {
+                Err(exchange_error(&error))
+            }
             // An error about the code says nothing about the service.
             Ok(_) | Err(OutboundError::OAuth(..) | OutboundError::Status(_)) => Ok(()),
             Err(error) => Err(exchange_error(&error)),
@@ -332,6 +334,9 @@ impl OidcCodeFlow {
         let answer =
             self.request_token(service, endpoints, code, verifier).await?.map_err(|error| {
                 let denied = exchange_error(&error);
+                if error.outage().is_some() {
+                    return denied.or_outage(error.outage());
+                }
                 // The code is wrong, used or expired, or the provider does not know the client (RFC
                 // 6749, 5.2).
                 if let OutboundError::Status(status) | OutboundError::OAuth(status, _) = error

@@ -6,6 +6,7 @@
 //! machine and its link are refused unless the operator allows them; time and size are limited. If
 //! the operator configures an HTTP proxy, the proxy resolves the names.
 
+mod outage;
 pub mod proxy;
 pub mod server_call;
 pub mod system_roots;
@@ -22,7 +23,7 @@ use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body::{Body, Frame};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
@@ -37,6 +38,7 @@ use zeroize::Zeroizing;
 
 use crate::client::system_roots::system_roots;
 use crate::rehearsal;
+pub use outage::Outage;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};
 pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
 
@@ -212,24 +214,14 @@ impl OutboundClient {
             let error_body = Limited::new(answer.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
             let error_bytes =
                 error_body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
-            if is_throttled(&error_bytes) {
-                return Err(OutboundError::Status(StatusCode::TOO_MANY_REQUESTS));
-            }
-            if let Some(error) = oauth_error(&error_bytes) {
-                return Err(OutboundError::OAuth(status, error));
-            }
-            return Err(OutboundError::Status(status));
+            return Err(OutboundError::from_response(status, &error_bytes));
         }
         if answer.headers().contains_key(CONTENT_ENCODING) {
             return Err(OutboundError::InvalidResponse(
                 "the response is compressed, which is not supported",
             ));
         }
-        let body = Limited::new(answer.into_body(), bytes_max).collect().await;
-        let body = body.map_err(|_| {
-            OutboundError::InvalidResponse("the response is too large or was truncated")
-        })?;
-        Ok(body.to_bytes())
+        read_body(answer.into_body(), bytes_max).await
     }
 
     /// Sends a request; returns the response, whatever its status.
@@ -253,8 +245,7 @@ impl OutboundClient {
         } else {
             Box::new(self.connect(&target.host, target.port).await?)
         };
-        let connection_closed =
-            |_: hyper::Error| OutboundError::InvalidResponse("the response was truncated");
+        let connection_closed = |_: hyper::Error| truncated();
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(connection_closed)?;
@@ -427,18 +418,18 @@ async fn tls_handshake(
     covered.map_err(|error| OutboundError::Unreachable(format!("TLS: {}", describe(&error))))
 }
 
-/// Whether an error response means "try again later": AWS also sends that with status 400.
-fn is_throttled(error_body: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(error_body);
-    ["Throttling", "RequestLimitExceeded", "SlowDown"].iter().any(|code| text.contains(code))
+async fn read_body(body: Response, bytes_max: usize) -> Result<Bytes, OutboundError> {
+    match Limited::new(body, bytes_max).collect().await {
+        Ok(body) => Ok(body.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => {
+            Err(OutboundError::InvalidResponse("the response is too large"))
+        }
+        Err(_) => Err(truncated()),
+    }
 }
 
-/// The error code of an OAuth 2.0 error response.
-fn oauth_error(error_body: &[u8]) -> Option<String> {
-    let document: serde_json::Value = serde_json::from_slice(error_body).ok()?;
-    let error = document.get("error")?.as_str()?;
-    let is_code = error.len() <= 64 && error.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
-    is_code.then(|| error.to_owned())
+fn truncated() -> OutboundError {
+    OutboundError::Unreachable("the response was truncated".to_owned())
 }
 
 async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, OutboundError> {

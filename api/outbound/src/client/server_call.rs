@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
-use http_body_util::{BodyExt, Limited};
 use zeroize::Zeroizing;
 
-use super::{ClientIdentity, OutboundClient, OutboundError, Target};
+use super::{ClientIdentity, OutboundClient, OutboundError, Target, read_body};
 
 /// Most bytes of a response.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -66,10 +65,7 @@ impl OutboundClient {
             let answer =
                 self.exchange(&target, call.method, call.headers, body, ca_pem, &identity).await?;
             let (head, body) = answer.into_parts();
-            let body = Limited::new(body, bytes_max).collect().await;
-            let cut =
-                |_| OutboundError::InvalidResponse("the response is too large or was truncated");
-            Ok(Response::from_parts(head, body.map_err(cut)?.to_bytes()))
+            Ok(Response::from_parts(head, read_body(body, bytes_max).await?))
         };
         match tokio::time::timeout(time_max, exchange).await {
             Ok(answer) => answer,

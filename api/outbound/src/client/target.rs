@@ -25,7 +25,7 @@ pub enum OutboundError {
     Forbidden(IpAddr),
     /// This cluster is a rehearsal.
     Rehearsal(Blocked),
-    /// The name could not be resolved, or the server not reached or not trusted.
+    /// The name could not be resolved, the server was not reached or not trusted, or the connection was lost.
     Unreachable(String),
     /// It timed out.
     Timeout(Duration),

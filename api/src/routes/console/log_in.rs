@@ -13,7 +13,7 @@ use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
 use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect};
 use conclave_authn::oidc::code_flow::{EarliestAuthTime, OidcCodeConfig};
-use conclave_authn::{Attempt, Registry, explain_directory_error};
+use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{ResourceId, RoleId};
 use http::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
 use http::{HeaderMap, StatusCode};
@@ -87,7 +87,7 @@ pub(crate) async fn create(
         let method = std::mem::replace(&mut call.method, http::Method::GET);
         let role = authenticate_attempt(call, logins, &attempt).await;
         call.method = method;
-        (role?, way)
+        (role.map_err(explain_provider_error)?, way)
     } else {
         let (authenticator, way) = match &body.service {
             Some(service) => (LDAP, format!("{LDAP}/{service}")),

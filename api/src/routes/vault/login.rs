@@ -9,7 +9,7 @@ use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_authn::{Attempt, Registry, explain_directory_error};
+use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::state::State;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -60,7 +60,8 @@ pub(crate) async fn create(
     call.body = Some(body);
     let (service, account) = (Some(service), Some(account));
     let attempt = Attempt { authenticator: authenticator.to_owned(), service, account, login };
-    let found = authenticate_attempt(call, logins, &attempt).await.map_err(|error| {
+    let found = authenticate_attempt(call, logins, &attempt).await;
+    let found = found.map_err(explain_provider_error).map_err(|error| {
         if is_for_now(&error) { error } else { refused("invalid role or secret ID") }
     })?;
     // The token names the host, so a role that is another one is a mistake.

@@ -5,7 +5,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_authn::oidc::code_flow::{OidcCodeConfig, VaultCallback};
-use conclave_authn::{Attempt, Registry};
+use conclave_authn::{Attempt, Registry, explain_provider_error};
 use serde_json::json;
 
 use super::body::{Fields, Frame, refused};
@@ -63,7 +63,8 @@ pub(crate) async fn callback(
     }
     call.extensions.insert(VaultCallback);
     let attempt = Attempt { authenticator: OIDC.to_owned(), service, account, login: None };
-    let role = authenticate_attempt(call, logins, &attempt).await.map_err(|error| {
+    let role = authenticate_attempt(call, logins, &attempt).await;
+    let role = role.map_err(explain_provider_error).map_err(|error| {
         if is_for_now(&error) {
             error
         } else {

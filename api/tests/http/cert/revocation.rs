@@ -172,7 +172,7 @@ async fn crl_is_fetched_from_crl_uri() {
     fixture.server.assert_refused(
         "no list",
         &show(&issue_with_serial(&fixture.ca, 8)).await,
-        401,
+        502,
         "CONJ00011E",
     );
 }

@@ -129,6 +129,15 @@ impl TestServer {
     }
 }
 
+/// The status of a login whose reason, in a table of bad responses, is an outage.
+pub(crate) fn outage_status(reason: &str) -> Option<u16> {
+    match reason {
+        "the server returned 500" => Some(502),
+        "no response within" => Some(504),
+        _ => None,
+    }
+}
+
 /// Annotations of a webservice: those in `changes`, and the defaults that they do not replace.
 pub(crate) fn with_defaults<'a>(
     changes: &[(&'a str, &'a str)],

@@ -9,7 +9,7 @@ use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
-use crate::harness::authenticators::with_changes;
+use crate::harness::authenticators::{outage_status, with_changes};
 use crate::harness::{Reply, TestServer};
 use crate::mocks::issuer::MockIssuer;
 use crate::mocks::sts::{
@@ -47,6 +47,7 @@ const POLICY: &str = "
   - !webservice
   - !webservice status
   - !variable optional-signed-headers
+  - !variable status-host
 - !permit
   roles: [!host apps/123456789012/web, !host apps/123456789012/other, !host 123456789012/web,
     !host apps/fenced/123456789012/web, !host apps/123456789012/web/deeper, !host apps/web,
@@ -124,6 +125,7 @@ async fn requests_signed_with_the_credentials_of_a_role_log_in() {
         (REGIONAL, REGION),
         ("sts.us-east-1.amazonaws.com", "us-east-1"),
         ("sts.us-gov-west-1.amazonaws.com", "us-gov-west-1"),
+        ("sts.eu-central-1.api.aws", REGION),
         ("sts-fips.us-east-2.amazonaws.com", "us-east-2"),
         ("sts.cn-north-1.amazonaws.com.cn", "cn-north-1"),
     ] {
@@ -241,7 +243,7 @@ async fn bad_sts_responses_refuse_logins() {
     ] {
         fixture.sts.set_behavior(behavior);
         let reply = fixture.authenticate_as_web(&good).await;
-        fixture.server.assert_refused(reason, &reply, 401, reason);
+        fixture.server.assert_refused(reason, &reply, outage_status(reason).unwrap_or(401), reason);
         assert!(fixture.server.last_record().to_string().contains("CONJ00063E"), "{reason}");
     }
     assert_eq!(elsewhere.request_count("/"), 0, "a redirect was followed");
@@ -274,7 +276,7 @@ async fn bad_sts_responses_refuse_logins() {
         let path = "/authn-iam/aws/demo/host%2F123456789012%2Fweb/authenticate";
         let body = Value::Object(good.clone()).to_string();
         let reply = server.send(&Method::POST, path, &[], body).await;
-        assert_eq!(reply.status, StatusCode::UNAUTHORIZED, "{what}");
+        assert_eq!(reply.status, StatusCode::BAD_GATEWAY, "{what}");
         let record = server.audit_records().pop().unwrap();
         assert!(record["message"].as_str().unwrap().contains(reason), "{what}: {record}");
         assert_eq!(fixture.sts.request_count(), before);
@@ -288,7 +290,15 @@ async fn iam_status_reports_errors_and_a_follower_logs_in_without_a_leader() {
         fixture.server.authenticator_status(&format!("authn-iam/{service}")).await.text()
     };
     assert_eq!(status("aws").await, "{\"status\":\"ok\"}");
+    let last_host = || fixture.sts.requests.lock().unwrap().last().unwrap()["host"].clone();
+    assert_eq!(last_host(), GLOBAL);
+    let (variable, china) =
+        ("conjur/authn-iam/signing/status-host", "sts.cn-north-1.amazonaws.com.cn");
+    fixture.server.set_variable(variable, "cn-north-1").await;
+    assert!(status("signing").await.contains("CONJ00079E"));
+    fixture.server.set_variable(variable, china).await;
     assert_eq!(status("signing").await, "{\"status\":\"ok\"}");
+    assert_eq!(last_host(), china);
     for bad in ["connection", "x; Authorization", "a b", "é"] {
         fixture.set_optional_signed_headers(bad).await;
         let text = status("signing").await;

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{JwtFixture, claims_with, first_key, service_policy, start_fixture, valid_claims};
 use crate::harness::TestServer;
+use crate::harness::authenticators::outage_status;
 use crate::harness::pki::{TestCa, certified_key, create_ca_with, create_intermediate};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
 
@@ -60,6 +61,9 @@ async fn withdrawn_key_is_refused_by_the_first_login_after_an_idle_period() {
     fixture.assert_logs_in("ci", &token).await;
     fixture.assert_logs_in("ci", &token).await;
     assert_eq!(fixture.issuer.request_count("/keys"), 2);
+    // An unknown key may be the issuer's new one.
+    let reply = fixture.try_token("ci", &keys()[1].token(&valid_claims())).await;
+    assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE);
 
     fixture.issuer.publish_keys(&[&keys()[1]]);
     stay_idle(idle).await;
@@ -99,7 +103,7 @@ async fn key_server_is_trusted_only_below_a_valid_ca_or_with_a_configured_certif
         let reply = fixture.try_token("ci", &first_key().token(&valid_claims())).await;
         match reason {
             None => assert_eq!(reply.status, StatusCode::OK, "{}", fixture.server.last_record()),
-            Some(reason) => fixture.server.assert_refused(reason, &reply, 401, reason),
+            Some(reason) => fixture.server.assert_refused(reason, &reply, 502, reason),
         }
     }
 }
@@ -149,14 +153,14 @@ async fn bad_key_server_responses_refuse_logins_without_delay() {
         fixture.issuer.set_response(&path, says);
         fixture.set_variable("ci", "jwks-uri", &format!("{}{path}", fixture.issuer.url)).await;
         let reply = fixture.try_token("ci", &token).await;
-        fixture.server.assert_refused(reason, &reply, 401, reason);
+        fixture.server.assert_refused(reason, &reply, outage_status(reason).unwrap_or(401), reason);
     }
     assert_eq!(elsewhere.request_count("/keys"), 0, "a redirect was followed");
     // After a failure the address is not asked again for a while, and logins fail at once.
     let before = fixture.issuer.request_count("/keys-18");
     for _ in 0..5 {
         let reply = fixture.try_token("ci", &token).await;
-        fixture.server.assert_refused("meanwhile", &reply, 401, "CONJ00087E");
+        fixture.server.assert_refused("meanwhile", &reply, 504, "CONJ00087E");
     }
     assert!(fixture.issuer.request_count("/keys-18") <= before + 1);
 

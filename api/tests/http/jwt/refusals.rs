@@ -247,7 +247,6 @@ async fn check_paths(fixture: &JwtFixture) {
         ("keys without TLS", "/authn-jwt/plain-http/demo/authenticate", "https://"),
         ("credentials in the address", "/authn-jwt/userinfo/demo/authenticate", "credentials"),
         ("no CA", "/authn-jwt/bad-ca/demo/authenticate", "ca-cert"),
-        ("another CA", "/authn-jwt/other-ca/demo/authenticate", "TLS"),
         ("keys without an issuer", "/authn-jwt/given-no-issuer/demo/authenticate", "CONJ00078E"),
         ("keys that are none", "/authn-jwt/given-broken/demo/authenticate", "CONJ00123E"),
         ("a claim that cannot be", "/authn-jwt/bad-identity/demo/authenticate", "CONJ00117E"),
@@ -261,6 +260,8 @@ async fn check_paths(fixture: &JwtFixture) {
         let reply = fixture.server.post_form(path, format!("jwt={good_token}")).await;
         fixture.server.assert_refused(what, &reply, 401, reason);
     }
+    let reply = fixture.try_token("other-ca", &good_token).await;
+    fixture.server.assert_refused("another CA", &reply, 502, "TLS");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

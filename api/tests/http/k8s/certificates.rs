@@ -83,10 +83,14 @@ async fn certificate_is_injected_over_every_exec_protocol_version() {
         let code = if spoken.is_empty() { "CONJ00072E" } else { "CONJ00034E" };
         fixture.server.assert_refused(spoken, &reply, 401, code);
         fixture.cluster.container_dir("web-1", "authenticator");
-        for fault in [ExecFault::MissingShell, ExecFault::NoExitStatus, ExecFault::Disconnects] {
+        for (fault, status) in [
+            (ExecFault::MissingShell, 401),
+            (ExecFault::NoExitStatus, 502),
+            (ExecFault::Disconnects, 502),
+        ] {
             fixture.cluster.set_behavior(|behavior| behavior.exec_fault = Some(fault));
             let reply = fixture.inject_certificate_for_host("web", "web-1").await;
-            fixture.server.assert_refused(spoken, &reply, 401, "CONJ00072E");
+            fixture.server.assert_refused(spoken, &reply, status, "CONJ00072E");
         }
         fixture.cluster.set_behavior(|behavior| behavior.exec_fault = None);
         fixture.cluster.take_exec_protocols();

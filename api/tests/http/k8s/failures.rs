@@ -63,19 +63,24 @@ async fn kubernetes_api_errors_refuse_logins_and_certificates() {
     fixture.cluster.set_behavior(|behavior| behavior.fixed_response = None);
     for (fault, status, reason) in [
         (ExecFault::RejectsHandshake(500), 502, "CONJ00071E"),
-        (ExecFault::RejectsHandshake(503), 502, "CONJ00071E"),
         (ExecFault::RejectsHandshake(401), 502, "CONJ00071E"),
         (ExecFault::RejectsHandshake(404), 401, "CONJ00071E"),
         (ExecFault::RejectsHandshake(400), 401, "CONJ00071E"),
         (ExecFault::UnknownStream, 401, "CONJ00073E"),
-        (ExecFault::OversizedMessage, 401, "CONJ00072E"),
-        (ExecFault::Disconnects, 401, "CONJ00072E"),
-        (ExecFault::NoExitStatus, 401, "CONJ00072E"),
+        (ExecFault::OversizedMessage, 502, "CONJ00072E"),
+        (ExecFault::Disconnects, 502, "CONJ00072E"),
+        (ExecFault::NoExitStatus, 502, "CONJ00072E"),
         (ExecFault::MissingShell, 401, "executable file not found"),
     ] {
         fixture.cluster.set_behavior(|behavior| behavior.exec_fault = Some(fault));
         let reply = fixture.inject_certificate_for_host("deployed", "web-1").await;
         fixture.server.assert_refused(&format!("{fault:?}"), &reply, status, reason);
+    }
+    for status in [429, 503] {
+        let fault = ExecFault::RejectsHandshake(status);
+        fixture.cluster.set_behavior(|behavior| behavior.exec_fault = Some(fault));
+        let reply = fixture.inject_certificate_for_host("deployed", "web-1").await;
+        assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE, "{status}");
     }
     fixture.cluster.set_behavior(|behavior| behavior.exec_fault = None);
     // A directory exists where the certificate file belongs, or its parent directory is missing.

@@ -10,6 +10,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::{OidcCodeFixture, REDIRECT, parse_query, token_endpoint_response};
+use crate::harness::authenticators::outage_status;
 use crate::harness::{NOW, Reply};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
 
@@ -318,7 +319,11 @@ async fn check_provider_responses(fixture: &OidcCodeFixture) {
         fixture.issuer.set_response("/token", says);
         let reply =
             fixture.authenticate_with_code("good-code", &login.nonce, &login.verifier).await;
-        let status = if reason == "the server returned 401" { 400 } else { 401 };
+        let status = if reason == "the server returned 401" {
+            400
+        } else {
+            outage_status(reason).unwrap_or(401)
+        };
         fixture.server.assert_refused(reason, &reply, status, reason);
     }
     assert_eq!(elsewhere.request_count("/token"), 0, "a redirect was followed");
