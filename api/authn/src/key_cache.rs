@@ -89,6 +89,8 @@ pub(crate) struct ProviderMetadata {
     pub(crate) authorization_endpoint: String,
     /// Where codes are exchanged for tokens; empty if it is not published.
     pub(crate) token_endpoint: String,
+    /// Where an access token is exchanged for the user's claims; empty if it is not published.
+    pub(crate) userinfo_endpoint: String,
     jwks_uri: String,
 }
 
@@ -514,6 +516,7 @@ async fn fetch_provider_metadata(
         issuer: issuer.to_owned(),
         authorization_endpoint: endpoint("authorization_endpoint"),
         token_endpoint: endpoint("token_endpoint"),
+        userinfo_endpoint: endpoint("userinfo_endpoint"),
         jwks_uri: keys.to_owned(),
     })
 }

@@ -47,7 +47,7 @@ export const REFRESH = { 'X-Conclave-Console': 'refresh' };
 
 /** @param {string} method @param {unknown} [body] @param {Record<string, string>} [own] */
 export async function ask(method, body, own = HEADERS) {
-  const headers = body ? { ...own, 'Content-Type': 'application/json' } : own;
+  const headers = body ? { ...own, 'Content-Type': 'application/json', 'X-Conclave-Console-Url': ROOT } : own;
   const answer = await fetch(`${ROOT}session`, { method, headers, body: body ? JSON.stringify(body) : undefined });
   const json = await answer.json().catch(() => ({}));
   const reason = json.error?.message ?? answer.headers.get('x-conclave-reason') ?? `The server returned HTTP ${answer.status}.`;
@@ -129,6 +129,7 @@ export async function logIn(proof) {
     if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : `Incorrect username or password.${hint}`;
     else if (status === 403) trouble.value = 'You need the authenticate privilege to use this login method.';
     else if (status === 429) trouble.value = 'Too many login attempts. Try again in a minute.';
+    else if ('code' in proof && (status === 502 || status === 504)) trouble.value = 'The identity provider is unavailable. Try again later.';
     else trouble.value = `Login unavailable: ${reason}`;
   } catch {
     trouble.value = 'The server cannot be reached.';

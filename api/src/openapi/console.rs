@@ -137,6 +137,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .errors([502, 504]),
         session("console.log_in", "Log in to the web console")
+            .header("X-Conclave-Console-Url", "The redirect URI to use for an OIDC login")
             .accepts(
                 Json("Parameters"),
                 "Either `login` and `password`, `start` (to begin an OIDC login), or `code` and \
@@ -148,8 +149,9 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(200, json::<ConsoleRedirect>(), "The URL of the provider")
             .responds(400, Empty, "The request body is invalid")
             .responds(401, Empty, "Incorrect username or password")
-            .responds(422, Json("Error"), "The login method is not enabled")
-            .responds(429, Empty, "Too many failed attempts"),
+            .responds(422, Json("Error"), "The login method or redirect URI is not allowed")
+            .responds(429, Empty, "Too many failed attempts")
+            .errors([502, 504]),
         session("console.log_out", "Log out and invalidate the session on all nodes").responds(
             200,
             json::<ConsoleLogOut>(),

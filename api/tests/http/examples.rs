@@ -233,10 +233,13 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
         });
         issuer.set_response("/.well-known/openid-configuration", MockResponse::Json(metadata));
         let example = Example::read("oidc.md", None);
-        let mut values = vec![("provider-uri", url.as_str()), ("client-secret", "example")];
+        let mut values = vec![
+            ("provider-uri", url.as_str()),
+            ("client-secret", "example"),
+            ("ca-cert", issuer.ca_pem.as_str()),
+        ];
         values.extend(settings.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         example.run(&server, &values).await;
-        set_issuer_ca(&server, "authn-oidc/idp", &issuer).await;
 
         // People with a browser find the service in this list.
         let list = server.send(&Method::GET, "/authn-oidc/demo/providers", &[], "").await.json();

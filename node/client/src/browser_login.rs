@@ -132,7 +132,8 @@ fn parse_callback_address(
     here.ok_or_else(|| {
         invalid(format!(
             "the redirect-uri of {service:?} is {back:?}, which is not on this machine; set it to \
-             a URL such as http://127.0.0.1:8888/callback"
+             a URL such as http://127.0.0.1:8888/callback, and add the URL of the console to \
+             allowed-redirect-uris"
         ))
     })
 }

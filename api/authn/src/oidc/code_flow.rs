@@ -18,7 +18,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_api_types::authn::Provider;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::time::Timestamp;
 use conclave_domain::{duration, rbac};
 use conclave_outbound::client::{OutboundClient, OutboundError, Target};
@@ -30,6 +30,8 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::login_state::{LoginState, constant_time_eq};
+use super::provider_response::{RESPONSE_BYTES_MAX, provider_failure};
+use super::user_info;
 use crate::attempt::{Attempt, Denied, role_from_login};
 use crate::claim_rules::ClaimPath;
 use crate::groups;
@@ -52,8 +54,7 @@ const VARIABLES: [&str; 12] = [
     "token-ttl",
     "groups-claim",
 ];
-/// Largest response of a provider that is read, in bytes.
-const RESPONSE_BYTES_MAX: usize = 256 << 10;
+const EXCHANGE_FAILED: &str = "CONJ00133E The code cannot be exchanged";
 /// Longest code, verifier or nonce that is read, in bytes.
 const FIELD_BYTES_MAX: usize = 4 << 10;
 /// An invalid code, for the status check.
@@ -85,6 +86,25 @@ pub(super) fn role_from_login_claim(
     Ok(role)
 }
 
+/// As [`role_from_login_claim`], for a person at a browser, who may be able to choose the value of the claim.
+fn user_from_login_claim(
+    login_claim: &ClaimPath,
+    claims: &Claims,
+    attempt: &Attempt,
+) -> Result<RoleId, Denied> {
+    let role = role_from_login_claim(login_claim, claims, attempt)?;
+    if role.kind() != ResourceKind::User {
+        return Err(Denied::new(format!(
+            "CONJ00007E '{role}' is not a user; only users can log in with an authorization code"
+        )));
+    }
+    Ok(role)
+}
+
+/// A request extension: the redirect URI with which the console began the login.
+#[derive(Debug, Clone)]
+pub struct ConsoleRedirectUri(pub String);
+
 /// A request extension: the earliest `auth_time` to accept, in seconds. Not all providers send that claim.
 #[derive(Debug, Clone, Copy)]
 pub struct EarliestAuthTime(pub i64);
@@ -110,7 +130,7 @@ pub struct OidcCodeConfig {
     /// Other redirect URIs that a client may select.
     allowed_redirect_uris: Vec<String>,
     scope: String,
-    name: Option<String>,
+    name: String,
     token_seconds: u32,
     /// The claim with the user's groups.
     groups_claim: Option<ClaimPath>,
@@ -118,8 +138,22 @@ pub struct OidcCodeConfig {
 
 impl OidcCodeConfig {
     /// What people call the provider.
-    pub fn name(&self) -> Option<&str> {
-        self.name.as_deref()
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The URL to which the provider sends the browser back.
+    pub fn redirect_uri(&self) -> &str {
+        &self.redirect_uri
+    }
+
+    /// Selects the URL of the console, if the service allows it. Otherwise `redirect-uri` may be another name of
+    /// the same console, unless it is for the command line.
+    pub fn select_console_url(&mut self, url: &str) -> Result<(), Denied> {
+        match self.select_redirect_uri(url) {
+            Err(denied) if without_loopback_port(&self.redirect_uri).is_some() => Err(denied),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Selects the redirect URI that a client asks for, if the service allows it.
@@ -172,6 +206,7 @@ impl OidcCodeConfig {
                     invalid("token-ttl", "must be a duration of at most PT5H, such as PT60M")
                 })?,
         };
+        let name = variables.non_empty("name").unwrap_or(service_id(webservice));
         Ok(Self {
             source: KeySource::oidc_provider(&variables)?,
             client_id: text("client-id")?,
@@ -181,11 +216,15 @@ impl OidcCodeConfig {
             redirect_uri,
             allowed_redirect_uris,
             scope,
-            name: variables.non_empty("name").map(|text| text.trim().to_owned()),
+            name: name.trim().to_owned(),
             token_seconds,
             groups_claim: groups::groups_claim(&variables)?,
         })
     }
+}
+
+fn service_id(webservice: &ResourceId) -> &str {
+    webservice.identifier().rsplit('/').next().unwrap_or_default()
 }
 
 /// What precedes and follows the port of a loopback URL. Clients listen on any free port (RFC 8252, 7.3).
@@ -228,6 +267,9 @@ impl Callback {
             service.select_redirect_uri(&uri)?;
             return Ok(Self { code, verifier: login_state.verifier.clone(), login_state });
         }
+        if let Some(ConsoleRedirectUri(uri)) = call.extensions.get::<ConsoleRedirectUri>() {
+            service.select_redirect_uri(uri)?;
+        }
         let (nonce, verifier) = (field("nonce")?, field("code_verifier")?);
         let login_state = LoginState::from_nonce(&cipher, webservice, &nonce, call.now)?;
         // Conjur's clients do not send the state back. If it is sent, it must match.
@@ -244,8 +286,15 @@ impl Callback {
     }
 }
 
+/// What a provider returns for a code.
+struct Tokens {
+    id: Zeroizing<String>,
+    /// Empty if the provider returned none.
+    access: Zeroizing<String>,
+}
+
 fn exchange_error(why: &dyn std::fmt::Display) -> Denied {
-    Denied::new(format!("CONJ00133E The code cannot be exchanged: {why}"))
+    Denied::new(format!("{EXCHANGE_FAILED}: {why}"))
 }
 
 /// Whether the provider refuses the client, not the code.
@@ -254,6 +303,18 @@ fn is_client_rejected(failure: &OutboundError) -> bool {
         return matches!(error.as_str(), "invalid_client" | "unauthorized_client");
     }
     *failure == OutboundError::Status(StatusCode::UNAUTHORIZED)
+}
+
+/// Whether the code is wrong, used or expired, or the provider does not know the client (RFC 6749, 5.2).
+fn is_request_rejected(failure: &OutboundError) -> bool {
+    let (OutboundError::Status(status) | OutboundError::OAuth(status, _)) = failure else {
+        return false;
+    };
+    status.is_client_error() && failure.outage().is_none()
+}
+
+fn has_claim(claims: &Claims, claim: &ClaimPath) -> bool {
+    claim.find(claims).is_some_and(|value| !value.is_null())
 }
 
 impl OidcCodeFlow {
@@ -272,15 +333,17 @@ impl OidcCodeFlow {
         let Callback { code, verifier, login_state } =
             Callback::read(call, &webservice, &mut service)?;
         let endpoints = self.key_cache.provider_metadata(&webservice, &service.source).await?;
-        let token = self.exchange_code(&service, &endpoints, &code, &verifier).await?;
+        let tokens = self.exchange_code(&service, &endpoints, &code, &verifier).await?;
         let expected = ExpectedClaims {
             issuer: ExpectedIssuer::Named(&endpoints.issuer),
             issuer_required: true,
             audience: Some(&service.client_id),
             now: call.now,
         };
-        let claims =
-            self.key_cache.verify_token(&webservice, &service.source, &token, &expected).await?;
+        let claims = self
+            .key_cache
+            .verify_token(&webservice, &service.source, &tokens.id, &expected)
+            .await?;
         check_authorized_party(&service.client_id, &claims)?;
         if claims.get("nonce").and_then(Value::as_str) != Some(login_state.nonce.as_str()) {
             return Err(Denied::new(
@@ -301,10 +364,35 @@ impl OidcCodeFlow {
         {
             return Err(Denied::new("the identity provider did not authenticate the user again"));
         }
-        let role = role_from_login_claim(&service.login_claim, &claims, attempt)?;
-        groups::set_groups_from_claim(call, &webservice, service.groups_claim.as_ref(), &claims)?;
+        let user_info = self.user_info_if_needed(&service, &endpoints, &tokens, &claims).await?;
+        let source_of = |claim: Option<&ClaimPath>| {
+            if claim.is_none_or(|claim| has_claim(&claims, claim)) { &claims } else { &user_info }
+        };
+        let login_claim = &service.login_claim;
+        let role = user_from_login_claim(login_claim, source_of(Some(login_claim)), attempt)?;
+        let groups_claim = service.groups_claim.as_ref();
+        groups::set_groups_from_claim(call, &webservice, groups_claim, source_of(groups_claim))?;
         call.token_lifetime_seconds = Some(service.token_seconds);
         Ok(role)
+    }
+
+    /// The claims from the `UserInfo` endpoint; none if the ID token is complete or there is no such endpoint.
+    async fn user_info_if_needed(
+        &self,
+        service: &OidcCodeConfig,
+        endpoints: &ProviderMetadata,
+        tokens: &Tokens,
+        claims: &Claims,
+    ) -> Result<Claims, Denied> {
+        let is_complete = has_claim(claims, &service.login_claim)
+            && service.groups_claim.as_ref().is_none_or(|claim| has_claim(claims, claim));
+        let endpoint = &endpoints.userinfo_endpoint;
+        if is_complete || endpoint.is_empty() {
+            return Ok(Claims::new());
+        }
+        let _permit = self.permits.try_acquire().map_err(|_| Denied::overloaded("providers"))?;
+        let authorities = service.source.authorities.as_deref();
+        user_info::fetch(&self.outbound, endpoint, authorities, &tokens.access, claims).await
     }
 
     /// Sends the provider an invalid code: it checks the client before it checks the code.
@@ -330,28 +418,25 @@ impl OidcCodeFlow {
         endpoints: &ProviderMetadata,
         code: &str,
         verifier: &str,
-    ) -> Result<Zeroizing<String>, Denied> {
+    ) -> Result<Tokens, Denied> {
         let answer =
             self.request_token(service, endpoints, code, verifier).await?.map_err(|error| {
-                let denied = exchange_error(&error);
-                if error.outage().is_some() {
-                    return denied.or_outage(error.outage());
+                if is_request_rejected(&error) {
+                    let refusal = ApiError::Empty(StatusCode::BAD_REQUEST);
+                    return Denied { refusal, ..exchange_error(&error) };
                 }
-                // The code is wrong, used or expired, or the provider does not know the client (RFC
-                // 6749, 5.2).
-                if let OutboundError::Status(status) | OutboundError::OAuth(status, _) = error
-                    && status.is_client_error()
-                {
-                    return Denied { refusal: ApiError::Empty(StatusCode::BAD_REQUEST), ..denied };
-                }
-                denied
+                provider_failure(EXCHANGE_FAILED, &error)
             })?;
+        let invalid = |why| provider_failure(EXCHANGE_FAILED, &OutboundError::InvalidResponse(why));
         let mut answer: Value = serde_json::from_slice(&answer)
-            .map_err(|_| exchange_error(&"the response is not valid JSON"))?;
-        match answer.get_mut("id_token").map(Value::take) {
-            Some(Value::String(token)) => Ok(Zeroizing::new(token)),
-            _ => Err(exchange_error(&"the response has no ID token")),
-        }
+            .map_err(|_| invalid("the response is not valid JSON"))?;
+        let mut take = |name: &str| match answer.get_mut(name).map(Value::take) {
+            Some(Value::String(token)) => Some(Zeroizing::new(token)),
+            _ => None,
+        };
+        let access = take("access_token").unwrap_or_default();
+        let id = take("id_token").ok_or_else(|| invalid("the response has no ID token"))?;
+        Ok(Tokens { id, access })
     }
 
     /// The provider's response to a code; the outer error is an internal one.
@@ -404,11 +489,10 @@ impl OidcCodeFlow {
     ) -> Result<Option<Provider>, ApiError> {
         let login = LoginState::new(cipher, webservice, now)?;
         let uri = self.authorization_url(webservice, service, &login).await;
-        let id = webservice.identifier().rsplit('/').next().unwrap_or_default();
         Ok(uri.map(|redirect_uri| Provider {
-            service_id: id.to_owned(),
+            service_id: service_id(webservice).to_owned(),
             r#type: NAME.to_owned(),
-            name: service.name.as_deref().unwrap_or(id).to_owned(),
+            name: service.name.clone(),
             nonce: login.nonce.as_str().to_owned(),
             code_verifier: login.verifier.as_str().to_owned(),
             state: Some(login.state.as_str().to_owned()),

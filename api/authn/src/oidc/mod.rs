@@ -3,6 +3,8 @@
 
 pub mod code_flow;
 mod login_state;
+mod provider_response;
+mod user_info;
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
 use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect};
-use conclave_authn::oidc::code_flow::{EarliestAuthTime, OidcCodeConfig};
+use conclave_authn::oidc::code_flow::{ConsoleRedirectUri, EarliestAuthTime, OidcCodeConfig};
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{ResourceId, RoleId};
 use http::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
@@ -31,6 +31,9 @@ const COOKIE_BYTES_MAX: usize = 4096;
 /// The cookie that connects a browser that comes back from a provider with its own request.
 const PROVIDER_COOKIE: &str = "provider";
 const PROVIDER_SECONDS: i64 = 600;
+/// The URL of the console, which only the page knows if there is a proxy. It is not in the body, because nodes of
+/// release 0.1.0 reject unknown fields.
+const CONSOLE_URL_HEADER: &str = "x-conclave-console-url";
 
 /// What a page sends: a password, the service of a provider to go to, or what the provider has sent.
 #[derive(Default, Deserialize)]
@@ -196,13 +199,18 @@ async fn send_to_provider(
             "the identity provider is unreachable; check the authenticator's status",
         )
     };
-    let config = OidcCodeConfig::read(call, &webservice).map_err(|_denied| away())?;
+    let mut config = OidcCodeConfig::read(call, &webservice).map_err(|_denied| away())?;
+    if let Some(url) = call.headers.get(CONSOLE_URL_HEADER) {
+        config
+            .select_console_url(&String::from_utf8_lossy(url.as_bytes()))
+            .map_err(|denied| ApiError::Unprocessable(denied.reason.into_owned()))?;
+    }
     let cipher = call.services.cipher()?;
     let flow = &logins.oidc_code_flow;
     let found = flow.provider_login(&webservice, &config, &cipher, call.now).await?;
     let found = found.ok_or_else(away)?;
     let kept = json!({ "way": way, "nonce": found.nonce, "code_verifier": found.code_verifier,
-        "state": found.state });
+        "state": found.state, "redirect_uri": config.redirect_uri() });
     let cookie = signed(&cipher, PROVIDER_COOKIE, &kept);
     let prompt = if is_reauthentication { "&prompt=login&max_age=0" } else { "" };
     let mut response = ApiResponse::json(&ConsoleRedirect { url: found.redirect_uri + prompt });
@@ -227,5 +235,8 @@ fn read_provider_cookie(
     let fields = ["nonce", "code_verifier", "state"].map(|name| (name.to_owned(), text(name)));
     let fields = fields.into_iter().chain([("code".to_owned(), code.to_owned())]);
     call.query = Query::from_pairs(fields.collect());
+    if let Some(uri) = kept["redirect_uri"].as_str() {
+        call.extensions.insert(ConsoleRedirectUri(uri.to_owned()));
+    }
     Ok(text("way"))
 }

@@ -79,7 +79,7 @@ fn way_documents(
                 // Services that only accept ID tokens are no way in for people.
                 let Some(config) = config else { continue };
                 LoginMethod {
-                    name: Some(config.name().map(str::to_owned)),
+                    name: Some(Some(config.name().to_owned())),
                     ..method("oidc", Some(service))
                 }
             }

@@ -15,6 +15,10 @@ use crate::routes::authn::authenticate::authenticate_attempt;
 
 const OIDC: &str = "authn-oidc";
 
+fn provider_unavailable() -> ApiError {
+    ApiError::unavailable("the identity provider is unreachable; check the authenticator's status")
+}
+
 pub(crate) async fn create_url(
     call: &mut RequestContext,
     logins: &Registry,
@@ -43,11 +47,7 @@ pub(crate) async fn create_url(
     let (cipher, now) = (call.services.cipher()?, call.now);
     let url =
         logins.oidc_code_flow.vault_login_url(&id, &config, &client_nonce, &cipher, now).await?;
-    let url = url.ok_or_else(|| {
-        ApiError::unavailable(
-            "the identity provider is unreachable; check the authenticator's status",
-        )
-    })?;
+    let url = url.ok_or_else(provider_unavailable)?;
     Ok(Frame::default().around(call, &json!({ "auth_url": url })))
 }
 

@@ -10,7 +10,6 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::{OidcCodeFixture, REDIRECT, parse_query, token_endpoint_response};
-use crate::harness::authenticators::outage_status;
 use crate::harness::{NOW, Reply};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
 
@@ -254,6 +253,7 @@ async fn check_claims(fixture: &OidcCodeFixture) {
         ("admin", json!({"preferred_username": "admin"}), 401, "CONJ00017E"),
         ("nobody", json!({"preferred_username": "nobody"}), 400, "CONJ00007E"),
         ("a group", json!({"preferred_username": "group/x"}), 400, "CONJ00007E"),
+        ("a host", json!({"preferred_username": "host/job"}), 400, "CONJ00007E"),
         ("from elsewhere", json!({"preferred_username": "fenced"}), 401, "CONJ00003E"),
         ("not entitled", json!({"preferred_username": "unentitled"}), 403, "CONJ00006E"),
     ] {
@@ -302,28 +302,25 @@ async fn check_provider_responses(fixture: &OidcCodeFixture) {
     let foreign = keys()[2]
         .sign(&json!({"alg": "RS256", "kid": "first"}), &json!({"iss": fixture.issuer.url}));
     let elsewhere = MockIssuer::start().await;
-    for (says, reason) in [
+    let redirect = MockResponse::Redirect(format!("{}/token", elsewhere.url));
+    for (says, status, reason) in [
         // The provider does not know the client.
-        (MockResponse::Status(401), "the server returned 401"),
-        (MockResponse::Status(500), "the server returned 500"),
-        (MockResponse::Redirect(format!("{}/token", elsewhere.url)), "the server returned 302"),
-        (MockResponse::Json(json!([])), "no ID token"),
-        (MockResponse::Json(json!({"id_token": 1})), "no ID token"),
-        (MockResponse::Json(json!({"access_token": "x"})), "no ID token"),
-        (MockResponse::Oversized(300 << 10), "too large"),
-        (token("x"), "CONJ00077E"),
-        (token(""), "CONJ00085E"),
-        (token(&foreign), "CONJ00035E"),
-        (MockResponse::Delayed(Duration::from_secs(10), json!({})), "no response within"),
+        (MockResponse::Status(401), 400, "the server returned 401"),
+        (MockResponse::Status(429), 503, "the server returned 429"),
+        (MockResponse::Status(500), 502, "the server returned 500"),
+        (redirect, 502, "the server returned 302"),
+        (MockResponse::Json(json!([])), 502, "no ID token"),
+        (MockResponse::Json(json!({"id_token": 1})), 502, "no ID token"),
+        (MockResponse::Json(json!({"access_token": "x"})), 502, "no ID token"),
+        (MockResponse::Oversized(300 << 10), 502, "too large"),
+        (token("x"), 401, "CONJ00077E"),
+        (token(""), 401, "CONJ00085E"),
+        (token(&foreign), 401, "CONJ00035E"),
+        (MockResponse::Delayed(Duration::from_secs(10), json!({})), 504, "no response within"),
     ] {
         fixture.issuer.set_response("/token", says);
         let reply =
             fixture.authenticate_with_code("good-code", &login.nonce, &login.verifier).await;
-        let status = if reason == "the server returned 401" {
-            400
-        } else {
-            outage_status(reason).unwrap_or(401)
-        };
         fixture.server.assert_refused(reason, &reply, status, reason);
     }
     assert_eq!(elsewhere.request_count("/token"), 0, "a redirect was followed");
@@ -357,7 +354,7 @@ async fn login_gets_503_when_too_many_wait_for_an_oidc_provider() {
     let together =
         (0..80).map(|_| fixture.authenticate_with_code("a-code", &login.nonce, &login.verifier));
     let replies = futures::future::join_all(together).await;
-    let refused = |reply: &&Reply| reply.status == StatusCode::UNAUTHORIZED;
+    let refused = |reply: &&Reply| reply.status == StatusCode::BAD_GATEWAY;
     assert_eq!(replies.iter().filter(refused).count(), 64);
     fixture.server.assert_overloaded(&replies, 16, "waiting for providers");
 }

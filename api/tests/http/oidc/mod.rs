@@ -2,7 +2,9 @@
 //! once, and only with its verifier.
 
 mod codes;
+mod console;
 pub(crate) mod id_tokens;
+mod user_info;
 mod vault_cli;
 
 use std::collections::HashMap;
@@ -21,11 +23,13 @@ use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
 
 /// With characters that are encoded in forms and headers.
 const SECRET: &str = "s3cret:/+ %é";
+const ACCESS_TOKEN: &str = "access-token-of-the-provider";
 const REDIRECT: &str = "http://127.0.0.1:8888/callback?x=1";
 const POLICY: &str = "
 - !user alice
 - !user {id: fenced, restricted_to: [10.1.0.0/16]}
 - !user unentitled
+- !host job
 - !policy
   id: conjur/authn-oidc/idp
   body:
@@ -42,6 +46,9 @@ const POLICY: &str = "
   - !variable provider-scope
   - !variable token-ttl
   - !variable response-type
+  - !variable groups-claim
+  - !group groups/ops
+  - !group groups/dev
 - !policy
   id: conjur/authn-oidc/tokens
   body:
@@ -60,14 +67,14 @@ const POLICY: &str = "
   - !variable redirect-uri
   - !variable ca-cert
 - !permit
-  roles: [!user alice, !user fenced, !user admin]
+  roles: [!user alice, !user fenced, !user admin, !host job]
   privileges: [read, authenticate]
   resource: !webservice conjur/authn-oidc/idp
 ";
 
-/// The codes that the provider has issued, each with its PKCE challenge and the claims of its ID
+/// The codes that the provider has issued, each with its PKCE challenge, its redirect URI and the claims of its ID
 /// token.
-type Codes = Arc<Mutex<HashMap<String, (String, Value)>>>;
+type Codes = Arc<Mutex<HashMap<String, (String, String, Value)>>>;
 
 pub(crate) struct OidcCodeFixture {
     pub(crate) server: TestServer,
@@ -103,7 +110,7 @@ impl OidcCodeFixture {
             settings.authenticators =
                 ["idp", "tokens", "twin"].map(|name| format!("authn-oidc/{name}")).to_vec();
         })
-        .with_secrets(&["good-code", "s3cret"]);
+        .with_secrets(&["good-code", "s3cret", ACCESS_TOKEN]);
         server.load_policy("demo", POLICY).await;
         let fixture = Self { server, issuer, codes };
         fixture.set_provider_metadata(&json!({}));
@@ -161,11 +168,17 @@ impl OidcCodeFixture {
 
     /// A user logs in at the provider, which issues this code; null removes a claim.
     pub(crate) fn log_in_at_provider(&self, code: &str, login: &LoginState, changes: &Value) {
+        self.issue_code(code, REDIRECT, login, changes);
+    }
+
+    /// The same for a login with this redirect URI.
+    fn issue_code(&self, code: &str, redirect_uri: &str, login: &LoginState, changes: &Value) {
         let claims = json!({
             "iss": self.issuer.url, "aud": "conclave app", "sub": "1", "exp": NOW + 300, "iat": NOW,
             "nonce": login.nonce, "preferred_username": "alice",
         });
-        let known = (login.challenge.clone(), with_changes(claims, changes));
+        let known =
+            (login.challenge.clone(), redirect_uri.to_owned(), with_changes(claims, changes));
         self.codes.lock().unwrap().insert(code.to_owned(), known);
     }
 
@@ -215,14 +228,16 @@ fn exchange_code(codes: &Codes, header: &str, body: &str) -> (u16, Value) {
     }
     let form = parse_query(body);
     let known = codes.lock().unwrap().remove(&form["code"]);
-    let Some((challenge, claims)) = known else { return (400, json!({"error": "invalid_grant"})) };
+    let Some((challenge, redirect_uri, claims)) = known else {
+        return (400, json!({"error": "invalid_grant"}));
+    };
     let proof = digest::digest(&digest::SHA256, form["code_verifier"].as_bytes());
     if URL_SAFE_NO_PAD.encode(proof) != challenge
-        || form["redirect_uri"] != REDIRECT
+        || form["redirect_uri"] != redirect_uri
         || form["grant_type"] != "authorization_code"
     {
         return (400, json!({"error": "invalid_grant"}));
     }
     let token = keys()[0].token(&claims);
-    (200, json!({"access_token": "x", "token_type": "Bearer", "id_token": token}))
+    (200, json!({"access_token": ACCESS_TOKEN, "token_type": "Bearer", "id_token": token}))
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::{LoginState, OidcCodeFixture, REDIRECT, parse_query};
 use crate::harness::Reply;
+use crate::mocks::issuer::MockResponse;
 
 async fn request_url(fixture: &OidcCodeFixture, path: &str, redirect_uri: &str) -> Reply {
     let body = json!({"role": "", "redirect_uri": redirect_uri, "client_nonce": "mine"});
@@ -56,14 +57,20 @@ async fn only_the_client_that_began_a_login_can_finish_it() {
     let reply = finish(&fixture, "idp", &login.state, "mine").await;
     server.assert_vault_refused(&reply, "CONJ00133E");
 
-    for (user, reason) in
-        [("unentitled", "CONJ00006E"), ("admin", "CONJ00017E"), ("fenced", "CONJ00003E")]
-    {
+    for (user, reason) in [
+        ("unentitled", "CONJ00006E"),
+        ("host/job", "CONJ00007E"),
+        ("admin", "CONJ00017E"),
+        ("fenced", "CONJ00003E"),
+    ] {
         let login = begin(&fixture, user).await;
         let reply = finish(&fixture, "idp", &login.state, "mine").await;
         server.assert_vault_refused(&reply, reason);
     }
     let login = begin(&fixture, "alice").await;
+    fixture.issuer.set_response("/token", MockResponse::Status(500));
+    let reply = finish(&fixture, "idp", &login.state, "mine").await;
+    assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE);
     server.clock.advance(Duration::from_mins(16));
     let reply = finish(&fixture, "idp", &login.state, "mine").await;
     server.assert_vault_refused(&reply, "CONJ00130E");
