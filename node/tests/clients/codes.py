@@ -305,7 +305,7 @@ def everything():
         "provider-uri": f"https://localhost:{PORT}",
         "ca-cert": (WORK / "ca.pem").read_text(),
         "client-id": "terminal",
-        "id-token-user-property": "preferred_username",
+        "id-token-user-property": "sub",
     }
     declared = "".join(f"\n  - !variable {name}" for name in variables)
     also = "".join(f"\n  - !variable {name}" for name in terminal)

@@ -1,7 +1,7 @@
 """A user and jobs log in with tokens of a real Keycloak: the user by the login form, an ID token, and `conclave login
 --oidc` with a browser and a device code; jobs by the access tokens of their clients. Everything is repeated after the
-realm has new keys. This script simulates the browser. Runs inside `conclave dev --run`, with the directory of an
-unpacked Keycloak."""
+realm has new keys. This script simulates the browser, except in the test of the manual. Runs inside
+`conclave dev --run`, with the directory of an unpacked Keycloak."""
 
 import base64
 import html
@@ -19,6 +19,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
+import single_sign_on
 from keycloak_server import (
     account, client, component, keycloak, mapper, person, realm, rsa_key)
 
@@ -38,6 +39,7 @@ def job(name, mappers=(FOR_CONCLAVE,), **attributes):
     return client(name, SECRET, mappers, attributes, serviceAccountsEnabled=True)
 
 
+DOCUMENTED = single_sign_on.registration(SECRET)
 ACME = realm(
     "acme",
     groups=[{"name": "platform", "subGroups": [{"name": "eng"}, {"name": "jobs"}]}],
@@ -54,6 +56,7 @@ ACME = realm(
                attributes={"oauth2.device.authorization.grant.enabled": "true",
                            "oauth2.device.polling.interval": "1"}),
         job("deploy", **{"access.token.signed.response.alg": "ES256"}),
+        {"clientId": DOCUMENTED["client_id"], "secret": SECRET, "redirectUris": DOCUMENTED["redirect_uris"]},
         job("preview"),
         job("unknown"),
         job("keeper", ()),
@@ -300,7 +303,16 @@ def everything(keycloak_url):
     set_up(URL, policy, {"shared": "the value", "team": "the value", **values}, services)
     run_all([by_login_form, Case(tokens_log_in, provider), Case(others_are_refused, provider),
              Case(tokens_are_tried, provider), Case(from_a_terminal, provider),
-             Case(with_new_keys, provider, needs=[by_login_form])])
+             Case(with_new_keys, provider, needs=[by_login_form]), Case(as_the_manual_says, provider)])
+
+
+def as_the_manual_says(provider):
+    subject = parts(id_token_of_carol(provider))[1]["sub"]
+    single_sign_on.set_up(WORK, provider, SECRET, subject)
+    environment = single_sign_on.environment(WORK)
+    environment.pop("CONCLAVE_CASE", None)
+    script = pathlib.Path(__file__).parent.parent / "console/keycloak.mjs"
+    subprocess.run(["node", script, subject, "carol", PASSWORD], env=environment, check=True)
 
 
 def tokens_log_in(provider):

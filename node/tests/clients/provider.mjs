@@ -1,13 +1,14 @@
-// An OpenID provider (npm's oidc-provider) for tests, with one client for authorization codes with PKCE and one for
-// device codes. It accepts every user name. Arguments: the directory of its packages, the directory of its certificate,
-// its port, the client secret, and the redirect URI. Vault's callback path is also allowed at that address.
+// An OpenID provider (npm's oidc-provider) for tests. It has the default settings, except that it accepts every user
+// name and has a client for device codes. Arguments: the directory of its packages, the directory of its certificate,
+// its port, the client secret, the redirect URI, and further clients as JSON. Vault's callback path is also allowed at
+// the address of the redirect URI.
 
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-const [modules, work, port, secret, back] = process.argv.slice(2);
+const [modules, work, port, secret, back, ...clients] = process.argv.slice(2);
 const entry = join(modules, 'oidc-provider', 'lib', 'index.js');
 const { default: Provider } = await import(pathToFileURL(entry));
 
@@ -15,10 +16,6 @@ const provider = new Provider(`https://localhost:${port}`, {
   clients: [{
     client_id: 'conclave',
     client_secret: secret,
-    application_type: back.startsWith('https:') ? 'web' : 'native',
-    token_endpoint_auth_method: 'client_secret_basic',
-    grant_types: ['authorization_code'],
-    response_types: ['code'],
     redirect_uris: [back, new URL('/oidc/callback', back).href],
   }, {
     client_id: 'terminal',
@@ -27,10 +24,8 @@ const provider = new Provider(`https://localhost:${port}`, {
     grant_types: ['urn:ietf:params:oauth:grant-type:device_code'],
     response_types: [],
     redirect_uris: [],
-  }],
+  }, ...clients.map((client) => JSON.parse(client))],
   features: { deviceFlow: { enabled: true } },
-  pkce: { required: () => true },
-  conformIdTokenClaims: false,
   claims: { openid: ['sub'], profile: ['preferred_username'], email: ['email'] },
   cookies: { keys: ['of a test'] },
   async findAccount(_context, id) {

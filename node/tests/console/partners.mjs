@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, request } from 'node:https';
 import { admin, ca, credentials, firstUrl, load } from './cluster.mjs';
+import { testSingleSignOn } from './single_sign_on.mjs';
 import { button, enter, heading, inBrowser, link, logIn, row, sees, test, visit } from './support.mjs';
 
 const [directoryUrl, directoryPid, work, clientSecret] = process.argv.slice(2);
@@ -51,6 +52,12 @@ await inBrowser(async (browser) => {
     await sees(page, 'Login failed.');
     await browser.check(page, 'refused after the provider');
     await page.context().close();
+  });
+  await testSingleSignOn(browser, '1234', async (page) => {
+    await page.getByPlaceholder('Enter any login').fill('1234');
+    await page.getByPlaceholder('and password').fill('any');
+    await button(page, 'Sign-in').click();
+    await button(page, 'Continue').click();
   });
   await test('the console works below any path of a proxy', async () => {
     const tls = { key: readFileSync(`${work}/server.key`), cert: readFileSync(`${work}/server.pem`) };

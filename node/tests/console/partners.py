@@ -1,5 +1,6 @@
 """Starts OpenLDAP and an OpenID provider, declares them in policy, and runs partners.mjs."""
 
+import json
 import os
 import pathlib
 import subprocess
@@ -8,6 +9,7 @@ import tempfile
 
 HERE = pathlib.Path(__file__).parent
 sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "dev")]
+import single_sign_on  # noqa: E402
 from around import free_port, program, set_up  # noqa: E402
 from certificates import certificates  # noqa: E402
 from directory import Slapd  # noqa: E402
@@ -69,13 +71,14 @@ POLICY = "".join(f"- !variable {name}\n" for name in values) + f"""
 """
 
 command = [program("node"), HERE.parent / "clients/provider.mjs", os.environ["NODE_PATH"], WORK, str(port),
-           CLIENT_SECRET, f"{URL}/ui/"]
+           CLIENT_SECRET, f"{URL}/ui/", json.dumps(single_sign_on.registration(CLIENT_SECRET))]
 with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as provider:
     try:
         assert provider.stdout.readline() == "listening\n", "the provider did not start"
         set_up(URL, POLICY, values | {"app/db/url": "postgres://db"}, ["authn-oidc/idp"])
+        single_sign_on.set_up(WORK, f"https://localhost:{port}", CLIENT_SECRET, "1234")
         program("ldapdelete")
         subprocess.run(["node", HERE / "partners.mjs", slapd.local, str(slapd.server.pid), WORK, CLIENT_SECRET],
-                       check=True)
+                       env=single_sign_on.environment(WORK), check=True)
     finally:
         provider.terminate()

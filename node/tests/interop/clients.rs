@@ -82,8 +82,10 @@ fn conjur_api_logs_in_by_oidc_authorization_code() {
 #[test]
 fn users_and_jobs_log_in_with_keycloak_tokens_and_groups() {
     let python = python_environment("conjur-api");
-    require(&["java"]);
+    require(&["java", "chromium-headless-shell"]);
     let mut command = conclave();
+    command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
+    command.env("NODE_PATH", installed("npm/console/node_modules").unwrap());
     command.args(["dev", "--voters", "1", "--followers", "0", "--run"]).arg(python);
     command
         .arg(scripts_dir().join("keycloak.py"))
