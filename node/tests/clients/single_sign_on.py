@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import free_port, program  # noqa: E402
+from around import free_port, program
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs/authentication/oidc.md"
 CLIENT_ID = "documented"
