@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use crate::events::reader::Hub;
 use crate::pipeline::{self, Entry};
 use crate::protocols::protocol::Circumstances;
-use crate::router::{self, ROUTES, redact_path};
+use crate::router::{self, Offer, ROUTES, redact_path};
 
 /// Identifies a request in responses and audit records; sent by the client or generated here.
 pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
@@ -109,7 +109,12 @@ impl App {
     }
 
     /// Handles one request.
-    async fn handle_request(self: Arc<Self>, request: Request<Body>, peer: Peer) -> Response<Body> {
+    async fn handle_request(
+        self: Arc<Self>,
+        request: Request<Body>,
+        peer: Peer,
+        offer: Offer,
+    ) -> Response<Body> {
         let started = Instant::now();
         let (mut parts, body) = request.into_parts();
         // HTTP/2 has the host in the URL.
@@ -126,7 +131,7 @@ impl App {
         let found = self.state.read(|view| {
             let request =
                 Circumstances { headers: &parts.headers, settings: &settings, state: view.state };
-            router::resolve(&method, uri.path(), &query, request)
+            router::resolve(&method, uri.path(), &query, request).within(offer)
         });
         let entry = Entry {
             route: found.route,
@@ -230,13 +235,25 @@ pub fn health_service(app: &Arc<App>) -> HttpService {
     let checks = ["/health", "/health/live", "/health/ready", "/health/leader"];
     let router = checks.into_iter().fold(Router::new(), |router, path| {
         let app = app.clone();
-        router.route(path, get(move |Extension(peer), request| app.handle_request(request, peer)))
+        router.route(
+            path,
+            get(move |Extension(peer), request| {
+                app.handle_request(request, peer, Offer::Everything)
+            }),
+        )
     });
     router.into()
+}
+
+/// The service for a listener without TLS, for clients that check revocation: CRLs and CA certificates only.
+pub fn crl_service(app: Arc<App>) -> HttpService {
+    HttpService::new(move |request, peer| app.clone().handle_request(request, peer, Offer::Crls))
 }
 
 /// The service for the API listeners. It does without axum's router, whose matching decodes before it
 /// splits, so that `%2F` in an id would change the route.
 pub fn api_service(app: Arc<App>) -> HttpService {
-    HttpService::new(move |request, peer| app.clone().handle_request(request, peer))
+    HttpService::new(move |request, peer| {
+        app.clone().handle_request(request, peer, Offer::Everything)
+    })
 }

@@ -29,7 +29,7 @@ mod sealed;
 mod secret_files;
 
 pub use crate::sealed::{SealedReason, sealed_router};
-pub use app::{App, api_service, health_service};
+pub use app::{App, api_service, crl_service, health_service};
 pub use conclave_api_core::audit::{Durability, Spool};
 pub use conclave_api_core::http::proxy_protocol::ProxyProtocol;
 pub use conclave_api_core::http::server::{

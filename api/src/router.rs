@@ -76,6 +76,38 @@ pub(crate) struct Resolved<'a> {
     pub(crate) entry: &'static dyn Protocol,
 }
 
+/// The routes that the listener for CRLs serves.
+const CRL_LISTENER_ROUTES: [&str; 4] = ["ca.chain", "ca.crl", "ca.crls", "ca.crl_of"];
+
+/// Which routes a listener serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Offer {
+    Everything,
+    /// Only CRLs and CA certificates, and nothing that looks at a credential.
+    Crls,
+}
+
+impl Resolved<'_> {
+    /// Treats a route that the listener does not serve as a path that does not exist.
+    pub(crate) fn within(self, offer: Offer) -> Self {
+        let is_public =
+            || self.auth == Auth::Open && CRL_LISTENER_ROUTES.contains(&self.route.name);
+        if offer == Offer::Everything || is_public() {
+            return self;
+        }
+        let (route, _) = protocols::default_fallback(self.path);
+        let params = PathParams::default();
+        Self {
+            route,
+            index: None,
+            path: self.path,
+            params,
+            auth: Auth::Open,
+            entry: route.protocol,
+        }
+    }
+}
+
 /// Finds the route of a request, or the route that says that there is none.
 pub(crate) fn resolve<'a>(
     method: &Method,

@@ -339,6 +339,8 @@ fn violated_rules_between_keys_name_the_keys() {
     assert!(message.contains("raft.election_max_ms = \"160\" is not valid"), "{message}");
     let message = error_with("# health_listen = \"\"", "health_listen = \"0.0.0.0:8443\"");
     assert!(message.contains("use a different port from api.listen"), "{message}");
+    let message = error_with("# crl_listen = \"\"", "crl_listen = \"0.0.0.0:8443\"");
+    assert!(message.contains("api.crl_listen"), "{message}");
 }
 
 /// Parses the sample with a section `[unseal]` instead of `node.master_key_file`.

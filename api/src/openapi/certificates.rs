@@ -189,6 +189,7 @@ fn cas() -> Vec<Operation> {
             .errors([403, 404, 409, 422]),
         public("ca.chain", "Get the certificate chain of a CA").responds(200, Bytes, "PEM"),
         public("ca.crl", "Get the CRL of a CA").responds(200, Bytes, "DER"),
+        public("ca.crls", "Get all current CRLs of a CA and its roots").responds(200, Bytes, "PEM"),
         public("ca.crl_of", "Get the CRL of a specific CA key generation")
             .responds(200, Bytes, "DER"),
     ]

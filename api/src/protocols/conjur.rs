@@ -252,6 +252,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::ca::lists::show_chain),
     route!(GET "/ca/:account/:issuer/crl", Open Read, "certificate" "show", "ca.crl"
         => routes::ca::lists::show_list),
+    route!(GET "/ca/:account/:issuer/crls", Open Read, "certificate" "show", "ca.crls"
+        => routes::ca::lists::show_lists_of_chain),
     route!(GET "/ca/:account/:issuer/crl/:name", Open Read, "certificate" "show", "ca.crl_of"
         => routes::ca::lists::show_list),
     route!(POST "/acme/:account/bindings", Token Write, "certificate" "bind", "bindings.create"

@@ -16,6 +16,7 @@ mod consistency;
 mod console;
 mod console_identity;
 mod credential_matrix;
+mod crl_listener;
 mod disk_space;
 mod dynamic_issuers;
 mod dynamic_policy;

@@ -187,6 +187,11 @@ impl Certificate {
         pem::encode("CERTIFICATE", &self.der)
     }
 
+    /// The URLs in its CRL distribution points.
+    pub fn crl_urls(&self) -> Vec<String> {
+        self.distribution_points.iter().flat_map(DistributionPoint::urls).collect()
+    }
+
     /// The SHA-256 digest of the certificate.
     pub fn fingerprint(&self) -> Vec<u8> {
         digest(&SHA256, &self.der).as_ref().to_vec()

@@ -11,6 +11,7 @@ use crate::name::Name;
 /// The reasons for a revocation, as the first 16 bits of `ReasonFlags`.
 pub(crate) const ALL_REASONS: u16 = 0x7f80;
 const DIRECTORY_NAME: u32 = 4;
+const URI: u32 = 6;
 
 #[derive(Debug, Clone)]
 enum PointName {
@@ -55,6 +56,15 @@ impl DistributionPoint {
             }
         }
         Some(point)
+    }
+
+    /// Those of its names that are URIs.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = String> {
+        self.names.iter().filter_map(|name| {
+            let PointName::Other(der) = name else { return None };
+            let (name, _) = items(der)?.pop()?;
+            (name.tag().0 == URI).then(|| String::from_utf8_lossy(name.data).into_owned())
+        })
     }
 }
 

@@ -57,6 +57,8 @@ pub enum Purpose<'a> {
         path_length: Option<u8>,
         /// The domains that it may issue certificates for; empty for all.
         domains: &'a [String],
+        /// Where clients find the CRL of its issuer.
+        crl_url: Option<&'a str>,
     },
     /// It identifies a TLS peer.
     Leaf {
@@ -152,11 +154,12 @@ impl Template<'_> {
 
 fn purpose_extensions(purpose: Purpose<'_>, key: &PublicKey) -> Vec<Extension> {
     match purpose {
-        Purpose::Ca { path_length, domains } => {
+        Purpose::Ca { path_length, domains, crl_url } => {
             let constraints = (!domains.is_empty()).then(|| Extension::name_constraints(domains));
             let required =
                 [Extension::basic_constraints(true, path_length), Extension::ca_key_usage()];
-            required.into_iter().chain(constraints).collect()
+            let point = crl_url.map(Extension::crl_distribution_point);
+            required.into_iter().chain(constraints).chain(point).collect()
         }
         Purpose::Leaf { usage, crl_url } => {
             let is_rsa = matches!(key.key_type(), Some(KeyType::Rsa(_)));
@@ -216,6 +219,7 @@ impl Signer {
 
     /// Signs another root, so that clients that trust only this CA accept that root's certificates. The
     /// result expires no later than either certificate. Validate the new chain before using it.
+    /// `crl_url` is where clients find the CRL of this CA.
     ///
     /// # Errors
     /// If the certificate cannot be encoded or signed.
@@ -224,8 +228,9 @@ impl Signer {
         root: &Certificate,
         not_before: Timestamp,
         not_after: Timestamp,
+        crl_url: Option<&str>,
     ) -> Result<Certificate, WriteError> {
-        let purpose = Purpose::Ca { path_length: None, domains: &[] };
+        let purpose = Purpose::Ca { path_length: None, domains: &[], crl_url };
         let mut extensions = root.extensions();
         extensions.retain(|extension| extension.oid != AUTHORITY_KEY_ID);
         // A legacy root lacks what clients require of an intermediate CA.
@@ -330,7 +335,7 @@ pub fn write_csr(
     let mut extensions: Vec<Extension> = names_extension(names, subject)?.into_iter().collect();
     if is_ca {
         extensions.extend(purpose_extensions(
-            Purpose::Ca { path_length: Some(0), domains: &[] },
+            Purpose::Ca { path_length: Some(0), domains: &[], crl_url: None },
             key.public_key(),
         ));
     }

@@ -142,12 +142,14 @@ pub(super) fn cross_sign(
     (id, material): (&GenerationId, &SigningMaterial),
     root: &Certificate,
     lifetime: Duration,
+    crl_url: Option<&str>,
 ) -> Result<CrossCertificate, CaError> {
     let now = node.now();
     let signed = open_signer(node, id, material)?.cross_sign(
         root,
         now.before(CROSS_BACKDATING),
         now.after(lifetime),
+        crl_url,
     );
     let signed = signed.map_err(failed)?;
     Ok(CrossCertificate { pem: signed.to_pem(), not_after: signed.not_after })

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use conclave_api_core::pki::crls;
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::outcome::reason::Reason;
@@ -103,7 +104,7 @@ impl Signing<'_> {
         let (not_before, not_after) = self.validity(now)?;
         let crl_url = match self.terms {
             Terms::Declared { public_url: Some(url) } => {
-                Some(format!("{url}/ca/{}/crl/{}", order.ca, self.authority.number))
+                Some(crls::url(url, &order.ca, self.authority.number))
             }
             Terms::Declared { public_url: None } | Terms::Mesh(_) => None,
         };

@@ -14,7 +14,7 @@ from server import certificates
 FAST = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"]
 
 
-def run_java(program, roots, *arguments, packages=None):
+def run_java(program, roots, *arguments, packages=None, options=()):
     """Returns what a program of the folder `java` prints. `packages` is the folder of its libraries."""
     with tempfile.TemporaryDirectory() as work:
         store = os.path.join(work, "roots")
@@ -23,7 +23,7 @@ def run_java(program, roots, *arguments, packages=None):
         with open(store, "wb") as file:
             file.write(pkcs12.serialize_java_truststore(entries, serialization.BestAvailableEncryption(b"roots")))
         libraries = ["-cp", os.path.join(packages, "*")] if packages else []
-        command = [server.program("java"), *FAST, f"-Djavax.net.ssl.trustStore={store}",
+        command = [server.program("java"), *FAST, *options, f"-Djavax.net.ssl.trustStore={store}",
                    "-Djavax.net.ssl.trustStorePassword=roots",
                    *libraries, os.path.join(os.path.dirname(os.path.abspath(__file__)), "java", program), *arguments]
         return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=100).stdout

@@ -78,6 +78,13 @@ fn nginx_reloads_new_certificates_without_a_failed_request() {
 }
 
 #[test]
+fn java_nginx_curl_and_openssl_check_revocation_across_key_rotations() {
+    require(&["curl", "javac", "nginx"]);
+    let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    run_script(1, 1, "revocation.py", &[&pages]);
+}
+
+#[test]
 fn restored_backup_repeats_no_serial_number_and_no_list() {
     let scratch = tempfile::tempdir().unwrap();
     let mut script = Command::new(python_environment("issuing"));

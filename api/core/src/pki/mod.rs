@@ -2,6 +2,7 @@
 //! the node, which has the keys.
 
 pub mod chain;
+pub mod crls;
 pub mod fetches;
 pub mod inventory;
 pub mod mesh_settings;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::pki::crls::distribution_point_warning;
 use conclave_api_core::pki::rules::is_guardian;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -45,7 +46,10 @@ fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> A
     Authority {
         name: id.name.clone(),
         failure: failure.map(|failure| failure.reason.clone()),
-        warnings: visible.map(|(_, mistake)| mistake).collect(),
+        warnings: visible
+            .map(|(_, mistake)| mistake)
+            .chain(distribution_point_warning(state, id))
+            .collect(),
         keys_deleted_at: deletion_time(state, id).map(whole_seconds),
         profiles: profiles(state, subject, id),
         roots: trusted_roots(state, id, now),

@@ -1,9 +1,9 @@
-//! `GET /ca/{account}/{ca}/crl[/{generation}]` and `…/chain`: what everybody may know of a CA. Followers
-//! serve it with all voters gone.
+//! `GET /ca/{account}/{ca}/crl[/{generation}]`, `…/crls` and `…/chain`: what everybody may know of a CA.
+//! Followers serve it with all voters gone.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::chain::Chain;
-use conclave_api_core::pki::rules;
+use conclave_api_core::pki::{crls, rules};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::{CaId, GenerationId, SigningMaterial};
@@ -54,6 +54,15 @@ pub(crate) async fn show_list(call: &mut RequestContext) -> Result<ApiResponse, 
     let number = call.params.name.as_deref().map(str::parse).transpose();
     let list = find_list(call, &ca, number.map_err(|_no_number| ApiError::NOT_FOUND)?)?;
     Ok(with_type(list, "application/pkix-crl"))
+}
+
+pub(crate) async fn show_lists_of_chain(
+    call: &mut RequestContext,
+) -> Result<ApiResponse, ApiError> {
+    let (ca, now) = (ca_in_path(call)?, call.now);
+    active_material(call, &ca)?;
+    let lists = call.with_unauthenticated_view(|view| crls::pem_of_chain(view.state, &ca, now))?;
+    Ok(with_type(lists.into_bytes(), "application/x-pem-file"))
 }
 
 pub(crate) async fn show_chain(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

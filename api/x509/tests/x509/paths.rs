@@ -101,7 +101,7 @@ fn issuer_refuses_to_return_a_certificate_that_its_path_forbids() {
         public_key: &public_key,
         not_before: now,
         not_after: Timestamp(now.0 + 60_000),
-        purpose: Purpose::Ca { path_length: Some(0), domains: &domains },
+        purpose: Purpose::Ca { path_length: Some(0), domains: &domains, crl_url: None },
     };
     let roots = [root.self_sign(&key).unwrap()];
     let issuer =

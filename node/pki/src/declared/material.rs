@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_core::pki::crls;
 use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::id::ResourceId;
@@ -56,7 +57,7 @@ pub(super) async fn new_root(node: &Node, root: &CaId) -> Result<NewGeneration, 
         public_key: key.public_key(),
         not_before: now.before(BACKDATING),
         not_after: now.before(BACKDATING).after(ROOT_LIFETIME),
-        purpose: Purpose::Ca { path_length: None, domains: &[] },
+        purpose: Purpose::Ca { path_length: None, domains: &[], crl_url: None },
     };
     let certificate = template.self_sign(&key).map_err(failed)?;
     let mut new = NewGeneration::of_root(BY_CLUSTER, certificate.to_pem(), key);
@@ -64,11 +65,14 @@ pub(super) async fn new_root(node: &Node, root: &CaId) -> Result<NewGeneration, 
     let state = version.view().state;
     if let Some((number, present)) = state.service_cas().active_generation(root) {
         let id = GenerationId { ca: root.clone(), number };
+        let crl_url =
+            crls::public_url_of_root(state, root).map(|url| crls::url(&url, root, number));
         new.cross_certificates.push(cross_sign(
             node,
             (&id, &present.material),
             &certificate,
             ROOT_LIFETIME,
+            crl_url.as_deref(),
         )?);
         new.check_cross_signatures(state, root, now)?;
     }
@@ -88,6 +92,8 @@ pub(super) async fn new_ca(
     let (key, now) = (generate_key(spec.settings.key).await?, node.now());
     let name = format!("{} of {} {}", short(&ca.name), short(ca.account.as_str()), random_name()?);
     let serial = new_serial(now).map_err(failed)?;
+    let public_url = spec.settings.public_url.as_deref();
+    let crl_url = public_url.map(|url| crls::url(url, root, authority.number));
     let template = Template {
         serial,
         subject: Name::with_common_name(&name),
@@ -95,7 +101,11 @@ pub(super) async fn new_ca(
         public_key: key.public_key(),
         not_before: now.before(BACKDATING),
         not_after: ca_expiry(spec, now),
-        purpose: Purpose::Ca { path_length: Some(0), domains: &spec.settings.names },
+        purpose: Purpose::Ca {
+            path_length: Some(0),
+            domains: &spec.settings.names,
+            crl_url: crl_url.as_deref(),
+        },
     };
     let signed = issuer.issue(template, authority.validation_time(now)).map_err(failed)?;
     let certificate =

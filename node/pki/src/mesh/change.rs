@@ -446,7 +446,7 @@ impl<'a> Change<'a> {
             let lifetime = CROSS_LIFETIME_MIN.max(present.settings.leaf_ttl.saturating_mul(2));
             all.push(match &present.vault {
                 Some(vault) => vault.cross_sign(self.node.services(), &new_root).await?,
-                None => cross_sign(self.node, (&present.id, material), &new_root, lifetime)?,
+                None => cross_sign(self.node, (&present.id, material), &new_root, lifetime, None)?,
             });
         }
         all.extend(

@@ -30,7 +30,7 @@ pub(super) fn generate(
         public_key: key.public_key(),
         not_before,
         not_after: not_before.after(settings.root_ttl),
-        purpose: Purpose::Ca { path_length: None, domains: &[] },
+        purpose: Purpose::Ca { path_length: None, domains: &[], crl_url: None },
     };
     let pem = template.self_sign(&key).map_err(failed)?.to_pem();
     Ok(NewGeneration::of_root(BUILT_IN, pem, key))

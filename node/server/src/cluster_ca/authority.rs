@@ -15,8 +15,9 @@ use super::error::{CertificateError, unreadable};
 use super::template::{self, LeafNames, LeafRole, Validity};
 
 /// A root allows a cross-signed root and an intermediate below it.
-const ROOT: Purpose<'static> = Purpose::Ca { path_length: Some(2), domains: &[] };
-const INTERMEDIATE: Purpose<'static> = Purpose::Ca { path_length: Some(0), domains: &[] };
+const ROOT: Purpose<'static> = Purpose::Ca { path_length: Some(2), domains: &[], crl_url: None };
+const INTERMEDIATE: Purpose<'static> =
+    Purpose::Ca { path_length: Some(0), domains: &[], crl_url: None };
 const NODE: Purpose<'static> = Purpose::Leaf { usage: Some(CertificateUsage::Both), crl_url: None };
 const CLIENT: Purpose<'static> =
     Purpose::Leaf { usage: Some(CertificateUsage::Client), crl_url: None };
@@ -173,7 +174,7 @@ pub fn cross_sign(
     let mut certificate = older.certificate()?;
     certificate.not_after = life.not_after;
     let signer = Signer::new(certificate, older.private_key()?)?;
-    Ok(signer.cross_sign(&root.certificate()?, life.not_before, life.not_after)?.to_pem())
+    Ok(signer.cross_sign(&root.certificate()?, life.not_before, life.not_after, None)?.to_pem())
 }
 
 /// Creates a certificate signing request for an external authority: an intermediate with a new key.

@@ -63,6 +63,11 @@ section! {
         /// value disables the listener.
         health_listen: Option<SocketAddr> = "health_listen".default(""), |it| it.optional(address);
 
+        /// The address of a plain HTTP listener for clients that check certificate revocation, such as
+        /// `"0.0.0.0:8080"`. It serves only the certificate revocation lists (CRLs) and CA certificates below `/ca`,
+        /// and ignores credentials. An empty value disables the listener.
+        crl_listen: Option<SocketAddr> = "crl_listen".default(""), |it| it.optional(address);
+
         /// The cluster roles in which a healthy node returns 200 from `/health`. In any other role it returns 502. Set
         /// this to `["leader"]` to have a load balancer send requests only to the leader.
         health_ok_for: HealthyRoles = "health_ok_for".default(ROLES).scope(Scope::Node).reloadable(), healthy_roles;
@@ -230,6 +235,13 @@ pub(super) fn read_api(checker: &mut Checker<'_>) -> Option<ApiConfig> {
             api.listen,
             "use a different port from api.listen",
         ));
+    }
+    let is_taken = |crl: &SocketAddr| {
+        crl.port() != 0 && (*crl == api.listen || Some(*crl) == api.health_listen)
+    };
+    if let Some(taken) = api.crl_listen.filter(is_taken) {
+        let fix = "use a different port from api.listen and api.health_listen";
+        checker.refuse(invalid("api.crl_listen", taken, fix));
     }
     // Other programs share the proxy variables, so the file overrides them, and an unsupported proxy is ignored.
     let environment = &checker.sources.environment;

@@ -118,6 +118,8 @@ pub struct RunningNode {
     pub(crate) listener: Mutex<Option<TcpListener>>,
     /// Plain HTTP listener for load balancers' health checks, if configured.
     pub(crate) health_listener: Mutex<Option<TcpListener>>,
+    /// Plain HTTP listener for CRLs and CA certificates, if configured.
+    pub(crate) crl_listener: Mutex<Option<TcpListener>>,
 }
 
 impl RunningNode {
@@ -196,5 +198,10 @@ impl RunningNode {
     /// Takes the health check listener, if there is one. Returns it only once.
     pub fn take_health_listener(&self) -> Option<TcpListener> {
         self.health_listener.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Takes the listener for CRLs, if there is one. Returns it only once.
+    pub fn take_crl_listener(&self) -> Option<TcpListener> {
+        self.crl_listener.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -89,14 +89,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     }
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
-    if let Some(listener) = node.take_health_listener() {
-        let (service, mut stopped) = (conclave_api::health_service(&node.app), stopped.clone());
-        // It answers until running requests are done, so that load balancers see the shutdown.
-        tokio::spawn(async move {
-            let shutdown = async move { wait_for_stop(&mut stopped).await };
-            conclave_api::serve_plain(listener, service, shutdown).await;
-        });
-    }
+    spawn_plain_listeners(&node, &stopped);
     let operator = tokio::spawn(dispatch::serve(node.clone(), stopped.clone()));
     if let Some(path) = local_socket::path(config, &node.identity) {
         let listener = local_socket::bind(&path)?;
@@ -144,6 +137,20 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     node.core.stop().await;
     tracing::info!("node.stopped");
     Ok(())
+}
+
+/// Serves the listeners without TLS until running requests are done, so that load balancers see the shutdown.
+fn spawn_plain_listeners(node: &RunningNode, stopped: &watch::Receiver<bool>) {
+    let listeners = [
+        (node.take_health_listener(), conclave_api::health_service(&node.app)),
+        (node.take_crl_listener(), conclave_api::crl_service(node.app.clone())),
+    ];
+    for (listener, service) in listeners {
+        let Some(listener) = listener else { continue };
+        let mut stopped = stopped.clone();
+        let shutdown = async move { wait_for_stop(&mut stopped).await };
+        tokio::spawn(conclave_api::serve_plain(listener, service, shutdown));
+    }
 }
 
 async fn serve_https(node: Arc<RunningNode>, mut stopped: watch::Receiver<bool>) {

@@ -6,6 +6,7 @@
 //!        └─ RunningNode: Core + audit spool → HTTP API → HTTPS; admin socket; jobs
 //! ```
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -27,6 +28,7 @@ use conclave_raft::transport::{Quic, QuicSettings, Tls};
 use conclave_raft::{Identity, RaftHandle, apply_committed};
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::master_key::master_key_now;
@@ -218,13 +220,8 @@ impl RunningNode {
         // Bound before Raft starts, so that a port in use is reported first.
         let listener = bind(config.api.listen)
             .context(Exit::Configuration, format_args!("api.listen {}", config.api.listen))?;
-        let health_listener = match config.api.health_listen {
-            Some(address) => Some(
-                bind(address)
-                    .context(Exit::Configuration, format_args!("api.health_listen {address}"))?,
-            ),
-            None => None,
-        };
+        let health_listener = bind_optional("api.health_listen", config.api.health_listen)?;
+        let crl_listener = bind_optional("api.crl_listen", config.api.crl_listen)?;
         let presented = server_certificates(&folder.cluster_certificate(&master)?, &[])?;
         let tls = Arc::new(
             ServerTls::new(presented, Some(accept_any_client_certificate()))
@@ -263,7 +260,6 @@ impl RunningNode {
         core.peer_service.serve_settings_of(config.subscribe());
         let master = Mutex::new(Arc::new(master));
         let listener = Mutex::new(Some(listener));
-        let health_listener = Mutex::new(health_listener);
         let rotations = Rotations::default();
         let loaded = ArcSwapOption::empty();
         let resealing = ResealProgress::default();
@@ -288,11 +284,20 @@ impl RunningNode {
             tls,
             loaded_certificates: loaded,
             listener,
-            health_listener,
+            health_listener: Mutex::new(health_listener),
+            crl_listener: Mutex::new(crl_listener),
         };
         node.apply_stored_settings()?;
         Ok(node)
     }
+}
+
+fn bind_optional(
+    setting: &str,
+    address: Option<SocketAddr>,
+) -> Result<Option<TcpListener>, Failure> {
+    let Some(address) = address else { return Ok(None) };
+    bind(address).map(Some).context(Exit::Configuration, format_args!("{setting} {address}"))
 }
 
 /// The secret for QUIC's stateless resets and connection ids. It must survive restarts and differ

@@ -192,6 +192,16 @@ pub fn warnings(before: &State, after: &State, account: &AccountName) -> Vec<Str
             Some(Ok(new)) if anchor(&new) != anchor(&old) => warnings.push(format!(
                 "This load moves the CA '{name}' to another root. Clients reject its new certificates until they trust that root."
             )),
+            Some(Ok(new))
+                if new.is_signed_by_cluster()
+                    && new.public_url.is_some()
+                    && new.public_url != old.public_url =>
+            {
+                warnings.push(format!(
+                    "This load changes ca/public-url of the CA '{name}'. The CA's own certificate gets the new CRL \
+                     distribution point with its next key. Rotate the key with `conclave cert ca rotate`."
+                ));
+            }
             Some(_) => {}
         }
     }
