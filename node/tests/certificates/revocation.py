@@ -16,12 +16,25 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
-
 from java_program import run_java
-from server import ACCOUNT, END, Case, Client, call, certificates, csr, free_port, key_pem, new_key, program, run_all, wait
+from server import (
+    ACCOUNT,
+    END,
+    Case,
+    Client,
+    call,
+    certificates,
+    csr,
+    free_port,
+    key_pem,
+    new_key,
+    program,
+    run_all,
+    wait,
+)
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../connect"))
-from nodes import nodes, wait_back  # noqa: E402
+from nodes import nodes, wait_back
 
 CRL_PORT = free_port()
 CRL_URL = f"http://127.0.0.1:{CRL_PORT}"
@@ -49,6 +62,7 @@ SERVER = """
 """
 
 admin = Client()
+web = admin.load("- !host web")["web"]
 # The chain and the key of every certificate so far, and whether clients must accept it, by its description.
 issued = {}
 # The roots that the clients trust.
@@ -59,7 +73,7 @@ def blocks(language):
     return [textwrap.dedent(block).strip() for block in re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)]
 
 
-JAVA, DOWNLOAD, CURL, OPENSSL_WITH_FILE, OPENSSL_WITH_DOWNLOAD = blocks("sh")
+JAVA, DOWNLOAD, CURL, OPENSSL = blocks("sh")
 
 
 def shell(script, directory):
@@ -77,7 +91,10 @@ def is_listening(port):
 
 
 def add_profile(ca):
-    admin.load(f"- !webservice {{id: conjur/{ca}/ca/local, annotations: {{ca/dns: localhost, ca/usage: both}}}}")
+    admin.load(f"""
+- !webservice {{id: conjur/{ca}/ca/local, annotations: {{ca/dns: localhost, ca/usage: both}}}}
+- !permit {{role: !host web, privileges: [sign], resource: !webservice conjur/{ca}/ca/local}}
+""")
 
 
 def chain_of(ca):
@@ -108,7 +125,7 @@ def revoke(ca, pem):
 def issue(ca, what, expected, cross=""):
     key = new_key()
     answer = call("POST", f"/v1/{ca}/sign/local", {"csr": csr(key, dns=["localhost"]), "ttl": "1h"},
-                  {"X-Vault-Token": admin.vault_token()})
+                  {"X-Vault-Token": web.vault_token()})
     assert answer.status == 200, answer.text
     chain = answer.json["data"]["certificate"] + "\n" + "".join(chain_of(ca)[:-1]) + cross
     issued[what] = (chain, key_pem(key), expected)
@@ -156,8 +173,7 @@ def check_all_clients(*cas):
                     "curl": CURL.replace("shop.corp.example", f"localhost:{port}"),
                     "nginx": "curl --fail-with-body --cacert ca.crt --cert tls.crt --key tls.key "
                              f"https://localhost:{verifier}/",
-                    "openssl -CRLfile": OPENSSL_WITH_FILE,
-                    "openssl -crl_download": OPENSSL_WITH_DOWNLOAD,
+                    "openssl": OPENSSL,
                 }
                 for client, command in commands.items():
                     result = shell(command, directory)
@@ -250,7 +266,7 @@ def existing_ca_warns_until_its_key_is_rotated():
     assert not warnings()
     policy = f'- !webservice {{id: conjur/old/ca, annotations: {{ca/public-url: "{CRL_URL}"}}}}'
     loaded = admin.call("PATCH", f"/policies/{ACCOUNT}/policy/root", policy, {"Content-Type": "text/x-yaml"})
-    assert loaded.status == 201 and "cert ca rotate" in loaded.text + str(loaded.headers), loaded.text
+    assert loaded.status == 201 and "cert ca rotate" in loaded.text, loaded.text
     assert "cert ca rotate" in warnings()[0]
     rotate("old")
     assert not warnings()
