@@ -17,6 +17,16 @@ backupSecret: ""
 
 clusterDomain: cluster.local
 
+# Set this to true if pods have only IPv6 addresses, or if IPv6 is the primary family of a dual-stack cluster. The pods
+# then listen on both families.
+ipv6: false
+
+# Set this to true on OpenShift, which assigns the user and the fsGroup of the pods itself.
+openShift: false
+
+# Fields to add to or override in the pods' security context, such as {runAsUser: 2000, fsGroup: 2000}.
+podSecurityContext: {}
+
 voters:
   replicas: 3
   # Host names to include in the certificate, in addition to the names of the Service.
@@ -28,6 +38,9 @@ voters:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}
   tolerations: []
+  # How strictly pods are spread over availability zones: `preferred` or `required`. With `required`, a pod remains
+  # pending if it would make the zones uneven, and nodes without the label topology.kubernetes.io/zone are not used.
+  zoneSpread: preferred
 
 followers:
   replicas: 0
@@ -39,6 +52,7 @@ followers:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}
   tolerations: []
+  zoneSpread: preferred
 
 # The number of seconds that a terminating pod continues to serve while it is removed from its Service.
 drainSeconds: 5

@@ -1,9 +1,11 @@
 """A real API server accepts the chart and its upgrade. Then the commands of its containers form a cluster, as processes
-with the chart's configuration and service accounts. `chart_pods.py` runs them as pods."""
+with the chart's configuration and service accounts, with IPv6 addresses and with a user such as OpenShift assigns.
+`chart_pods.py` runs them as pods, with the default values."""
 
 import base64
 import contextlib
 import json
+import re
 import shutil
 import tomllib
 from collections.abc import Iterator
@@ -15,9 +17,14 @@ from control_plane import ADDRESS, CERTIFICATE, PACKAGES, api_server, get, next_
 from tools import CONCLAVE, DEPLOY, SCRATCH, Case, attempt, background, from_conda, refusal, run, run_all, until
 
 VALUES = json.dumps({
-    "image": {"repository": "conclave"}, "followers": {"replicas": 1},
+    "image": {"repository": "conclave"}, "followers": {"replicas": 1}, "ipv6": True, "openShift": True,
     "config": {"node": {"disk_reserve_mb": 64}, "history": {"entries_max": 2000000}, "audit": {"output": [{"to": "stdout"}]}}})
-MOUNT_ACCOUNT = 'mount --bind -o X-mount.mkdir "$0" /run/secrets/kubernetes.io/serviceaccount && exec "$@"'
+# The binary is mounted because other users may be unable to reach the build directory.
+MOUNTS = ('mount --bind -o X-mount.mkdir "$0" /run/secrets/kubernetes.io/serviceaccount && mount --bind "$0/../hosts" /etc/hosts '
+          '&& touch /run/conclave && mount --bind "$1" /run/conclave && shift && exec "$@"')
+# OpenShift uses this number for both the user and the fsGroup. The primary group is root.
+ASSIGNED_ID = 1000650000
+AS_ASSIGNED_USER = ["setpriv", f"--reuid={ASSIGNED_ID}", "--regid=0", f"--groups={ASSIGNED_ID}"]
 
 
 class Member(contextlib.ExitStack):
@@ -31,15 +38,22 @@ class Member(contextlib.ExitStack):
         self.directory = SCRATCH / self.name
         self.directory.mkdir()
         config = get("configmap", owner)["data"][f"{self.name}.toml"].replace("/var/lib/conclave/", "")
-        for host in ("0.0.0.0", f"{self.name}.{owner}-pods.default.svc.cluster.local"):
-            config = config.replace(host, address)
+        assert config.count('"[::]:') == 3, config
+        config = config.replace("[::]", f"[{address}]")
+        run("ip", "address", "add", address, "dev", "lo", "nodad")
+        with (SCRATCH / "hosts").open("a") as hosts:
+            hosts.write(f"{address} {self.name}.{owner}-pods.default.svc.cluster.local\n")
         files = {"conclave.toml": config, "namespace": "default", "ca.crt": CERTIFICATE.read_text(),
                  "token": run("kubectl", "create", "token", self.spec["serviceAccountName"]), "master.key": master_key()}
         for name, text in files.items():
             (self.directory / name).write_text(text)
-        self.command = ["unshare", "--mount", "sh", "-c", MOUNT_ACCOUNT, str(self.directory), "env",
+            (self.directory / name).chmod(0o440)
+        # As the kubelet prepares volumes for an fsGroup.
+        run("chown", "-R", f"0:{ASSIGNED_ID}", self.directory)
+        self.directory.chmod(0o2770)
+        self.command = ["unshare", "--mount", "sh", "-c", MOUNTS, str(self.directory), str(CONCLAVE), *AS_ASSIGNED_USER, "env",
                         f"CONCLAVE_CONFIG={self.directory}/conclave.toml", f"CREDENTIALS_DIRECTORY={self.directory}",
-                        f"KUBERNETES_SERVICE_HOST={ADDRESS}", "KUBERNETES_SERVICE_PORT=443", str(CONCLAVE)]
+                        f"KUBERNETES_SERVICE_HOST={ADDRESS}", "KUBERNETES_SERVICE_PORT=443", "/run/conclave"]
         siblings = get("configmap", "conclave-siblings")["data"]["SIBLINGS"]
         self.set_up = [word.replace("$(SIBLINGS)", siblings) for word in self.spec["initContainers"][0]["args"]]
 
@@ -140,9 +154,34 @@ def backups_are_configured() -> None:
     assert "credentials_file" not in run(*template, secret, store, "--set=config.backup.credentials=instance")
 
 
+def platform_values_are_optional() -> None:
+    def voters(chart: Path, *values: str) -> tuple[Any, str]:
+        rendered = run("helm", "template", "other", chart, "--set=image.repository=conclave", *values)
+        spec = run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-",
+                   r'-o=jsonpath={.spec.template.spec}{"\n"}', input=rendered)
+        return next(json.loads(line) for line in spec.splitlines() if '"serviceAccountName":"other-voter"' in line), rendered
+
+    # `helm upgrade --reuse-values` renders the templates with the values of the installed release, which lack these.
+    earlier = shutil.copytree(DEPLOY / "helm", SCRATCH / "earlier-values")
+    values = earlier / "values.yaml"
+    values.write_text(re.sub(r"(?m)^ *(ipv6|openShift|podSecurityContext|zoneSpread):.*", "", values.read_text()))
+    default, rendered = voters(DEPLOY / "helm")
+    assert voters(earlier)[0] == default
+    assert default["securityContext"]["fsGroup"] == 65532 and "[::]" not in rendered
+    [preferred] = default["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    assert preferred["podAffinityTerm"]["topologyKey"] == "topology.kubernetes.io/zone"
+
+    spec, rendered = voters(DEPLOY / "helm", "--set=openShift=true,ipv6=true,voters.zoneSpread=required")
+    assert not re.search(r'(fsGroup|runAsUser|runAsGroup)"?:|0\.0\.0\.0', rendered)
+    assert {one["topologyKey"]: one["whenUnsatisfiable"] for one in spec["topologySpreadConstraints"]} == {
+        "kubernetes.io/hostname": "ScheduleAnyway", "topology.kubernetes.io/zone": "DoNotSchedule"}
+    spec, _ = voters(DEPLOY / "helm", f'--set-json=podSecurityContext={{"fsGroup": {ASSIGNED_ID}}}')
+    assert spec["securityContext"] == default["securityContext"] | {"fsGroup": ASSIGNED_ID}
+
+
 def form_cluster() -> None:
-    with (Member("voter", 0, "127.0.1.1") as first, Member("voter", 1, "127.0.1.2") as second,
-          Member("voter", 2, "127.0.1.3") as third, Member("follower", 0, "127.0.1.4") as follower):
+    with (Member("voter", 0, "fd00:1::1") as first, Member("voter", 1, "fd00:1::2") as second,
+          Member("voter", 2, "fd00:1::3") as third, Member("follower", 0, "fd00:1::4") as follower):
         with second.setting_up(), third.setting_up():
             first_waits_for(first, follower)
             with follower.setting_up():
@@ -173,4 +212,5 @@ require_root()
 from_conda(*PACKAGES, tier="system")
 isolate()
 with api_server():
-    run_all([backups_are_configured, install_and_upgrade, Case(form_cluster, needs=[install_and_upgrade])])
+    run_all([backups_are_configured, platform_values_are_optional, install_and_upgrade,
+             Case(form_cluster, needs=[install_and_upgrade])])

@@ -9,6 +9,7 @@
 {{- else if and $config.backup (not $config.backup.key_file) }}
   {{- fail "config.backup is set, but backupSecret is empty: set it to the name of the Secret that contains the backup key" }}
 {{- end }}
+{{- $any := .Values.ipv6 | default false | ternary "[::]" "0.0.0.0" }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 ---
@@ -24,8 +25,8 @@ data:
   {{- $fixed := dict
     "node" (dict "name" $pod "data" "/var/lib/conclave/data")
     "unseal" (dict "by" "key" "credential" "master.key")
-    "peer" (dict "listen" "0.0.0.0:7443" "advertise" (print $host ":7443"))
-    "api" (dict "listen" "0.0.0.0:8443" "url" (print "https://" $host ":8443") "health_listen" "0.0.0.0:8444")
+    "peer" (dict "listen" (print $any ":7443") "advertise" (print $host ":7443"))
+    "api" (dict "listen" (print $any ":8443") "url" (print "https://" $host ":8443") "health_listen" (print $any ":8444"))
     "tls" (dict "names" (include "conclave.hostNames" (list $ "voter") | splitList ",")) }}
   {{ $pod }}.toml: |
     {{- range $section, $settings := mergeOverwrite (deepCopy $config) $fixed }}

@@ -1,3 +1,10 @@
+{{- $security := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if not .Values.openShift }}
+  {{- $_ := set $security "fsGroup" 65532 }}
+{{- end }}
+{{- range $key, $value := .Values.podSecurityContext }}
+  {{- $_ := set $security $key $value }}
+{{- end }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 {{- $labels := include "conclave.labels" (list $ $role) }}
@@ -20,7 +27,7 @@ spec:
       labels: {{- $labels | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: server
-        checksum/config: {{ list $.Values.config $.Values.voters.hostNames | toJson | sha256sum | quote }}
+        checksum/config: {{ list $.Values.config $.Values.voters.hostNames (not $.Values.ipv6) | toJson | sha256sum | quote }}
     spec:
       serviceAccountName: {{ $name }}
       # The token grants access to seeds. Keep it from the server, which users can configure to send it to Vault.
@@ -36,11 +43,24 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
         labelSelector:
           matchLabels: {{- $labels | nindent 12 }}
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- if eq ($set.zoneSpread | default "preferred") "required" }}
+      - topologyKey: topology.kubernetes.io/zone
+        maxSkew: 1
+        whenUnsatisfiable: DoNotSchedule
+        labelSelector:
+          matchLabels: {{- $labels | nindent 12 }}
+      {{- else }}
+      # With a second ScheduleAnyway constraint, the scheduler would also ignore the first on nodes without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: topology.kubernetes.io/zone
+              labelSelector:
+                matchLabels: {{- $labels | nindent 18 }}
+      {{- end }}
+      securityContext: {{ toJson $security }}
       initContainers:
       - name: set-up
         args:
