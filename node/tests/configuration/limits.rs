@@ -22,6 +22,10 @@ fn constant(module: &str, name: &str) -> u64 {
         value.split(" * ").map(number).product()
     } else if let Some(hours) = value.strip_prefix("Duration::from_hours(") {
         number(hours) * 3600
+    } else if let Some(minutes) = value.strip_prefix("Duration::from_mins(") {
+        number(minutes) * 60
+    } else if let Some(seconds) = value.strip_prefix("Duration::from_secs(") {
+        number(seconds)
     } else {
         number(value)
     }
@@ -171,4 +175,36 @@ fn section_on_ignored_fields_has_the_figures_of_the_code() {
     let value = |name: &str| constant("api/core/src/request/ignored", name);
     assert!(page.contains(&format!("the first {} ignored fields", value("WARNINGS_MAX"))));
     assert!(page.contains(&format!("names of {} or more letters", value("FUZZY_LETTERS_MIN"))));
+}
+
+/// The duration that follows `directive` in a shipped HAProxy file, in seconds.
+fn haproxy_timeout(file: &str, directive: &str) -> u64 {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("deploy/haproxy/{file}.cfg"));
+    let text = fs::read_to_string(path).expect(file);
+    let rest = text.lines().find_map(|line| line.trim().strip_prefix(directive)).expect(directive);
+    let value = rest.split_whitespace().next().expect(directive);
+    let seconds = [('s', 1), ('m', 60), ('h', 3600)]
+        .into_iter()
+        .find_map(|(suffix, unit)| Some(value.strip_suffix(suffix)?.parse::<u64>().ok()? * unit));
+    seconds.expect(directive)
+}
+
+#[test]
+fn haproxy_waits_longer_than_any_request_stays_silent() {
+    let wait = constant("api/src/routes/connect/blocking", "WAIT_MAX");
+    let jitter = wait.div_ceil(constant("api/src/routes/connect/blocking", "JITTER_DIVISOR"));
+    let blocking_query = wait + jitter + Settings::default().request_time_max.as_secs();
+    assert!(haproxy_timeout("followers", "http-request set-timeout server") > blocking_query);
+    for file in ["voters", "sites"] {
+        assert!(haproxy_timeout(file, "timeout tunnel") > blocking_query, "{file}");
+    }
+    for (module, name) in [
+        ("api/src/events/feed", "SILENCE_MAX"),
+        ("api/src/routes/changes", "WAIT_SECONDS_MAX"),
+        ("api/src/routes/secrets/batch", "WAIT_SECONDS_MAX"),
+    ] {
+        for directive in ["timeout client", "timeout server"] {
+            assert!(haproxy_timeout("followers", directive) > constant(module, name), "{module}");
+        }
+    }
 }

@@ -7,6 +7,7 @@ import http.server
 import json
 import os
 import pathlib
+import re
 import socket
 import ssl
 import sys
@@ -63,6 +64,30 @@ def authenticate_from(source, port, login, key, headers=()):
 
 TLS = ssl.create_default_context(cafile=CERT)
 LOGIN = f"/authn/{ACCOUNT}/admin/authenticate"
+
+
+def blocking_queries_outlast_the_ordinary_timeouts():
+    """The timeouts are shortened to one second, so that a query of two seconds exceeds them."""
+    roots = "/v1/agent/connect/ca/roots"
+    leader, follower = (next(node for node in nodes() if node["part"] == part) for part in ("leader", "follower"))
+    servers = {f"N{number}": address(leader) for number in range(1, 7)} | {"F1": address(follower)}
+    tls = ssl.create_default_context(cafile=CERT)
+    tls.load_verify_locations(SCRATCH / "site.crt")
+
+    def waits(port):
+        with urllib.request.urlopen(leader["url"] + roots, context=tls, timeout=20) as answer:
+            index = answer.headers["X-Consul-Index"]
+        started = time.monotonic()
+        status, _ = request("GET", port, f"{roots}?index={index}&wait=2s", tls=tls)
+        return (status == 200 and time.monotonic() - started >= 2) or None
+
+    for shipped in sorted(DEPLOY.glob("*.cfg")):
+        text, count = re.subn(r"(?m)^( +timeout (client|server)) .*", r"\1 1s", shipped.read_text())
+        assert count == 2, shipped
+        file = SCRATCH / f"short-{shipped.name}"
+        file.write_text(text)
+        with balancer(file, SCRATCH, SITE_PEM=str(SCRATCH / "site.pem"), **servers) as port:
+            until(f"{shipped.name} cuts off a blocking query", lambda: waits(port))
 
 
 def voters():
@@ -176,4 +201,4 @@ def dying_follower():
 
 
 make_site_certificate(SCRATCH)
-run_all([voters, Case(followers, needs=[voters]), dying_follower])
+run_all([blocking_queries_outlast_the_ordinary_timeouts, voters, Case(followers, needs=[voters]), dying_follower])

@@ -22,6 +22,8 @@ use super::caller::bad_request;
 const WAIT_DEFAULT: Duration = Duration::from_mins(5);
 /// Longest wait.
 const WAIT_MAX: Duration = Duration::from_mins(10);
+/// Jitter extends a wait by at most this fraction of it.
+const JITTER_DIVISOR: u32 = 16;
 
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]
@@ -53,8 +55,11 @@ impl Wait {
             }
         };
         let wait = wait.min(WAIT_MAX);
-        let jitter =
-            if has_jitter { wait / 16 * u32::from(random_byte()) / 255 } else { Duration::ZERO };
+        let jitter = if has_jitter {
+            wait / JITTER_DIVISOR * u32::from(random_byte()) / 255
+        } else {
+            Duration::ZERO
+        };
         Ok(Self { index, until: Instant::now() + wait + jitter })
     }
 
