@@ -32,9 +32,7 @@ pub use crate::sealed::{SealedReason, sealed_router};
 pub use app::{App, api_service, crl_service, health_service};
 pub use conclave_api_core::audit::{Durability, Spool};
 pub use conclave_api_core::http::proxy_protocol::ProxyProtocol;
-pub use conclave_api_core::http::server::{
-    Certificates, ServerTls, accept_any_client_certificate, serve, serve_plain,
-};
+pub use conclave_api_core::http::server::{Certificates, ServerTls, serve, serve_plain};
 pub use conclave_api_core::http::service::{HttpService, Peer};
 pub use conclave_api_core::services::{AppError, Dependencies, Services};
 pub use conclave_api_core::settings::Settings;

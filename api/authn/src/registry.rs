@@ -86,6 +86,11 @@ impl Registry {
         names::all_enabled(&self.enabled.load(), state)
     }
 
+    /// Whether an enabled authenticator uses TLS client certificates.
+    pub fn needs_client_certificates(&self, state: &State) -> bool {
+        names::needs_client_certificates(&self.enabled.load(), state)
+    }
+
     /// The webservices of one authenticator that exist in an account and are enabled.
     pub fn enabled_services(
         &self,

@@ -66,6 +66,19 @@ pub fn all_enabled(settings: &[String], state: &State) -> BTreeSet<String> {
     all
 }
 
+/// Whether logins to an authenticator, named as `authn-x/service`, use a TLS client certificate.
+pub fn uses_client_certificate(name: &str) -> bool {
+    matches!(name.split('/').next(), Some("authn-cert" | "authn-k8s"))
+}
+
+/// Whether an authenticator that uses client certificates is enabled, in any account.
+pub fn needs_client_certificates(settings: &[String], state: &State) -> bool {
+    let switched_on = state.authenticator_configs().filter(|(_, config)| config.enabled);
+    let mut names = switched_on.filter_map(|(id, _)| id.identifier().strip_prefix("conjur/"));
+    settings.iter().map(String::as_str).any(uses_client_certificate)
+        || names.any(uses_client_certificate)
+}
+
 /// The webservices of all enabled authenticators of one type in an account.
 pub fn enabled_services(
     settings: &[String],

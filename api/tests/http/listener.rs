@@ -142,7 +142,7 @@ async fn restricted_host_is_checked_by_proxy_protocol_address_not_by_header() {
     let server = TestServer::new();
     server.load_policy("demo", "- !host {id: fenced, restricted_to: 10.1.2.3/32}\n").await;
     let key = server.api_key("demo/host/fenced");
-    let listener = TlsListener::start(server.service.clone()).await;
+    let listener = TlsListener::start(server.service.clone(), &server.app).await;
     // The status of a login; `None` if there is no connection.
     let login = async |before: &[u8], header: &str| -> Option<String> {
         let request = format!(

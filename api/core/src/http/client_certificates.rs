@@ -3,14 +3,37 @@
 //! authenticator.
 
 use std::fmt;
+use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConnection, SignatureScheme};
 
-/// Accepts any certificate whose key the client has.
+/// Whether new connections are asked for a client certificate now. A browser that has one would prompt its user.
+pub type CertificateDemand = Box<dyn Fn() -> bool + Send + Sync>;
+
+/// Whether rustls can verify a signature with the certificate. It cannot with one of X.509 version 1, for example.
+fn is_verifiable(leaf: &CertificateDer<'_>) -> bool {
+    ParsedCertificate::try_from(leaf).is_ok()
+}
+
+/// The chain of a completed handshake, or nothing if the client has not proven that it has the key.
+pub(crate) fn proven_chain(connection: &ServerConnection) -> Arc<[CertificateDer<'static>]> {
+    let chain = connection.peer_certificates().unwrap_or_default();
+    if chain.first().is_some_and(|leaf| !is_verifiable(leaf)) {
+        tracing::debug!(
+            "tls.client_certificate is ignored: it is not a valid X.509 version 3 certificate"
+        );
+        return Arc::default();
+    }
+    chain.iter().map(|der| der.clone().into_owned()).collect()
+}
+
+/// Accepts any certificate whose key the client has. One that cannot be verified does not fail the handshake either,
+/// so the chain must be read with [`proven_chain`].
 pub(crate) struct AnyClientCertificate(WebPkiSupportedAlgorithms);
 
 impl AnyClientCertificate {
@@ -50,6 +73,9 @@ impl ClientCertVerifier for AnyClientCertificate {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if !is_verifiable(certificate) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         verify_tls12_signature(message, certificate, signed, &self.0)
     }
 
@@ -59,6 +85,9 @@ impl ClientCertVerifier for AnyClientCertificate {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if !is_verifiable(certificate) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         verify_tls13_signature(message, certificate, signed, &self.0)
     }
 

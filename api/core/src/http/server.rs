@@ -25,7 +25,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
-use crate::http::client_certificates::AnyClientCertificate;
+pub use crate::http::client_certificates::CertificateDemand;
+use crate::http::client_certificates::{AnyClientCertificate, proven_chain};
 use crate::http::disconnect::Disconnect;
 use crate::http::limits::{
     BACKLOG_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX,
@@ -64,7 +65,10 @@ pub struct ServerTls {
     proxy_protocol: ArcSwap<ProxyProtocol>,
     /// Whether a missing PROXY header has been logged, so that it is logged once.
     has_warned: AtomicBool,
+    demand: Option<CertificateDemand>,
     config: Arc<rustls::ServerConfig>,
+    /// Has its own session cache, so that a client cannot resume a session in which it was not asked.
+    config_with_client_auth: Arc<rustls::ServerConfig>,
 }
 
 impl fmt::Debug for ServerTls {
@@ -83,36 +87,49 @@ impl ResolvesServerCert for Resolver {
 }
 
 impl ServerTls {
-    /// Creates the TLS configuration. With a verifier, clients are asked for a certificate, which
-    /// the verifier checks and each request gets as [`Peer::certificates`].
+    /// Creates the TLS configuration. While `demand` holds, clients are asked for an optional certificate, which each
+    /// request gets as [`Peer::certificates`]. The authenticators decide which certificates they trust.
     ///
     /// # Errors
     /// When the crypto provider supports neither TLS version.
     pub fn new(
         certificates: Certificates,
-        client_verifier: Option<Arc<dyn rustls::server::danger::ClientCertVerifier>>,
+        demand: Option<CertificateDemand>,
     ) -> Result<Self, rustls::Error> {
         let resolver = Arc::new(Resolver(ArcSwap::from_pointee(certificates)));
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = rustls::ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?;
-        let builder = match client_verifier {
-            Some(verifier) => builder.with_client_cert_verifier(verifier),
-            None => builder.with_no_client_auth(),
-        };
-        let mut config = builder.with_cert_resolver(resolver.clone());
-        // Some proxies offer only HTTP/1.0, and would otherwise fail the handshake.
-        config.alpn_protocols = [&b"h2"[..], b"http/1.1", b"http/1.0"].map(<[u8]>::to_vec).into();
-        // Early data can be replayed, and so would the request.
-        config.max_early_data_size = 0;
-        let balancers = ArcSwap::default();
-        let has_warned = AtomicBool::new(false);
+        let asking =
+            builder.clone().with_client_cert_verifier(Arc::new(AnyClientCertificate::new()));
+        let [config, config_with_client_auth] =
+            [builder.with_no_client_auth(), asking].map(|builder| {
+                let mut config = builder.with_cert_resolver(resolver.clone());
+                // Some proxies offer only HTTP/1.0, and would otherwise fail the handshake.
+                config.alpn_protocols =
+                    [&b"h2"[..], b"http/1.1", b"http/1.0"].map(<[u8]>::to_vec).into();
+                // Early data can be replayed, and so would the request.
+                config.max_early_data_size = 0;
+                Arc::new(config)
+            });
         Ok(Self {
             certificates: resolver,
-            proxy_protocol: balancers,
-            has_warned,
-            config: Arc::new(config),
+            proxy_protocol: ArcSwap::default(),
+            has_warned: AtomicBool::new(false),
+            demand,
+            config,
+            config_with_client_auth,
         })
+    }
+
+    /// Chosen once per connection, because rustls needs the same answer throughout a handshake.
+    fn acceptor(&self) -> TlsAcceptor {
+        let asks = self.demand.as_ref().is_some_and(|demand| demand());
+        TlsAcceptor::from(Arc::clone(if asks {
+            &self.config_with_client_auth
+        } else {
+            &self.config
+        }))
     }
 
     /// Sets the load balancers that send PROXY headers, for new connections.
@@ -142,12 +159,6 @@ impl ServerTls {
     pub fn replace(&self, certificates: Certificates) {
         self.certificates.0.store(Arc::new(certificates));
     }
-}
-
-/// Accepts any client certificate, and clients without one, but verifies that the client has the
-/// key. The authenticators decide which certificates they trust.
-pub fn accept_any_client_certificate() -> Arc<dyn rustls::server::danger::ClientCertVerifier> {
-    Arc::new(AnyClientCertificate::new())
 }
 
 /// Binds a listener with a backlog for many clients that start at the same time. `TcpListener::bind` has room for
@@ -281,13 +292,12 @@ async fn handshake(
 ) -> Option<(tokio_rustls::server::TlsStream<TcpStream>, Peer)> {
     let accepting = async {
         let client = tls.client_address(&mut stream, address).await?;
-        let accepted = TlsAcceptor::from(tls.config.clone()).accept(stream).await?;
+        let accepted = tls.acceptor().accept(stream).await?;
         Ok::<_, std::io::Error>((accepted, client))
     };
     match tokio::time::timeout(HANDSHAKE_TIME_MAX, accepting).await {
         Ok(Ok((stream, client))) => {
-            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            let certificates = chain.iter().map(|der| der.clone().into_owned()).collect();
+            let certificates = proven_chain(stream.get_ref().1);
             Some((stream, Peer { address: client, is_proxied: client != address, certificates }))
         }
         Ok(Err(error)) => {

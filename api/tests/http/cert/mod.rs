@@ -181,7 +181,7 @@ async fn valid_client_certificates_log_in() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_handshake_fails_without_the_private_key_of_the_certificate() {
     let fixture = CertFixture::new().await;
-    let listener = TlsListener::start(fixture.server.service.clone()).await;
+    let listener = TlsListener::start(fixture.server.service.clone(), &fixture.server.app).await;
     let (key, other_key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let certificate = client_certificate_params().signed_by(&key, &fixture.ca).unwrap();
     let chain = vec![certificate.der().clone()];
@@ -191,7 +191,49 @@ async fn tls_handshake_fails_without_the_private_key_of_the_certificate() {
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let response = listener.send(None, request).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 401"), "{response}");
+    let without_certificate = fixture.server.last_record()["message"].clone();
     // With the certificate but without its key, the handshake fails.
     let stolen = listener.send(Some((&chain, &other_key)), request).await;
     assert!(stolen.as_ref().map_or(true, String::is_empty), "{stolen:?}");
+
+    // A version 1 certificate is treated as no certificate, because nothing proves that the client has its key.
+    let mut der = certificate.der().to_vec();
+    let version = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).unwrap();
+    der[version + 4] = 0;
+    let version_1: CertificateChain = vec![der.into()];
+    let response = listener.send(Some((&version_1, &other_key)), request).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 401"), "{response}");
+    assert_eq!(fixture.server.last_record()["message"], without_certificate);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_is_asked_for_a_certificate_only_while_an_authenticator_uses_one() {
+    let server = TestServer::new();
+    let services = ["authn-jwt/ci", "authn-cert/mesh", "authn-k8s/pods"];
+    let policy =
+        services.map(|name| format!("- !policy {{id: conjur/{name}, body: [!webservice ]}}\n"));
+    server.load_policy("demo", &policy.concat()).await;
+    let listener = TlsListener::start(server.service.clone(), &server.app).await;
+    let chain = issue_certificate(&create_ca("Acme"), &client_certificate_params());
+    let wrong_key = KeyPair::generate().unwrap();
+    // With the wrong key, the handshake fails exactly if the client is asked.
+    let is_asked = async || {
+        let request = "GET /health/live HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+        let response = listener.send(Some((&chain, &wrong_key)), request).await;
+        !response.is_ok_and(|text| text.starts_with("HTTP/1.1 200"))
+    };
+    assert!(!is_asked().await);
+    for (service, uses_certificates) in services.into_iter().zip([false, true, true]) {
+        for enabled in [true, false] {
+            let (path, body) = (format!("/{service}/demo"), format!("enabled={enabled}"));
+            let reply = server.send_as("demo/admin", &Method::PATCH, &path, body.clone()).await;
+            assert_eq!(reply.status, StatusCode::NO_CONTENT);
+            assert_eq!(is_asked().await, enabled && uses_certificates, "{service}, {body}");
+        }
+    }
+    // A refused client must reconnect, or it would never be asked.
+    let path = "/authn-cert/mesh/demo/authenticate";
+    let reply = server.send_from("192.0.2.7", &Method::POST, path, &[], "").await;
+    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
+    assert_eq!(reply.headers["connection"], "close");
 }

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use conclave_api::HttpService;
-use conclave_api::{Certificates, ServerTls, accept_any_client_certificate};
+use conclave_api::{App, Certificates, HttpService, ServerTls};
 use rcgen::KeyPair;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -26,10 +25,10 @@ pub(crate) struct TlsListener {
 }
 
 impl TlsListener {
-    pub(crate) async fn start(service: HttpService) -> Self {
+    pub(crate) async fn start(service: HttpService, app: &App) -> Self {
         let (ca_pem, certificate) = ca_and_server_certificate();
         let served = Certificates { by_name: HashMap::new(), default: Some(certificate) };
-        let tls = Arc::new(ServerTls::new(served, Some(accept_any_client_certificate())).unwrap());
+        let tls = Arc::new(ServerTls::new(served, Some(app.certificate_demand())).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(conclave_api::serve(listener, tls.clone(), service, std::future::pending()));

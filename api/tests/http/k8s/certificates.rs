@@ -333,7 +333,7 @@ async fn check_request_contents(fixture: &K8sFixture) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pod_gets_certificate_and_logs_in_over_the_tls_listener() {
     let fixture = K8sFixture::new().await;
-    let listener = TlsListener::start(fixture.server.service.clone()).await;
+    let listener = TlsListener::start(fixture.server.service.clone(), &fixture.server.app).await;
     let send = async |client: Option<&PodClient>, head: &str, body: &str| {
         let length = body.len();
         let request = format!(

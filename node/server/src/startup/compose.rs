@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
-use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate, bind};
+use conclave_api_core::http::server::{ServerTls, bind};
 use conclave_api_core::ports::RaftProposer;
 use conclave_api_core::services::{Dependencies, MetricsText};
 use conclave_common::clock::SystemClock;
@@ -223,11 +223,6 @@ impl RunningNode {
         let health_listener = bind_optional("api.health_listen", config.api.health_listen)?;
         let crl_listener = bind_optional("api.crl_listen", config.api.crl_listen)?;
         let presented = server_certificates(&folder.cluster_certificate(&master)?, &[])?;
-        let tls = Arc::new(
-            ServerTls::new(presented, Some(accept_any_client_certificate()))
-                .context(Exit::Fault, "TLS for client connections")?,
-        );
-        tls.set_proxy_protocol(config.api.proxy_protocol());
 
         let core = Core::start(config, &identity, &datadir, &master, Some(spool.clone())).await?;
         // A directory that lost its spool must not reuse numbers that the chain already has.
@@ -255,6 +250,9 @@ impl RunningNode {
             settings: config.api_settings()?,
         };
         let app = App::new(parts, &identity.cluster_id).context(Exit::Configuration, "api")?;
+        let tls = ServerTls::new(presented, Some(app.certificate_demand()));
+        let tls = Arc::new(tls.context(Exit::Fault, "TLS for client connections")?);
+        tls.set_proxy_protocol(config.api.proxy_protocol());
         core.peer_service.serve_health_of(&app, config.cluster.level_max);
         let config = watch::Sender::new(Arc::new(config.clone()));
         core.peer_service.serve_settings_of(config.subscribe());
