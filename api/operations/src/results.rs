@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::health::Health;
+use crate::private_text::PrivateText;
 use crate::seed::SeedRole;
 
 /// The status of a node.
@@ -497,6 +498,17 @@ pub struct Imported {
 pub struct Pem {
     /// In PEM format.
     pub pem: String,
+}
+
+/// The certificate of a load balancer.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BalancerCertificate {
+    /// The certificate, its intermediates and its private key, in PEM format.
+    pub pem: PrivateText,
+    /// Its host names and IP addresses.
+    pub names: Vec<String>,
+    /// Its expiry.
+    pub not_after: String,
 }
 
 /// The leader after a transfer.

@@ -14,9 +14,9 @@ use crate::exposure::{Filter, Report, Selection};
 use crate::lost::LostReport;
 use crate::private_text::PrivateText;
 use crate::results::{
-    AccountNames, AdminStatus, BackupInfo, BackupList, ClusterCertificates, ConfirmedTime, Count,
-    CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader, LiftedFence, NewBackup, Pem,
-    Renewal, StateHash,
+    AccountNames, AdminStatus, BackupInfo, BackupList, BalancerCertificate, ClusterCertificates,
+    ConfirmedTime, Count, CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader,
+    LiftedFence, NewBackup, Pem, Renewal, StateHash,
 };
 use crate::seed::{Seed, SeedRole};
 use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
@@ -502,6 +502,18 @@ operations! {
     } -> Imported {
         Spec::new("import-certificate").answer("imported").https(Operate, "/cluster/certificates/import"),
         audit "import-certificate" => Description::new(format!("imported the certificate {name}")).with("certificate", name),
+    }
+
+    /// Issue a server certificate for the load balancer of a follower group
+    IssueBalancerCertificate {
+        /// The group.
+        group: String,
+        /// Days until the certificate expires.
+        days: u16,
+    } -> BalancerCertificate {
+        Spec::new("issue-balancer-certificate").answer("balancer-certificate"),
+        audit "issue-balancer-certificate" => Description::new(format!("issued a certificate for the load balancer of {group}"))
+            .with("group", group),
     }
 
     /// Create a CSR for the cluster's intermediate CA

@@ -67,7 +67,15 @@ fn changes_over_https_need_the_privilege_to_operate_and_keys_stay_local() {
             assert!(!fields.contains(&format!("\"{secret}\":")), "{route:?} returns {secret}");
         }
     }
-    for name in ["unseal", "rewrap", "seed", "backup", "rotate-all-keys", "reset-admin"] {
+    for name in [
+        "issue-balancer-certificate",
+        "unseal",
+        "rewrap",
+        "seed",
+        "backup",
+        "rotate-all-keys",
+        "reset-admin",
+    ] {
         assert!(conclave_operations::find(name).unwrap().spec.route.is_none(), "{name}");
     }
 }

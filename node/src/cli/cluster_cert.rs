@@ -5,15 +5,16 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use conclave_client::output::OutputFormat;
+use conclave_client::settings::PrivateFile;
 use conclave_client::x509_files::X509File;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
-use conclave_operations::results::{ClusterCertificates, Imported, Renewal};
+use conclave_operations::results::{BalancerCertificate, ClusterCertificates, Imported, Renewal};
 use conclave_operations::{
-    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates,
-    PrepareAuthority, PrivateText, RemoveCertificate, RemoveCertificateName, RenewCertificate,
-    RequestAuthority,
+    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, IssueBalancerCertificate,
+    ListCertificates, PrepareAuthority, PrivateText, RemoveCertificate, RemoveCertificateName,
+    RenewCertificate, RequestAuthority,
 };
 use conclave_server::cluster_ca::inventory::{CertificateInfo, ClockOffset};
 use serde_json::json;
@@ -79,6 +80,11 @@ immediately serve the certificate to clients that connect to one of its host nam
 nodes continue to use the cluster's own certificates. To replace an imported certificate, import the new
 one under the same name.")]
     Import(ImportArgs),
+    /// Issue a certificate for the load balancer of a follower group.
+    #[command(after_help = "\
+Run this command on a voter. The certificate has the group's name and the names from `cluster seed --names`,
+and clients that trust the cluster's root accept it. It is not renewed automatically and cannot be revoked.")]
+    IssueBalancer(BalancerArgs),
     /// Remove an imported certificate.
     #[command(after_help = OPERATE_HELP)]
     Remove(NameArgs),
@@ -109,6 +115,22 @@ pub struct ImportArgs {
     /// Without this option, clients that do not trust its root can no longer connect after the import.
     #[arg(long, conflicts_with = "key")]
     prepare: bool,
+}
+
+/// Arguments of `cluster cert issue-balancer`.
+#[derive(Debug, Args)]
+pub struct BalancerArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Name of the follower group.
+    #[arg(long, value_name = "NAME")]
+    group: String,
+    /// Days until the certificate expires, at most 365.
+    #[arg(long, value_name = "DAYS", default_value_t = 90)]
+    days: u16,
+    /// File to write the certificate chain and the private key to. An existing file is replaced.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
 }
 
 /// Arguments of `cluster cert rotate-ca`.
@@ -224,6 +246,7 @@ pub async fn run(command: ClusterCertCommand, output: OutputFormat) -> Result<Ex
             show_renewal("Issued", &request.certificate, &send(&config, &request).await?, output)?;
         }
         ClusterCertCommand::Import(args) => import(&args, output).await?,
+        ClusterCertCommand::IssueBalancer(args) => issue_balancer(args, output).await?,
         ClusterCertCommand::Remove(args) => remove(&args.config, &args.name, None, output).await?,
         ClusterCertCommand::Trust(TrustArgs { config, forget: Some(generation) }) => {
             remove(&config, ROOT_CA, Some(generation), output).await?;
@@ -244,6 +267,28 @@ pub async fn run(command: ClusterCertCommand, output: OutputFormat) -> Result<Ex
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn issue_balancer(args: BalancerArgs, output: OutputFormat) -> Result<(), Failure> {
+    let BalancerArgs { config, group, days, out } = args;
+    if is_stdout(&out) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--out cannot be -, because the output has a private key; specify a file",
+        ));
+    }
+    // The node does not keep the key, so the file is opened first.
+    let file = PrivateFile::open(&out)?;
+    let BalancerCertificate { pem, names, not_after } =
+        send(&config, &IssueBalancerCertificate { group, days }).await?;
+    file.replace(pem.expose().as_bytes())?;
+    output.show(&json!({ "written": out, "names": names, "not_after": not_after }), || {
+        format!(
+            "Wrote {} for {}. Replace it before it expires at {not_after}.",
+            out.display(),
+            names.join(", ")
+        )
+    })
 }
 
 fn write_pem(out: Option<PathBuf>, pem: &str, output: OutputFormat) -> Result<(), Failure> {

@@ -10,13 +10,15 @@ import pathlib
 import re
 import socket
 import ssl
+import subprocess
 import sys
 import threading
 import time
 import urllib.error
 import urllib.request
 
-from around import ACCOUNT, KEY, SECRET, Case, address, balancer, kill_for_good, make_site_certificate, nodes, run_all
+from around import (ACCOUNT, FOLDER, KEY, SECRET, Case, address, balancer, kill_for_good, make_site_certificate, nodes,
+                    run_all)
 
 CERT = os.environ["CONJUR_CERT_FILE"]
 DEPLOY = pathlib.Path(sys.argv[1])
@@ -88,6 +90,24 @@ def blocking_queries_outlast_the_ordinary_timeouts():
         file.write_text(text)
         with balancer(file, SCRATCH, SITE_PEM=str(SCRATCH / "site.pem"), **servers) as port:
             until(f"{shipped.name} cuts off a blocking query", lambda: waits(port))
+
+
+def cluster_issues_the_certificate_for_the_balancer_of_a_group():
+    leader, follower = (next(node for node in nodes() if node["part"] == part) for part in ("leader", "follower"))
+    # A follower without a group has one of its own name.
+    group, file = follower["name"], SCRATCH / "issued.pem"
+    subprocess.run([os.environ["CONCLAVE"], "cluster", "cert", "issue-balancer", "--group", group, "--out", file,
+                    "--config", FOLDER / leader["name"] / "conclave.toml"], check=True, timeout=60)
+    assert file.stat().st_mode & 0o777 == 0o600
+    with balancer(DEPLOY / "followers.cfg", SCRATCH, F1=address(follower), SITE_PEM=str(file)) as port:
+        def healthy():
+            try:
+                with TLS.wrap_socket(socket.create_connection(("127.0.0.1", port), 5), server_hostname=group) as client:
+                    client.sendall(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
+                    return client.recv(100).startswith(b"HTTP/1.1 200") or None
+            except (ConnectionError, TimeoutError):
+                return None
+        until("no response through the balancer", healthy)
 
 
 def voters():
@@ -201,4 +221,5 @@ def dying_follower():
 
 
 make_site_certificate(SCRATCH)
-run_all([blocking_queries_outlast_the_ordinary_timeouts, voters, Case(followers, needs=[voters]), dying_follower])
+run_all([blocking_queries_outlast_the_ordinary_timeouts, cluster_issues_the_certificate_for_the_balancer_of_a_group,
+         voters, Case(followers, needs=[voters]), dying_follower])

@@ -20,6 +20,14 @@ use crate::error::ApiError;
 /// The response to a CSR that asks for `CA:TRUE`.
 pub const NO_CA: &str = "the CSR requests CA:TRUE, but only end-entity certificates can be issued";
 
+/// The response to a request for one of the cluster's own names.
+pub fn reserved_name_text(name: &str) -> String {
+    format!(
+        "the name {name} belongs to the cluster itself, so no profile can allow it; for the load balancer of a \
+         follower group, run `conclave cluster cert issue-balancer` on a node"
+    )
+}
+
 /// Why no certificate is issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
@@ -31,6 +39,8 @@ pub enum Refusal {
     Forbidden,
     /// A name is invalid, or not for this host.
     Name(String),
+    /// A name belongs to the cluster itself, so no policy can allow it.
+    ReservedName(String),
     /// What policy says about the CA or the profile cannot be read.
     Policy(String),
 }
@@ -133,12 +143,14 @@ pub fn check_names(
     host: &RoleId,
     names: &[SubjectName],
 ) -> Result<(), Refusal> {
+    if let Some(name) = names.iter().find(|name| name.is_valid() && is_reserved(state, name)) {
+        return Err(Refusal::ReservedName(name.value()));
+    }
     let own = state.annotation(host, OWN_NAMES).map(|own| own.value.as_str());
     let refused = names.iter().find(|name| {
         !name.is_valid()
             || !grant.profile.allows(name, Some(host), own)
             || !grant.settings.allows(name)
-            || is_reserved(state, name)
     });
     refused.map_or(Ok(()), |name| Err(Refusal::Name(name.value())))
 }

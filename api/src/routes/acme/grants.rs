@@ -21,6 +21,9 @@ fn refused(refusal: Refusal) -> ApiError {
             "rejectedIdentifier",
             format!("policy does not allow the host to request the name {name}"),
         ),
+        Refusal::ReservedName(name) => {
+            problem(400, "rejectedIdentifier", rules::reserved_name_text(&name))
+        }
         Refusal::Policy(text) => problem(500, "serverInternal", text),
     }
 }

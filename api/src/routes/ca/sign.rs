@@ -75,6 +75,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             .iter()
             .find(|name: &&SubjectName| !settings.allows(name) || is_reserved(view.state, name));
         refused.map_or(Ok(()), |name| {
+            if is_reserved(view.state, name) {
+                return Err(ApiError::Unprocessable(rules::reserved_name_text(&name.value())));
+            }
             let name = name.value();
             Err(ApiError::Unprocessable(format!(
                 "the CA is not allowed to issue certificates for the host name {name}"

@@ -56,6 +56,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         let grant = grant.map_err(|refusal| match refusal {
             Refusal::UnknownCa | Refusal::UnknownProfile => ApiError::not_found(&webservice),
             Refusal::Policy(text) | Refusal::Name(text) => ApiError::Unprocessable(text),
+            Refusal::ReservedName(name) => {
+                ApiError::Unprocessable(rules::reserved_name_text(&name))
+            }
             Refusal::Forbidden => ApiError::FORBIDDEN,
         })?;
         let own = view.state.annotation(&caller.role, OWN_NAMES).map(|own| own.value.as_str());

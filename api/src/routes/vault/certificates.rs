@@ -34,6 +34,7 @@ fn refusal(refusal: Refusal, profile: &str) -> ApiError {
         Refusal::Name(name) => {
             refused(format!("subject alternate name {name} not allowed by this role"))
         }
+        Refusal::ReservedName(name) => refused(rules::reserved_name_text(&name)),
         Refusal::Policy(text) => ApiError::Plain(http::StatusCode::INTERNAL_SERVER_ERROR, text),
     }
 }

@@ -19,6 +19,8 @@ const ROOT: Purpose<'static> = Purpose::Ca { path_length: Some(2), domains: &[],
 const INTERMEDIATE: Purpose<'static> =
     Purpose::Ca { path_length: Some(0), domains: &[], crl_url: None };
 const NODE: Purpose<'static> = Purpose::Leaf { usage: Some(CertificateUsage::Both), crl_url: None };
+const SERVER: Purpose<'static> =
+    Purpose::Leaf { usage: Some(CertificateUsage::Server), crl_url: None };
 const CLIENT: Purpose<'static> =
     Purpose::Leaf { usage: Some(CertificateUsage::Client), crl_url: None };
 
@@ -108,6 +110,28 @@ impl Authority {
             verify_tls_server(&certificate, self.path(), self.now)
                 .map_err(CertificateError::Refused)?;
         }
+        Ok(CertificateWithKey::new(&certificate, &self.chain_pem, &key))
+    }
+
+    /// Issues a certificate that only clients accept: it has neither the peer name nor the SPIFFE ID of a node.
+    pub(super) fn make_server(
+        &self,
+        cluster_id: &str,
+        hosts: &[String],
+        life: Validity,
+    ) -> Result<CertificateWithKey, CertificateError> {
+        hosts.iter().try_for_each(|host| check_host(self.path(), host))?;
+        let key = generate_key()?;
+        let names: Vec<_> = hosts.iter().map(|host| SubjectName::host(host)).collect();
+        let common_name = hosts.iter().find(|host| host.len() <= template::COMMON_NAME_MAX);
+        let subject = template::subject(
+            cluster_id,
+            common_name.map_or("Conclave load balancer", String::as_str),
+        );
+        let certificate =
+            self.issuer.issue(template(subject, &names, &key, life, SERVER)?, self.now)?;
+        verify_tls_server(&certificate, self.path(), self.now)
+            .map_err(CertificateError::Refused)?;
         Ok(CertificateWithKey::new(&certificate, &self.chain_pem, &key))
     }
 }

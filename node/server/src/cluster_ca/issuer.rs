@@ -19,10 +19,13 @@ use super::import::{self, ImportedAuthority, ImportedCertificate};
 pub use super::new_certificate::NewCertificate;
 use super::node_names::choose_peer_name;
 use super::plan::{self, CertificateStep, LeafRequirements, PREPARED_CA};
-use super::template::{LeafNames, LeafRole, Validity, ca_subject, peer_name};
+use super::template::{LeafNames, LeafRole, PEER_DOMAIN, Validity, ca_subject, peer_name};
 
 /// The intermediates, by purpose: certificates of nodes, edge certificates, workloads.
 const INTERMEDIATES: [&str; 3] = [CLUSTER_CA, "edge-ca", "workload-ca"];
+
+/// The certificate of a load balancer cannot be revoked, so it must expire.
+const BALANCER_DAYS_MAX: u16 = 365;
 
 fn first_generation(name: &str) -> CertificateKey {
     CertificateKey { name: name.to_owned(), generation: 1 }
@@ -483,6 +486,37 @@ impl ClusterIssuer<'_> {
         self.sign_leaf(&authority, role, &[], life)
     }
 
+    /// Issues a certificate for the load balancer of a follower group, with the names that the group's seeds have
+    /// specified. It is not stored.
+    pub(crate) fn for_balancer(
+        &self,
+        group: &str,
+        days: u16,
+    ) -> Result<(CertificateWithKey, Vec<String>, Validity), CertificateError> {
+        if !(1..=BALANCER_DAYS_MAX).contains(&days) {
+            return refused(format!(
+                "--days must be between 1 and {BALANCER_DAYS_MAX}, got {days}"
+            ));
+        }
+        let name = format!("{FOLLOWER_PREFIX}{group}");
+        let Some((_, record)) = self.state.newest_certificate(&name) else {
+            return refused(format!(
+                "there is no follower group {group:?}; `conclave cluster cert list` shows each group as follower/GROUP"
+            ));
+        };
+        let mut names = self.requirements(&name, &record.certificate, &[])?.configured;
+        names.retain(|host| !host.to_ascii_lowercase().ends_with(PEER_DOMAIN));
+        if names.is_empty() {
+            return refused(format!(
+                "{name} has no name for a load balancer; add one with `conclave cluster seed --names`"
+            ));
+        }
+        let (_, authority, _) = self.leaf_signer()?;
+        let life = Validity::of_days(self.now, days);
+        let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
+        Ok((authority.make_server(self.cluster_id, &names, life)?, names, life))
+    }
+
     /// Creates a new root. All members must trust it before it signs anything.
     ///
     /// # Errors
@@ -774,6 +808,25 @@ mod tests {
             let chain = parse_chain(&new.issued.certificate_pem).unwrap();
             assert_eq!(chain[0].subject.common_name().as_deref(), Some(expected));
             cluster.assert_valid(&new.issued.certificate_pem, &[group], NOW);
+        }
+    }
+
+    #[test]
+    fn balancer_gets_the_names_of_its_group_but_cannot_pose_as_a_node() {
+        let mut cluster = TestCluster::new();
+        let (group, more) = ("readers.example.com", ["eu.example.com".to_owned(), peer_name("c2")]);
+        let certificate = cluster.issuer(NOW).follower_certificate("f1", group, &more).unwrap();
+        cluster.install(&[certificate.unwrap()]);
+        cluster.admit(7, "f1", MemberRole::Follower);
+        let (issued, names, life) = cluster.issuer(NOW).for_balancer(group, 90).unwrap();
+        assert_eq!(names, [group, "eu.example.com"]);
+        cluster.assert_valid(&issued.certificate_pem, &[group, "eu.example.com"], NOW);
+        let leaf = parse_chain(&issued.certificate_pem).unwrap().swap_remove(0);
+        assert_eq!(leaf.alternative_names.names.len(), 2);
+        assert_eq!((leaf.not_after, life.not_after.0), (life.not_after, NOW.0 + 90 * DAY));
+        for (group, days) in [("other.example.com", 90), (group, 0), (group, 366)] {
+            let refusal = cluster.issuer(NOW).for_balancer(group, days).map(drop);
+            assert!(matches!(refusal, Err(CertificateError::Refused(_))), "{group}, {days}");
         }
     }
 

@@ -8,7 +8,7 @@ use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Name};
 
-const PEER_DOMAIN: &str = ".conclave.internal";
+pub(super) const PEER_DOMAIN: &str = ".conclave.internal";
 const DAY_MS: i64 = 24 * 60 * 60_000;
 /// How long a root is valid.
 const ROOT_VALIDITY_MS: i64 = 3650 * DAY_MS;
@@ -17,7 +17,7 @@ const INTERMEDIATE_VALIDITY_MS: i64 = 1095 * DAY_MS;
 /// How long a node's certificate is valid.
 const LEAF_VALIDITY_MS: i64 = 30 * DAY_MS;
 /// Maximum length of a common name: RFC 5280, appendix A.1.
-const COMMON_NAME_MAX: usize = 64;
+pub(super) const COMMON_NAME_MAX: usize = 64;
 /// Certificates become valid this long before they are issued, so that clocks may differ by less
 /// than that.
 pub const BACKDATE_MS: i64 = DAY_MS;
@@ -56,6 +56,11 @@ impl Validity {
     /// Of a node's certificate created now.
     pub fn of_leaf(now: Timestamp) -> Self {
         Self::new(now, LEAF_VALIDITY_MS)
+    }
+
+    /// Of a certificate created now for so many days.
+    pub(super) fn of_days(now: Timestamp, days: u16) -> Self {
+        Self::new(now, i64::from(days) * DAY_MS)
     }
 
     fn new(now: Timestamp, length: i64) -> Self {

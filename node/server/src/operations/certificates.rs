@@ -3,16 +3,20 @@
 use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
 use conclave_domain::time::Timestamp;
-use conclave_operations::results::{ClusterCertificates, Done, Imported, Pem, Renewal};
+use conclave_operations::results::{
+    BalancerCertificate, ClusterCertificates, Done, Imported, Pem, Renewal,
+};
 use conclave_operations::{
-    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates,
-    PrepareAuthority, RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
+    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, IssueBalancerCertificate,
+    ListCertificates, PrepareAuthority, PrivateText, RemoveCertificate, RemoveCertificateName,
+    RenewCertificate, RequestAuthority,
 };
 use tokio::time::{Instant, sleep};
 
@@ -158,6 +162,28 @@ impl Perform for ImportCertificate {
         call.commit(installation(&cipher, std::slice::from_ref(&certificate))?).await?;
         let CertificateKey { name, generation } = certificate.key().clone();
         Ok(Imported { name, revision: generation, names, root })
+    }
+}
+
+impl Perform for IssueBalancerCertificate {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let (cluster_id, now) =
+            (&node.identity.cluster_id, node.core.control.clock().confirm().await?);
+        let issued = node.core.state.read(|view| {
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+                .for_balancer(&self.group, self.days)
+        });
+        let (issued, names, life) =
+            issued.context(Exit::Refused, "cannot issue the certificate")?;
+        let not_after = whole_seconds(life.not_after);
+        call.note("names", names.join(" "));
+        call.note("not-after", not_after.clone());
+        call.record_first().await?;
+        let pem =
+            PrivateText::new([issued.certificate_pem.as_str(), issued.key_pem.as_str()].concat());
+        Ok(BalancerCertificate { pem, names, not_after })
     }
 }
 

@@ -27,6 +27,9 @@ async fn certificate_is_issued_listed_and_revoked_on_the_command_line() {
     assert_eq!(issued.stderr, "");
     as_host(&issue).await.assert_exit_code(3);
     as_host("cert issue internal/web other.example --dir tls --force").await.assert_exit_code(7);
+    let reserved = as_host("cert issue internal/web n1.conclave.internal --dir tls --force").await;
+    reserved.assert_exit_code(7);
+    assert!(reserved.stderr.contains("cluster cert issue-balancer"), "{}", reserved.stderr);
     as_host("cert issue missing/web other.example --dir tls --force").await.assert_exit_code(6);
     let chain = Chain::new(&read("tls/tls.crt"), &read("tls/tls.key"));
     assert!(issued.stdout.contains(&chain.serial()));
