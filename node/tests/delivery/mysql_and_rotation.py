@@ -10,7 +10,7 @@ import lease_cases
 import mysql_hardened
 import mysql_hardened_cases
 import rotation_cases
-from lease_cluster import Case, Cluster, Issuer, databases, run, run_all, until
+from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, databases, run, run_all, until
 
 
 def user_has_only_the_privileges_of_its_role(cluster, database):
@@ -68,6 +68,24 @@ def missing_privileges_of_the_issuer_are_reported(cluster, database):
     assert not session.is_open()
 
 
+def revocation_waits_for_a_session_that_a_routine_hides(cluster, database):
+    """The server has no Performance Schema. Its other revocations would wait too, so this case comes last."""
+    database.sql(f"CREATE PROCEDURE hide() DO GET_LOCK('hide', {PATIENCE_S})")
+    issuer = Issuer(cluster, database, "hidden")
+    lease, login = issuer.take()
+    session = database.connect(*login)
+    with ThreadPoolExecutor() as pool, database.administer() as gate:
+        gate.sql("DO GET_LOCK('hide', 0)")
+        pool.submit(session.sql, "CALL hide()")
+        until("the call", lambda: database.sql("SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'"))
+        cluster.request("DELETE", f"/leases/acme/{lease}?async=true")
+        until("the warning", lambda: (
+            (status := issuer.status())["failing"] and "performance_schema.threads" in status["last_error"]))
+        assert login[0] in issuer.leases() and not database.accepts(*login)
+    until("the revocation", lambda: login[0] not in issuer.leases())
+    assert not session.is_open()
+
+
 def definer_of_a_view_stays_locked_and_is_named(cluster, database):
     issuer = Issuer(cluster, database, "definer")
     lease, login = issuer.take()
@@ -109,7 +127,10 @@ def hardened_cases(cluster, database, other_mysql, postgresql):
     """They run one at a time, because some of them reconfigure, switch or stop the server."""
     return [
         case(user_has_only_the_privileges_of_its_role, cluster, database),
+        case(role_that_can_create_a_user_is_not_granted, cluster, database),
         case(lease_cases.leases_are_revoked_once_their_role_can_create_a_login, cluster, database),
+        case(missing_privileges_of_the_issuer_are_reported, cluster, database),
+        *([case(definer_of_a_view_stays_locked_and_is_named, cluster, database)] if database.kind == "mysql" else []),
         case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, cluster, database, postgresql),
         case(mysql_hardened_cases.revocation_ends_sessions_with_the_providers_procedure, cluster, database),
         case(mysql_hardened_cases.revocation_ends_a_session_inside_another_users_routine, cluster, database),
@@ -164,6 +185,7 @@ def main():
             *(started(queue, one) for one in brief),
             *(started(own_queue, one) for own_queue, database, other in zip(queues, hardened, both, strict=True)
               for one in hardened_cases(managed, database, other, postgresql)),
+            *(case(revocation_waits_for_a_session_that_a_routine_hides, stable, one) for one in both),
         ])
 
 

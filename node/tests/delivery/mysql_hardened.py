@@ -36,7 +36,7 @@ class Member:
             f"REVOKE {self.kill_privilege} ON *.* FROM issuer",
             "CREATE PROCEDURE mysql.rds_kill(thread BIGINT) KILL thread",
             "GRANT EXECUTE ON PROCEDURE mysql.rds_kill TO issuer",
-            "GRANT SELECT ON performance_schema.threads TO issuer",
+            *self.grants,
             f"CREATE USER replicator IDENTIFIED BY '{REPLICATION_PASSWORD}'",
             "GRANT REPLICATION SLAVE ON *.* TO replicator",
         )
@@ -60,6 +60,7 @@ class Member:
 class MySqlMember(Member, databases.MySql):
     source, read_only_exemption = "REPLICATION SOURCE", "CONNECTION_ADMIN"
     options = ("--log-replica-updates=off", "--replica-parallel-workers=1")
+    grants = ()
 
     def validate_passwords(self):
         self.sql("INSTALL COMPONENT 'file://component_validate_password'")
@@ -69,6 +70,7 @@ class MariaDbMember(Member, databases.MariaDb):
     source, read_only_exemption = "MASTER", "READ_ONLY ADMIN"
     # As the manual requires, because Conclave sends MariaDB only hashes.
     options = ("--strict-password-validation=off",)
+    grants = ("GRANT SELECT ON performance_schema.threads TO issuer",)
 
     def validate_passwords(self):
         self.sql("SET sql_log_bin = 0", "INSTALL SONAME 'simple_password_check'")

@@ -7,6 +7,7 @@ use crate::error::ErrorKind::{Credentials, PasswordRejected, Refused, Unavailabl
 
 pub(super) const NO_SUCH_CONNECTION: &str = "1094";
 pub(super) const KILL_DENIED: &str = "1095";
+pub(super) const TABLE_DENIED: &str = "1142";
 /// The procedure does not exist, or the user may not run it.
 pub(super) const NO_USABLE_PROCEDURE: [&str; 2] = ["1305", "1370"];
 pub(super) const USER_LIMIT_REACHED: [&str; 2] = ["1203", "1226"];

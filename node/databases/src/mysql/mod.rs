@@ -24,7 +24,7 @@ use self::connection::{Login, LoginTarget};
 use self::error::{PASSWORD_NOT_VALID, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED};
 use self::plugin::native_hash;
 use self::quoting::{account, identifier, literal};
-use self::sessions::end_sessions;
+use self::sessions::{end_all_sessions, end_sessions};
 use crate::database::{NewUser, Settings};
 use crate::driver::Driver;
 use crate::error::{DatabaseError, ErrorKind};
@@ -137,7 +137,7 @@ impl Driver for MySql {
             return Err(error);
         }
         // A login that was in progress when the user was locked was not listed then.
-        end_sessions(login, name).await?;
+        end_all_sessions(login, name).await?;
         login.require_primary().await
     }
 
