@@ -44,6 +44,30 @@ def user_gets_the_settings_of_its_role(cluster, database):
     assert database.accepts(*login) and settings_of(database, "issuer") == issuers_own
 
 
+def search_path_of_a_former_holder_does_not_reach_later_users(cluster, database):
+    database.sql("CREATE ROLE builder", "GRANT builder TO issuer WITH ADMIN OPTION", "CREATE SCHEMA scratch",
+                 "GRANT ALL ON SCHEMA scratch TO builder", "GRANT SELECT ON orders TO builder")
+    issuer = Issuer(cluster, database, "path")
+    issuer.offer("builder")
+    lease, login = issuer.take("builder")
+    with database.connect(*login) as session:
+        session.sql("CREATE VIEW scratch.orders AS SELECT 7 AS id", "ALTER ROLE builder SET search_path = scratch, public")
+    issuer.revoke(lease)
+
+    def later_user_reads_the_view():
+        with database.connect(*issuer.take("builder")[1]) as later:
+            return later.sql("TABLE orders") == [(7,)]
+
+    assert not later_user_reads_the_view()
+    until("the warning", lambda: (
+        issuer.sweep() and (status := issuer.status())["failing"] and "search_path" in status["last_error"]))
+    database.sql("COMMENT ON ROLE builder IS 'search_path=scratch'")
+    assert not later_user_reads_the_view()
+    database.sql("COMMENT ON ROLE builder IS 'Runs migrations.\nsearch_path=scratch, public'")
+    assert later_user_reads_the_view()
+    until("the end of the warning", lambda: issuer.sweep() and not issuer.status()["failing"])
+
+
 def issuer_may_get_its_privileges_from_its_default_role(cluster, database):
     database.sql("CREATE ROLE managers CREATEROLE IN ROLE pg_signal_backend",
                  "GRANT shop_rw TO managers WITH ADMIN OPTION",

@@ -15,12 +15,14 @@ use crate::error::{DatabaseError, ErrorKind};
 const NAME_LISTS: [&str; 2] = ["search_path", "temp_tablespaces"];
 /// Like [`NAME_LISTS`], but unquoted elements keep their case.
 const FILE_LISTS: [&str; 2] = ["local_preload_libraries", "session_preload_libraries"];
+const UNAPPROVED_PATH: &str = "leased users can change it, and can create objects that it would \
+    make later users run; review it, and add the line search_path=VALUE to the role's comment";
 
 #[derive(Default)]
 pub(super) struct RoleSettings {
     permitted: Vec<Setting>,
-    /// The names of those that the issuer's login cannot set, with the reason.
-    withheld: Vec<(String, DatabaseError)>,
+    /// The names of the others, with the reason and a remedy.
+    withheld: Vec<(String, String)>,
 }
 
 impl RoleSettings {
@@ -35,14 +37,25 @@ impl RoleSettings {
             escape_literal(role)
         );
         let fields = login.transact(&query).await?;
-        let all: Vec<Setting> = fields.as_chunks::<3>().0.iter().map(Setting::new).collect();
-        if all.is_empty() || refusal(login, &all).await?.is_none() {
-            return Ok(Self { permitted: all, withheld: Vec::new() });
+        let (mut settings, mut all) = (Self::default(), Vec::new());
+        for row in fields.as_chunks::<3>().0 {
+            let [_, name, value] = row;
+            if name == "search_path" && !is_path_trusted(login, role, value).await? {
+                settings.withheld.push((name.clone(), UNAPPROVED_PATH.to_owned()));
+            } else {
+                all.push(Setting::new(row));
+            }
         }
-        let mut settings = Self::default();
+        if all.is_empty() || refusal(login, &all).await?.is_none() {
+            return Ok(Self { permitted: all, ..settings });
+        }
         for setting in all {
             match refusal(login, slice::from_ref(&setting)).await? {
-                Some(error) => settings.withheld.push((setting.name, error)),
+                Some(error) => {
+                    let reason =
+                        format!("{error}; grant the issuer's login SET ON PARAMETER for it");
+                    settings.withheld.push((setting.name, reason));
+                }
                 None => settings.permitted.push(setting),
             }
         }
@@ -60,13 +73,35 @@ impl RoleSettings {
 
     /// Fails if new users lack one of the settings.
     pub(super) fn ensure_complete(&self, role: &str) -> Result<(), DatabaseError> {
-        self.withheld.first().map_or(Ok(()), |(name, error)| {
+        self.withheld.first().map_or(Ok(()), |(name, reason)| {
             Err(DatabaseError::refused(format!(
-                "new users do not get its setting {name:?}: {error}; grant the issuer's login SET \
-                 ON PARAMETER for it, or reset it on the role {role:?}"
+                "new users do not get its setting {name:?}: {reason}, or reset it on the role {role:?}"
             )))
         })
     }
+}
+
+/// With a search path and objects of its own, a former holder could run code in the sessions of later users, and set
+/// their passwords. So the path of a role that can have objects must be repeated in the role's comment, which holders
+/// cannot change. For other databases, the catalog shows only that the role has some privilege on a schema.
+async fn is_path_trusted(login: &mut Login, role: &str, path: &str) -> Result<bool, DatabaseError> {
+    let query = format!(
+        "WITH RECURSIVE offered AS (SELECT oid FROM pg_roles WHERE rolname = {}::name), \
+             granted (id) AS ( \
+                 TABLE offered UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id) \
+         SELECT coalesce(shobj_description(oid, 'pg_authid'), '') FROM offered WHERE EXISTS ( \
+             SELECT FROM granted \
+             WHERE EXISTS (SELECT FROM pg_namespace WHERE has_schema_privilege(id, oid, 'CREATE')) \
+                 OR EXISTS (SELECT FROM pg_database WHERE has_database_privilege(id, oid, 'CREATE')) \
+                 OR EXISTS ( \
+                     SELECT FROM pg_shdepend LEFT JOIN pg_database ON pg_database.oid = dbid \
+                     WHERE refclassid = 'pg_authid'::regclass AND refobjid = id AND (deptype = 'o' \
+                         OR classid = 'pg_namespace'::regclass AND datname <> current_database())))",
+        escape_literal(role)
+    );
+    let approval = format!("search_path={path}");
+    let comment = login.transact(&query).await?.pop();
+    Ok(comment.is_none_or(|comment| comment.lines().any(|line| line.trim() == approval)))
 }
 
 /// Tries the settings and rolls them back. The catalog cannot tell, because managed services change who may set what.
