@@ -77,7 +77,8 @@ def revocation_waits_for_a_session_that_a_routine_hides(cluster, database):
     with ThreadPoolExecutor() as pool, database.administer() as gate:
         gate.sql("DO GET_LOCK('hide', 0)")
         pool.submit(session.sql, "CALL hide()")
-        until("the call", lambda: database.sql("SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'"))
+        until("the call", lambda: database.sql(
+            "SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'"))
         cluster.request("DELETE", f"/leases/acme/{lease}?async=true")
         until("the warning", lambda: (
             (status := issuer.status())["failing"] and "performance_schema.threads" in status["last_error"]))

@@ -51,7 +51,8 @@ def search_path_of_a_former_holder_does_not_reach_later_users(cluster, database)
     issuer.offer("builder")
     lease, login = issuer.take("builder")
     with database.connect(*login) as session:
-        session.sql("CREATE VIEW scratch.orders AS SELECT 7 AS id", "ALTER ROLE builder SET search_path = scratch, public")
+        session.sql("CREATE VIEW scratch.orders AS SELECT 7 AS id",
+                    "ALTER ROLE builder SET search_path = scratch, public")
     issuer.revoke(lease)
 
     def later_user_reads_the_view():
