@@ -165,8 +165,7 @@ impl<D: Driver> Database for Pool<D> {
         let Passwords { next, kept, abandoned } = passwords;
         // The likeliest come first, because failed logins can lock the account.
         let mut known = vec![self.password.as_str()];
-        let others = next.iter().take(1).chain(kept).chain(next.iter().skip(1)).chain(abandoned);
-        known.extend(others.map(|password| password.as_str()));
+        known.extend(next.iter().chain(kept).chain(abandoned).map(|password| password.as_str()));
         Box::pin(async move {
             let mut rejection = DatabaseError::refused("there is no new password");
             for password in next {

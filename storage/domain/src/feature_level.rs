@@ -100,7 +100,7 @@ pub const FOLDERS: u32 = 18;
 /// KV versions can be deleted and restored as in Vault, hosts can have secret IDs, and folders can have a scope.
 pub const VAULT_MIGRATION: u32 = 19;
 
-/// The passwords of leases and of MySQL rotations contain symbols. Older members cannot derive them.
+/// The passwords of leases contain symbols, and those of MySQL rotations may. Older members cannot derive them.
 pub const PARTNERS: u32 = 20;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level

@@ -3,6 +3,9 @@
 //! A variable's version has a fixed list of passwords, and every attempt logs in with each of them if necessary. So it
 //! finds whichever one an earlier attempt has set. Release 0.1.0 knows only the alphanumeric password, which is
 //! therefore the only one that is set until the feature level rules out a leader of that release.
+//!
+//! That password comes first at every level. MariaDB accepts it, and does not check the old password, so a delayed
+//! statement of an earlier attempt would overwrite any other.
 
 use conclave_databases::Passwords;
 use conclave_domain::feature_level::PARTNERS;
@@ -34,14 +37,12 @@ impl Derivation<'_> {
         cipher: &Cipher,
         retired: impl Iterator<Item = Cipher>,
     ) -> Passwords {
-        let (alphanumeric, with_symbols) =
-            (vec![self.alphanumeric(cipher)], self.with_symbols(cipher));
+        let mut next = vec![self.alphanumeric(cipher)];
         // A backup from a lower level may be restored after a password with symbols was set.
-        let (next, kept) = if level < PARTNERS || with_symbols.is_empty() {
-            (alphanumeric, with_symbols)
-        } else {
-            (with_symbols, alphanumeric)
-        };
+        let mut kept = self.with_symbols(cipher);
+        if level >= PARTNERS {
+            next.append(&mut kept);
+        }
         let mut abandoned = Vec::new();
         for cipher in retired {
             abandoned.push(self.alphanumeric(&cipher));
@@ -119,13 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn mysql_gets_symbols_only_once_every_leader_can_derive_them() {
+    fn mysql_falls_back_to_symbols_only_once_every_leader_can_derive_them() {
         let [below, at] =
             [PARTNERS - 1, PARTNERS].map(|level| derive(Engine::MySql, level, 7, &[]));
         assert_eq!(texts(&below.next), ALPHANUMERIC);
         assert_eq!(texts(&below.kept), WITH_SYMBOLS);
-        assert_eq!(texts(&at.next), WITH_SYMBOLS);
-        assert_eq!(texts(&at.kept), ALPHANUMERIC);
+        assert_eq!(texts(&at.next), [ALPHANUMERIC.as_slice(), &WITH_SYMBOLS].concat());
+        assert!(at.kept.is_empty());
     }
 
     #[test]
