@@ -71,6 +71,11 @@ try:
     assert changes() == 2, DATABASE.log()[-3000:]
     nothing_has_changed(copy)
 
+    # A request ends the pause of an hour, although the value is already due.
+    CLUSTER.force()
+    CLUSTER.until("the requested attempt", lambda: changes() >= 4 and stored() == BEFORE)
+    nothing_has_changed(copy)
+
     # The same with an interruption: the next attempt restores the hash through an open connection.
     with concurrent.futures.ThreadPoolExecutor() as several:
         sleep = [program("psql"), "-h", "127.0.0.1", "-p", str(copy), "-U", ROLE, "-d", "postgres",

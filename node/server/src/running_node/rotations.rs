@@ -83,6 +83,17 @@ impl Rotations {
         states.iter().map(row).collect()
     }
 
+    pub(crate) fn is_any_failing(&self) -> bool {
+        self.lock().values().any(|one| one.failures > 0)
+    }
+
+    /// Allows one attempt without a pause.
+    pub(crate) fn resume(&self, resource: &ResourceId) {
+        if let Some(one) = self.lock().get_mut(resource) {
+            one.last_trigger = None;
+        }
+    }
+
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<ResourceId, RotationState>> {
         self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -209,6 +220,19 @@ mod tests {
             assert!(!rotations.start(&resource, trigger, at(1 << 40)));
         }
         assert_eq!(rotations.status()[0].failures, 3);
+    }
+
+    #[test]
+    fn each_request_allows_one_attempt() {
+        let (rotations, resource) = (Rotations::default(), variable());
+        let error = RotationError::from(DatabaseError::new(ErrorKind::PasswordRejected, "weak"));
+        for _ in 0..3 {
+            assert!(rotations.start(&resource, trigger(1), at(1)));
+            rotations.finish(&resource, Some(&error), at(1));
+            assert!(!rotations.start(&resource, trigger(1), at(2)));
+            rotations.resume(&resource);
+            assert!(rotations.is_any_failing());
+        }
     }
 
     #[test]

@@ -21,15 +21,18 @@ mod plan;
 mod rotator;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::{Outcome, Record, Severity};
+use conclave_api_core::blocking::off_runtime;
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control, Job, Next, Scope, Spec};
+use conclave_domain::event::Event;
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::time::Timestamp;
+use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::View;
 use futures::FutureExt as _;
 use metrics::counter;
@@ -55,19 +58,47 @@ pub(super) struct Rotation {
     node: Arc<RunningNode>,
     /// The next leader repeats the rotations that are cancelled when this is dropped.
     running: JoinSet<()>,
+    /// The last entry that was applied in the previous round.
+    seen: LogIndex,
 }
 
 impl Rotation {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, running: JoinSet::new() }
+        let seen = LogIndex(node.core.state.applied_index());
+        Self { node, running: JoinSet::new(), seen }
+    }
+
+    /// Ends the pause of the failing rotations that were requested since the previous round. Only the history shows
+    /// such a request, because it leaves a value that is already due unchanged.
+    fn resume_requested(&mut self, view: &View<'_>) {
+        let after = std::mem::replace(&mut self.seen, view.applied);
+        let rotations = &self.node.rotations;
+        if !rotations.is_any_failing() {
+            return;
+        }
+        let read = off_runtime(|| {
+            view.journal().history(after, |entry| {
+                for event in &entry.events {
+                    if let Event::SecretExpired { resource } = event {
+                        rotations.resume(resource);
+                    }
+                }
+                Ok(ControlFlow::Continue(()))
+            })
+        });
+        if let Err(error) = read {
+            tracing::warn!(%error, "rotation.history");
+        }
     }
 
     async fn start_due(&mut self, control: &Control) -> Result<(), Failure> {
-        let (node, now) = (&self.node, control.now());
+        let now = control.now();
         let rotated: BTreeMap<ResourceId, Option<RotationTrigger>> = control.state().read(|view| {
+            self.resume_requested(view);
             let rotated = view.state.resources_with_rotator();
             rotated.map(|resource| (resource.clone(), trigger_for(view, resource, now))).collect()
         });
+        let node = &self.node;
         node.rotations.retain(&rotated);
         if rotated.values().all(Option::is_none) || !control.barrier().await {
             return Ok(());
@@ -113,7 +144,7 @@ impl Job for Rotation {
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         while self.running.try_join_next().is_some() {}
         self.start_due(control).await?;
-        Ok(if self.node.rotations.status().iter().any(|rotation| rotation.failures > 0) {
+        Ok(if self.node.rotations.is_any_failing() {
             Next::Degraded("The rotation of at least one secret is failing.".to_owned())
         } else {
             Next::Idle

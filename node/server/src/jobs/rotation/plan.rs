@@ -80,16 +80,16 @@ impl Plan {
     /// Adds the remedy for a rejected password, and names the variable that an error is about if it is not the rotated
     /// one.
     pub(super) fn explain(&self, error: DatabaseError) -> DatabaseError {
-        let lengthen = format!(
-            "relax the policy if necessary, and then set the annotation {} to more than {}, which \
-             retries the rotation with new passwords",
+        let remedy = format!(
+            "relax the policy and request a rotation with ?expirations, or set the annotation {} \
+             to more than {}",
             self.rotator.length_annotation, self.rotator.length
         );
         let error = error.with_password_remedy(if self.level < PARTNERS {
             "passwords contain no symbols below feature level 20: finish the upgrade of the \
              cluster"
         } else {
-            lengthen.as_str()
+            remedy.as_str()
         });
         match self.spare {
             Some(_) => {
