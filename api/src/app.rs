@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
-use conclave_api_core::authenticator_names::uses_client_certificate;
 use conclave_api_core::http::server::CertificateDemand;
 use conclave_api_core::http::service::{HttpService, Peer};
 use conclave_api_core::ports::NodeHealth;
@@ -180,12 +179,9 @@ impl App {
         let (mut response, log_index) = pipeline::run(call, entry, &self.authenticators).await;
         let index = log_index.max(self.state.applied_index());
         set_common_headers(&mut response, &request_id, index, method == Method::HEAD);
-        // The connection may be from before the authenticator was enabled, and then has no certificate.
-        let needs_handshake = response.status() == StatusCode::UNAUTHORIZED
-            && uses_client_certificate(found.path.trim_start_matches('/'));
-        // Draining makes clients with keep-alive connections use another node before this one stops.
-        // HTTP/2 has GOAWAY for this.
-        if parts.version < Version::HTTP_2 && (self.is_draining() || needs_handshake) {
+        if parts.version < Version::HTTP_2 && self.is_draining() {
+            // Makes clients with keep-alive connections use another node before this one stops.
+            // HTTP/2 has GOAWAY for this.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         let took = started.elapsed();

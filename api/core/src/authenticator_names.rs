@@ -67,7 +67,7 @@ pub fn all_enabled(settings: &[String], state: &State) -> BTreeSet<String> {
 }
 
 /// Whether logins to an authenticator, named as `authn-x/service`, use a TLS client certificate.
-pub fn uses_client_certificate(name: &str) -> bool {
+fn uses_client_certificate(name: &str) -> bool {
     matches!(name.split('/').next(), Some("authn-cert" | "authn-k8s"))
 }
 

@@ -14,15 +14,15 @@ use arc_swap::ArcSwap;
 use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use http::header::{CONNECTION, HeaderValue};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::GracefulShutdown;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 
 pub use crate::http::client_certificates::CertificateDemand;
@@ -122,9 +122,11 @@ impl ServerTls {
         })
     }
 
-    /// Chosen once per connection, because rustls needs the same answer throughout a handshake.
-    fn acceptor(&self) -> TlsAcceptor {
-        let asks = self.demand.as_ref().is_some_and(|demand| demand());
+    fn asks_for_certificates(&self) -> bool {
+        self.demand.as_ref().is_some_and(|demand| demand())
+    }
+
+    fn acceptor(&self, asks: bool) -> TlsAcceptor {
         TlsAcceptor::from(Arc::clone(if asks {
             &self.config_with_client_auth
         } else {
@@ -208,7 +210,8 @@ async fn accept_connections(
     service: HttpService,
     mut shutdown: BoxFuture<'static, ()>,
 ) {
-    let graceful = Arc::new(GracefulShutdown::new());
+    // Each connection holds a receiver until it has ended.
+    let stop = watch::Sender::new(());
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let protocol = Arc::new(connection_builder());
     loop {
@@ -233,7 +236,7 @@ async fn accept_connections(
             },
         };
         let (tls, service, protocol) = (tls.clone(), service.clone(), protocol.clone());
-        let watcher = graceful.watcher();
+        let stopping = stop.subscribe();
         tokio::spawn(async move {
             let _permit = permit;
             if let Err(error) = stream.set_nodelay(true) {
@@ -242,23 +245,24 @@ async fn accept_connections(
             match tls {
                 None => {
                     let peer = Peer { address, is_proxied: false, certificates: Arc::default() };
-                    serve_connection(&protocol, stream, peer, service, watcher).await;
+                    serve_connection(&protocol, stream, peer, service, None, stopping).await;
                 }
                 Some(tls) => {
-                    let Some((stream, peer)) = handshake(&tls, stream, address).await else {
+                    // Decided once, because rustls needs the same answer throughout a handshake.
+                    let asks = tls.asks_for_certificates();
+                    let Some((stream, peer)) = handshake(&tls, asks, stream, address).await else {
                         return;
                     };
-                    serve_connection(&protocol, stream, peer, service, watcher).await;
+                    let unasked = (!asks).then_some(tls);
+                    serve_connection(&protocol, stream, peer, service, unasked, stopping).await;
                 }
             }
         });
     }
     drop(listener);
-    if let Some(graceful) = Arc::into_inner(graceful) {
-        let drained = tokio::time::timeout(DRAIN_TIME_MAX, graceful.shutdown()).await;
-        if drained.is_err() {
-            tracing::warn!(limit = ?DRAIN_TIME_MAX, "http.drain timed out");
-        }
+    stop.send_replace(());
+    if tokio::time::timeout(DRAIN_TIME_MAX, stop.closed()).await.is_err() {
+        tracing::warn!(limit = ?DRAIN_TIME_MAX, "http.drain timed out");
     }
 }
 
@@ -287,12 +291,13 @@ fn connection_builder() -> auto::Builder<TokioExecutor> {
 
 async fn handshake(
     tls: &ServerTls,
+    asks: bool,
     mut stream: TcpStream,
     address: SocketAddr,
 ) -> Option<(tokio_rustls::server::TlsStream<TcpStream>, Peer)> {
     let accepting = async {
         let client = tls.client_address(&mut stream, address).await?;
-        let accepted = tls.acceptor().accept(stream).await?;
+        let accepted = tls.acceptor(asks).accept(stream).await?;
         Ok::<_, std::io::Error>((accepted, client))
     };
     match tokio::time::timeout(HANDSHAKE_TIME_MAX, accepting).await {
@@ -311,12 +316,15 @@ async fn handshake(
     }
 }
 
+/// `unasked` is the listener's TLS, if it did not ask this client for a certificate. Once it does ask, a refused request
+/// closes the connection, because the client can present its certificate only in a new handshake.
 async fn serve_connection<S>(
     protocol: &auto::Builder<TokioExecutor>,
     stream: S,
     peer: Peer,
     service: HttpService,
-    watcher: hyper_util::server::graceful::Watcher,
+    unasked: Option<Arc<ServerTls>>,
+    mut stopping: watch::Receiver<()>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -325,10 +333,23 @@ async fn serve_connection<S>(
     let received = request_received.clone();
     let stalled = Arc::new(Notify::new());
     let on_stall = stalled.clone();
+    let outdated = Arc::new(Notify::new());
+    let on_outdated = outdated.clone();
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         received.store(true, Ordering::Relaxed);
-        let on_stall = (request.version() < http::Version::HTTP_2).then(|| on_stall.clone());
-        service.call(request.map(Body::new), peer.clone()).map(|response| {
+        let is_http_1 = request.version() < http::Version::HTTP_2;
+        let on_stall = is_http_1.then(|| on_stall.clone());
+        let (unasked, on_outdated) = (unasked.clone(), on_outdated.clone());
+        service.call(request.map(Body::new), peer.clone()).map(move |mut response| {
+            if response.status().is_client_error()
+                && unasked.is_some_and(|tls| tls.asks_for_certificates())
+            {
+                if is_http_1 {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                } else {
+                    on_outdated.notify_one();
+                }
+            }
             if let Some((disconnect, on_stall)) =
                 response.extensions().get::<Disconnect>().zip(on_stall)
             {
@@ -338,7 +359,17 @@ async fn serve_connection<S>(
         })
     });
     let connection = protocol.serve_connection(TokioIo::new(stream), service);
-    let mut conversation = std::pin::pin!(watcher.watch(connection.into_owned()));
+    let mut connection = std::pin::pin!(connection.into_owned());
+    let conversation = async {
+        tokio::select! {
+            biased;
+            _changed_or_dropped = stopping.changed() => {}
+            () = outdated.notified() => {}
+            ended = connection.as_mut() => return ended,
+        }
+        connection.as_mut().graceful_shutdown();
+        connection.as_mut().await
+    };
     // The header timeout starts with the first byte; this one closes connections that send nothing.
     let silence = async {
         tokio::time::sleep(HEADER_TIME_MAX).await;
@@ -347,7 +378,7 @@ async fn serve_connection<S>(
         }
     };
     let ended = tokio::select! {
-        ended = &mut conversation => ended,
+        ended = conversation => ended,
         () = stalled.notified() => {
             tracing::debug!(%address, "http.connection closed because the client stopped reading");
             return;

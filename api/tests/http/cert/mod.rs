@@ -231,9 +231,22 @@ async fn client_is_asked_for_a_certificate_only_while_an_authenticator_uses_one(
             assert_eq!(is_asked().await, enabled && uses_certificates, "{service}, {body}");
         }
     }
-    // A refused client must reconnect, or it would never be asked.
+
+    // A refusal closes only the connections on which the client was not asked, but would be now.
     let path = "/authn-cert/mesh/demo/authenticate";
-    let reply = server.send_from("192.0.2.7", &Method::POST, path, &[], "").await;
-    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
-    assert_eq!(reply.headers["connection"], "close");
+    let mut earlier = [listener.connect(false).await, listener.connect(true).await];
+    for connection in &mut earlier {
+        assert_eq!(connection.post(path).await, StatusCode::UNAUTHORIZED);
+    }
+    let (service, body) = ("/authn-cert/mesh/demo", "enabled=true".to_owned());
+    let reply = server.send_as("demo/admin", &Method::PATCH, service, body).await;
+    assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    for connection in &mut earlier {
+        assert_eq!(connection.post(path).await, StatusCode::UNAUTHORIZED);
+        connection.wait_until_closed().await;
+    }
+    let mut later = listener.connect(false).await;
+    for _ in 0..2 {
+        assert_eq!(later.post(path).await, StatusCode::UNAUTHORIZED);
+    }
 }

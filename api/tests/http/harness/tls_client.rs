@@ -3,8 +3,13 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use axum::body::Body;
 use conclave_api::{App, Certificates, HttpService, ServerTls};
+use http::{Request, StatusCode};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::KeyPair;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -14,6 +19,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
 use super::pki::{CertificateChain, ca_and_server_certificate};
@@ -62,6 +68,20 @@ impl TlsListener {
         Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
+    /// Opens a connection without a client certificate, and keeps it open.
+    pub(crate) async fn connect(&self, is_http_2: bool) -> OpenConnection {
+        let stream = TcpStream::connect(self.address).await.unwrap();
+        let name = ServerName::try_from("localhost").unwrap();
+        let stream = TokioIo::new(self.connector(None).connect(name, stream).await.unwrap());
+        if is_http_2 {
+            let (sender, driver) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+            OpenConnection { sender: Sender::Http2(sender), driver: tokio::spawn(driver) }
+        } else {
+            let (sender, driver) = http1::handshake(stream).await.unwrap();
+            OpenConnection { sender: Sender::Http1(sender), driver: tokio::spawn(driver) }
+        }
+    }
+
     fn connector(&self, client: Option<(&CertificateChain, &KeyPair)>) -> TlsConnector {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca_pem.as_bytes()).unwrap()).unwrap();
@@ -80,6 +100,40 @@ impl TlsListener {
             }
         };
         TlsConnector::from(Arc::new(config))
+    }
+}
+
+enum Sender {
+    Http1(http1::SendRequest<Body>),
+    Http2(http2::SendRequest<Body>),
+}
+
+pub(crate) struct OpenConnection {
+    sender: Sender,
+    driver: JoinHandle<hyper::Result<()>>,
+}
+
+impl OpenConnection {
+    /// Sends a POST request without a body. Panics if the connection is closed.
+    pub(crate) async fn post(&mut self, path: &str) -> StatusCode {
+        let request = Request::post(format!("https://localhost{path}"));
+        let request = request.body(Body::empty()).unwrap();
+        let response = match &mut self.sender {
+            Sender::Http1(sender) => {
+                sender.ready().await.unwrap();
+                sender.send_request(request).await.unwrap()
+            }
+            Sender::Http2(sender) => sender.send_request(request).await.unwrap(),
+        };
+        let status = response.status();
+        axum::body::to_bytes(Body::new(response.into_body()), usize::MAX).await.unwrap();
+        status
+    }
+
+    /// Panics unless the server closes the connection well before it would for being idle.
+    pub(crate) async fn wait_until_closed(&mut self) {
+        let closing = tokio::time::timeout(Duration::from_secs(30), &mut self.driver);
+        let _with_or_without_error = closing.await.unwrap().unwrap();
     }
 }
 
