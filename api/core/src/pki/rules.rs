@@ -24,7 +24,7 @@ pub const NO_CA: &str = "the CSR requests CA:TRUE, but only end-entity certifica
 pub fn reserved_name_text(name: &str) -> String {
     format!(
         "the name {name} belongs to the cluster itself, so no profile can allow it; for the load balancer of a \
-         follower group, run `conclave cluster cert issue-balancer` on a node"
+         follower group, run `conclave cluster cert issue-balancer` on a voter"
     )
 }
 

@@ -52,7 +52,7 @@ pub(super) struct SealedServer {
 }
 
 impl SealedServer {
-    /// Binds all ports that the unsealed node will use.
+    /// Binds the ports on which a sealed node reports its state. The one for CRLs stays closed.
     pub(super) async fn open(
         config: &Config,
         what: &str,
