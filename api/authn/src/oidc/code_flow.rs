@@ -31,7 +31,7 @@ use zeroize::Zeroizing;
 
 use super::login_state::{LoginState, constant_time_eq};
 use super::provider_response::{RESPONSE_BYTES_MAX, provider_failure};
-use super::user_info;
+use super::user_info::{self, Missing};
 use crate::attempt::{Attempt, Denied, role_from_login};
 use crate::claim_rules::ClaimPath;
 use crate::groups;
@@ -384,15 +384,16 @@ impl OidcCodeFlow {
         tokens: &Tokens,
         claims: &Claims,
     ) -> Result<Claims, Denied> {
-        let is_complete = has_claim(claims, &service.login_claim)
-            && service.groups_claim.as_ref().is_none_or(|claim| has_claim(claims, claim));
-        let endpoint = &endpoints.userinfo_endpoint;
-        if is_complete || endpoint.is_empty() {
+        let has_login = has_claim(claims, &service.login_claim);
+        let has_groups = service.groups_claim.as_ref().is_none_or(|claim| has_claim(claims, claim));
+        if (has_login && has_groups) || endpoints.userinfo_endpoint.is_empty() {
             return Ok(Claims::new());
         }
+        let missing = if has_login { Missing::Groups } else { Missing::Login };
         let _permit = self.permits.try_acquire().map_err(|_| Denied::overloaded("providers"))?;
         let authorities = service.source.authorities.as_deref();
-        user_info::fetch(&self.outbound, endpoint, authorities, &tokens.access, claims).await
+        user_info::fetch(&self.outbound, endpoints, authorities, &tokens.access, claims, missing)
+            .await
     }
 
     /// Sends the provider an invalid code: it checks the client before it checks the code.

@@ -6,7 +6,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{ACCESS_TOKEN, OidcCodeFixture};
-use crate::mocks::issuer::MockResponse;
+use crate::mocks::ClosedPort;
+use crate::mocks::issuer::{MockIssuer, MockResponse};
 
 async fn start_fixture() -> OidcCodeFixture {
     let fixture = OidcCodeFixture::new().await;
@@ -76,12 +77,42 @@ async fn user_info_outage_is_not_a_login_without_groups() {
     for (what, response, status) in [
         ("an outage", MockResponse::Status(503), 503),
         ("throttling", MockResponse::Status(429), 503),
-        ("a rejected access token", MockResponse::Status(401), 502),
-        ("no object", MockResponse::Json(json!("a.signed.response")), 502),
-        ("too large", MockResponse::Oversized(300 << 10), 502),
+        ("a server error", MockResponse::Status(500), 502),
     ] {
         fixture.issuer.set_response("/userinfo", response);
         let reply = fixture.log_in_with_claims(&json!({})).await;
         fixture.server.assert_refused(what, &reply, status, "UserInfo");
+    }
+}
+
+async fn assert_only_the_login_claim_is_required(
+    fixture: &OidcCodeFixture,
+    what: &str,
+    status: u16,
+) {
+    let reply = fixture.log_in_with_claims(&json!({})).await;
+    fixture.server.assert_logged_in(what, &reply, "demo:user:alice");
+    assert!(!fixture.server.last_record().to_string().contains("idp/groups/"), "{what}");
+    let reply = fixture.log_in_with_claims(&json!({"preferred_username": null})).await;
+    fixture.server.assert_refused(what, &reply, status, "UserInfo");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_without_groups_logs_in_although_user_info_is_unusable() {
+    let fixture = start_fixture().await;
+    for (what, response, status) in [
+        ("a rejected access token", MockResponse::Status(401), 502),
+        ("no object", MockResponse::Json(json!("a.signed.response")), 502),
+        ("too large", MockResponse::Oversized(300 << 10), 502),
+        ("another subject", MockResponse::Json(json!({"sub": "2", "groups": ["ops"]})), 401),
+    ] {
+        fixture.issuer.set_response("/userinfo", response);
+        assert_only_the_login_claim_is_required(&fixture, what, status).await;
+    }
+    let (closed, untrusted) = (ClosedPort::new(), MockIssuer::start().await);
+    for server in [format!("https://{}", closed.address()), untrusted.url.clone()] {
+        let fixture = start_fixture().await;
+        fixture.set_provider_metadata(&json!({"userinfo_endpoint": format!("{server}/userinfo")}));
+        assert_only_the_login_claim_is_required(&fixture, &server, 502).await;
     }
 }
