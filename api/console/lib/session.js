@@ -129,7 +129,6 @@ export async function logIn(proof) {
     if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : `Incorrect username or password.${hint}`;
     else if (status === 403) trouble.value = 'You need the authenticate privilege to use this login method.';
     else if (status === 429) trouble.value = 'Too many login attempts. Try again in a minute.';
-    else if ('code' in proof && (status === 502 || status === 504)) trouble.value = 'The identity provider is unavailable. Try again later.';
     else trouble.value = `Login unavailable: ${reason}`;
   } catch {
     trouble.value = 'The server cannot be reached.';
