@@ -8,7 +8,6 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use bytes::Bytes;
 use conclave_outbound::client::OutboundClient;
-use conclave_outbound::client::server_call::ServerCall;
 use conclave_storage::StorageError;
 use tokio::sync::watch;
 
@@ -175,14 +174,6 @@ impl Services {
     /// Replaces the settings. The caller has checked them.
     pub fn store_settings(&self, settings: Settings) {
         self.settings.store(Arc::new(settings));
-    }
-
-    /// Sends a request to a server that an operator has configured.
-    ///
-    /// # Errors
-    /// Why there is no response.
-    pub async fn call_server(&self, call: ServerCall) -> Result<(u16, Bytes), String> {
-        self.outbound.call_server(call).await.map_err(|error| error.to_string())
     }
 
     /// The active settings.

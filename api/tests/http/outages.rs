@@ -1,19 +1,17 @@
-//! Every client of another server against every outage. The server's certificate is self-signed with `CA:TRUE` and
-//! configured as trusted, so a response that arrives also shows that the certificate was accepted.
+//! Every client that a request calls against every fault of the shared table. Databases, backup stores, syslog and
+//! the Vault CA provider are tested against the same table in their own crates.
 
 use std::fmt::Write as _;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_toolbox::outages::{AWS_THROTTLING, FAULTS, FailingServer, Fault, Protocol};
 use http::Method;
-use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::{Value, json};
 
-use crate::harness::pki::{certified_key, create_ca, create_ca_with};
+use crate::harness::pki::create_ca;
 use crate::harness::{NOW, Reply, TestServer};
-use crate::mocks::ClosedPort;
-use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
+use crate::mocks::issuer::keys;
 use crate::mocks::sts::WEB_ROLE;
 
 const ROLES: &str = "
@@ -158,24 +156,6 @@ async fn start_node(port: u16, trusted: &str, timeout: Duration) -> TestServer {
     server
 }
 
-/// A server that returns one error for all requests.
-async fn failing_server(
-    host: &str,
-    expiry_year: i32,
-    status: u16,
-    code: &'static str,
-) -> MockIssuer {
-    let own = create_ca_with("configured", KeyPair::generate().unwrap(), |params| {
-        params.subject_alt_names =
-            CertificateParams::new([host.to_owned()]).unwrap().subject_alt_names;
-        params.not_after = date_time_ymd(expiry_year, 1, 1);
-    });
-    let mock = MockIssuer::with_certificate((own.pem(), certified_key(own.der(), own.key()))).await;
-    let respond = move |_: &str, _: &str| (status, json!({"Error": {"Code": code}}));
-    mock.set_response("*", MockResponse::Computed(Arc::new(respond)));
-    mock
-}
-
 async fn assert_all_clients_report(server: &TestServer, status: u16, reason: &str) {
     for client in CLIENTS {
         // LDAP cannot read an HTTP response, but gets one only after accepting the certificate.
@@ -204,23 +184,19 @@ async fn assert_all_clients_report(server: &TestServer, status: u16, reason: &st
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outage_of_another_server_is_never_the_fault_of_the_client() {
-    let (patient, impatient) = (Duration::from_secs(15), Duration::from_millis(200));
-    for (host, expiry_year, response, code, status, reason) in [
-        ("localhost", 3000, 500, "InternalFailure", 502, "returned 500"),
-        ("localhost", 3000, 503, "ServiceUnavailable", 503, "returned 503"),
-        ("localhost", 3000, 429, "", 503, "returned 429"),
-        ("localhost", 3000, 400, "Throttling", 503, "returned 429"),
-        ("other.example", 3000, 503, "", 502, "not valid for name"),
-        ("localhost", 2020, 503, "", 502, "CN=configured expired"),
-    ] {
-        let mock = failing_server(host, expiry_year, response, code).await;
-        let server = start_node(mock.address.port(), &mock.ca_pem, patient).await;
-        assert_all_clients_report(&server, status, reason).await;
+    for fault in FAULTS.into_iter().chain([AWS_THROTTLING]) {
+        let (status, reason) = match fault {
+            Fault::Status(503) => (503, "returned 503".to_owned()),
+            Fault::Status(429) | AWS_THROTTLING => (503, "returned 429".to_owned()),
+            Fault::Status(status) => (502, format!("returned {status}")),
+            Fault::WrongName => (502, "not valid for name".to_owned()),
+            Fault::Expired => (502, "CN=configured expired".to_owned()),
+            Fault::Closed => (502, "Connection refused".to_owned()),
+            Fault::Silent => (504, "respon".to_owned()),
+        };
+        let timeout = Duration::from_millis(if fault == Fault::Silent { 200 } else { 15_000 });
+        let other = FailingServer::start(Protocol::Https, fault).unwrap();
+        let server = start_node(other.port, &other.certificate, timeout).await;
+        assert_all_clients_report(&server, status, &reason).await;
     }
-    let (trusted, closed) = (create_ca("unused").pem(), ClosedPort::new());
-    let server = start_node(closed.number(), &trusted, patient).await;
-    assert_all_clients_report(&server, 502, "Connection refused").await;
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let server = start_node(silent.local_addr().unwrap().port(), &trusted, impatient).await;
-    assert_all_clients_report(&server, 504, "respon").await;
 }

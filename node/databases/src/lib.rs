@@ -35,3 +35,43 @@ pub async fn open(
         Engine::MySql => Arc::new(Pool::new(mysql::MySql::new(settings).await?, password)),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use conclave_toolbox::outages::{FAULTS, FailingServer, Fault, Protocol};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn outage_of_a_database_is_temporary() {
+        for (engine, protocol, code) in [
+            (Engine::PostgreSql, Protocol::PostgreSql, "57P03"),
+            (Engine::MySql, Protocol::MySql, "1040"),
+        ] {
+            for fault in FAULTS {
+                let server = FailingServer::start(protocol, fault).unwrap();
+                let url = format!("127.0.0.1:{}/shop", server.port);
+                let ca_cert = Some(server.certificate.as_str());
+                let settings =
+                    Settings { url: &url, username: "user", password: "secret", ca_cert };
+                let database = open(engine, &settings).await.unwrap();
+                if fault == Fault::Silent {
+                    tokio::time::pause();
+                }
+                let error = database.list_users("lease").await.unwrap_err();
+                let reason = match fault {
+                    Fault::Status(_) => code,
+                    Fault::WrongName => "does not match the host",
+                    Fault::Expired => "has expired",
+                    Fault::Closed => "Connection refused",
+                    Fault::Silent => {
+                        tokio::time::resume();
+                        "timed out"
+                    }
+                };
+                assert_eq!(error.kind(), ErrorKind::Unavailable, "{protocol:?} {fault:?}: {error}");
+                assert!(error.to_string().contains(reason), "{protocol:?} {fault:?}: {error}");
+            }
+        }
+    }
+}

@@ -125,15 +125,14 @@ impl MockIssuer {
         let router = Router::new().fallback(move |request: Request<Body>| {
             let path = request.uri().path().to_owned();
             *counted.lock().unwrap().entry(path.clone()).or_default() += 1;
-            let known = known.lock().unwrap();
-            let response = known.get(&path).or_else(|| known.get("*")).cloned();
+            let response = known.lock().unwrap().get(&path).cloned();
             build_response(request, response)
         });
         let HttpsServer { address, url, ca_pem, stop } = serve_https_with(router, tls).await;
         Self { address, url, ca_pem, responses, request_counts, _stop: stop }
     }
 
-    /// Sets the response at a path, or with `*` at all other paths.
+    /// Sets the response at a path.
     pub(crate) fn set_response(&self, path: &str, response: MockResponse) {
         self.responses.lock().unwrap().insert(path.to_owned(), response);
     }

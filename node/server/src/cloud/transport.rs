@@ -192,6 +192,8 @@ fn mark_as_range(response: &mut Response<Bytes>) {
 
 #[cfg(test)]
 mod tests {
+    use conclave_toolbox::outages::{FAULTS, FailingServer, Fault, Protocol};
+
     use super::*;
 
     #[tokio::test]
@@ -202,5 +204,36 @@ mod tests {
         assert_eq!(call.unwrap().url, "https://store.invalid:9000/a?b=c");
         assert!(transport.to("https://store.invalid:9000").ca_pem.is_some());
         assert!(transport.to("https://sts.invalid").ca_pem.is_none());
+    }
+
+    #[tokio::test]
+    async fn outage_of_a_store_is_reported_in_a_form_that_is_retried() {
+        for fault in FAULTS {
+            let server = FailingServer::start(Protocol::Https, fault).unwrap();
+            let url = format!("https://127.0.0.1:{}/backups", server.port);
+            let transport = Transport::new(&url, Some(server.certificate.clone()));
+            let request = http::Request::get(url).body(HttpRequestBody::empty()).unwrap();
+            let call = transport.prepare(request).await.unwrap();
+            if fault == Fault::Silent {
+                tokio::time::pause();
+            }
+            let outcome = transport.send(call).await.map(|response| response.status().as_u16());
+            let reason = match fault {
+                Fault::Status(status) => {
+                    assert_eq!(outcome.unwrap(), status);
+                    continue;
+                }
+                Fault::WrongName => "not valid for name",
+                Fault::Expired => "expired",
+                Fault::Closed => "Connection refused",
+                Fault::Silent => {
+                    tokio::time::resume();
+                    "no response within"
+                }
+            };
+            let error = outcome.unwrap_err();
+            assert_eq!(error.kind(), HttpErrorKind::Request, "{fault:?}");
+            assert!(no_response(&error).to_string().contains(reason), "{fault:?}: {error}");
+        }
     }
 }

@@ -151,6 +151,8 @@ fn timed_out(what: &str) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use conclave_toolbox::outages::{FAULTS, FailingServer, Fault, Protocol};
+
     use super::*;
 
     #[test]
@@ -158,5 +160,47 @@ mod tests {
         let lines = ["<86>1 é".to_owned(), "<84>1 b".to_owned()];
         assert_eq!(frame(SyslogFraming::Lines, &lines), "<86>1 é\n<84>1 b\n");
         assert_eq!(frame(SyslogFraming::OctetCounting, &lines), "8 <86>1 é7 <84>1 b");
+    }
+
+    async fn send_and_wait(output: &AuditOutput) -> io::Result<()> {
+        let mut sink = Sink::open(output).await?;
+        sink.write(&["record".to_owned()]).await?;
+        loop {
+            sink.wait(IO_DEADLINE).await?;
+        }
+    }
+
+    #[tokio::test]
+    async fn outage_of_a_collector_is_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let [certificate, key] = ["cert.pem", "key.pem"].map(|name| directory.path().join(name));
+        for fault in FAULTS {
+            let server = FailingServer::start(Protocol::Https, fault).unwrap();
+            std::fs::write(&certificate, &server.certificate).unwrap();
+            std::fs::write(&key, &server.key).unwrap();
+            let output = AuditOutput::Syslog(SyslogConfig {
+                address: format!("127.0.0.1:{}", server.port),
+                ca_file: certificate.clone(),
+                certificate_file: certificate.clone(),
+                key_file: key.clone(),
+                framing: SyslogFraming::Lines,
+            });
+            if fault == Fault::Silent {
+                tokio::time::pause();
+            }
+            let error = send_and_wait(&output).await.unwrap_err();
+            let is_expected = match fault {
+                // The server disconnects after its response.
+                Fault::Status(_) => error.kind() == io::ErrorKind::UnexpectedEof,
+                Fault::WrongName => error.to_string().contains("not valid for name"),
+                Fault::Expired => error.to_string().contains("expired"),
+                Fault::Closed => error.kind() == io::ErrorKind::ConnectionRefused,
+                Fault::Silent => {
+                    tokio::time::resume();
+                    error.kind() == io::ErrorKind::TimedOut
+                }
+            };
+            assert!(is_expected, "{fault:?}: {error}");
+        }
     }
 }

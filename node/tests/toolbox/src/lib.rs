@@ -1,6 +1,7 @@
-//! Finds the tools that `.ci/install-tools` provides for tests, drills and benchmarks. This crate installs nothing and
-//! knows nothing about Conclave.
+//! Finds the tools that `.ci/install-tools` provides for tests, drills and benchmarks, and simulates failing servers.
+//! This crate installs nothing and knows nothing about Conclave.
 
+pub mod outages;
 pub mod postgres;
 
 use std::ffi::OsString;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::services::Services;
+use conclave_outbound::client::OutboundClient;
 use conclave_outbound::client::server_call::ServerCall;
 use http::Method;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
@@ -97,7 +98,7 @@ impl VaultClient {
 
     async fn send(
         &self,
-        services: &Services,
+        outbound: &OutboundClient,
         method: Method,
         namespace: &str,
         path: &str,
@@ -126,7 +127,7 @@ impl VaultClient {
             client_certificate: self.client_certificate.clone(),
             server_name: self.server_name.clone(),
         };
-        services
+        outbound
             .call_server(call)
             .await
             .map_err(|error| CaError::Unavailable(format!("Vault is unavailable: {error}")))
@@ -143,8 +144,9 @@ impl VaultClient {
         }
         let Some(auth) = &self.auth else { return Err(failed("the Vault token was revoked")) };
         let (path, body) = auth.request()?;
-        let (status, answer) =
-            self.send(services, Method::PUT, &self.namespace, &path, None, Some(&body)).await?;
+        let (status, answer) = self
+            .send(&services.outbound, Method::PUT, &self.namespace, &path, None, Some(&body))
+            .await?;
         let answer = parse(status, &answer, "the login")?;
         let text = answer["auth"]["client_token"].as_str();
         let text = text.ok_or_else(|| failed("the Vault login returned no token"))?;
@@ -177,15 +179,16 @@ impl VaultClient {
         body: Option<&Value>,
     ) -> Result<(u16, Bytes), CaError> {
         let token = self.token(services).await?;
-        let answer =
-            self.send(services, method.clone(), namespace, path, Some(&token), body).await?;
+        let answer = self
+            .send(&services.outbound, method.clone(), namespace, path, Some(&token), body)
+            .await?;
         if answer.0 != 403 || self.auth.is_none() {
             return Ok(answer);
         }
         // The token may have been revoked or have ended.
         self.forget_token();
         let token = self.token(services).await?;
-        self.send(services, method, namespace, path, Some(&token), body).await
+        self.send(&services.outbound, method, namespace, path, Some(&token), body).await
     }
 
     /// Writes; returns `data` of the response.
@@ -307,4 +310,41 @@ fn parse(status: u16, body: &[u8], path: &str) -> Result<Value, CaError> {
     // Sealed, or without a leader: it may recover.
     let is_temporary = matches!(status, 429 | 472 | 473 | 500..);
     Err(if is_temporary { CaError::Unavailable(text) } else { CaError::Failed(text) })
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_toolbox::outages::{FAULTS, FailingServer, Fault, Protocol};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn outage_of_a_vault_is_temporary() {
+        let loopback = vec!["127.0.0.0/8".parse().unwrap()];
+        let outbound = OutboundClient::new(loopback, Duration::from_secs(15), None);
+        for fault in FAULTS {
+            let server = FailingServer::start(Protocol::Https, fault).unwrap();
+            let address = format!("https://127.0.0.1:{}", server.port);
+            let settings = json!({"Address": address, "Token": "t", "CAFile": server.certificate});
+            let files = SettingsFiles("unused".into());
+            let client = VaultClient::new(settings.as_object().unwrap(), &files).unwrap();
+            if fault == Fault::Silent {
+                tokio::time::pause();
+            }
+            let sent = client.send(&outbound, Method::GET, "", "pki/ca", None, None).await;
+            let error = sent.and_then(|(status, body)| parse(status, &body, "pki/ca")).unwrap_err();
+            let reason = match fault {
+                Fault::Status(status) => format!("returned {status}"),
+                Fault::WrongName => "not valid for name".to_owned(),
+                Fault::Expired => "expired".to_owned(),
+                Fault::Closed => "Connection refused".to_owned(),
+                Fault::Silent => {
+                    tokio::time::resume();
+                    "no response within".to_owned()
+                }
+            };
+            assert!(matches!(error, CaError::Unavailable(_)), "{fault:?}: {error}");
+            assert!(error.to_string().contains(&reason), "{fault:?}: {error}");
+        }
+    }
 }
