@@ -30,6 +30,17 @@ pub struct NewUser<'a> {
     pub valid_until: Timestamp,
 }
 
+/// What one server knows about the user of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UserState {
+    /// It does not exist.
+    Missing,
+    /// It can log in.
+    Unlocked,
+    /// It exists, but cannot log in.
+    Locked,
+}
+
 /// The passwords of one rotation. Together they must include every password that an interrupted attempt may have set.
 pub struct Passwords {
     /// The passwords to set, of which the first that the server's policy accepts is used.
@@ -61,6 +72,14 @@ pub trait Database: Send + Sync {
     /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user. On MySQL, it
     /// also drops the user if possible.
     fn lock_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>>;
+
+    /// Like [`Self::lock_user`], but always keeps the user, so that a replica shows whether the lock has reached it.
+    fn suspend_user<'a>(&'a self, name: &'a str)
+    -> BoxFuture<'a, Result<UserState, DatabaseError>>;
+
+    /// Ends the user's connections, and returns its state from before that. This is the only step that works on a replica.
+    fn end_sessions<'a>(&'a self, name: &'a str)
+    -> BoxFuture<'a, Result<UserState, DatabaseError>>;
 
     /// Drops a user that [`Self::lock_user`] has locked, but none of its data. It succeeds if there is no such user.
     fn drop_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>>;

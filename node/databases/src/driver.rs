@@ -1,6 +1,6 @@
 //! What differs between the kinds of database: the login, and the statements of each step.
 
-use crate::database::NewUser;
+use crate::database::{NewUser, UserState};
 use crate::error::DatabaseError;
 
 /// A request to the server.
@@ -32,6 +32,11 @@ pub(crate) trait Driver: Send + Sync + 'static {
     ) -> impl Request<bool>;
 
     fn lock_user(connection: &mut Self::Connection, name: &str) -> impl Request<()>;
+
+    fn suspend_user(connection: &mut Self::Connection, name: &str) -> impl Request<UserState>;
+
+    /// Opens a connection of its own, because the others lead only to a primary.
+    fn end_sessions(&self, name: &str, password: &str) -> impl Request<UserState>;
 
     /// `password` is Conclave's own, for further connections.
     fn drop_user(

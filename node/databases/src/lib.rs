@@ -7,6 +7,7 @@ mod error;
 mod mysql;
 mod pool;
 mod postgresql;
+mod replicas;
 mod tls;
 
 use std::sync::Arc;
@@ -14,10 +15,11 @@ use std::sync::Arc;
 use conclave_domain::lease::Engine;
 use conclave_outbound::rehearsal;
 
-pub use self::database::{Database, NewUser, Passwords, Settings};
+pub use self::database::{Database, NewUser, Passwords, Settings, UserState};
 pub use self::error::{DatabaseError, ErrorKind};
 pub use self::pool::CONNECTIONS_MAX;
 use self::pool::Pool;
+pub use self::replicas::Replicas;
 
 /// Checks the settings, but does not connect yet. Keep the result until the settings change, because it reuses its
 /// connections.
@@ -34,6 +36,18 @@ pub async fn open(
         }
         Engine::MySql => Arc::new(Pool::new(mysql::MySql::new(settings).await?, password)),
     })
+}
+
+/// Like [`open`], for settings whose `url` is the value of the variable `replica-urls`.
+pub async fn open_replicas(
+    engine: Engine,
+    settings: &Settings<'_>,
+) -> Result<Replicas, DatabaseError> {
+    let mut servers = Vec::new();
+    for url in replicas::split(settings.url)? {
+        servers.push(open(engine, &Settings { url, ..*settings }).await);
+    }
+    Ok(Replicas(servers))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
-use crate::database::{Database, NewUser, Passwords};
+use crate::database::{Database, NewUser, Passwords, UserState};
 use crate::driver::{Driver, Request};
 use crate::error::{DatabaseError, ErrorKind};
 
@@ -107,7 +107,7 @@ impl<D: Driver> Pool<D> {
     }
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     limit: Duration,
     request: impl Future<Output = Result<T, DatabaseError>>,
 ) -> Result<T, DatabaseError> {
@@ -141,6 +141,25 @@ impl<D: Driver> Database for Pool<D> {
         Box::pin(self.run(move |mut connection| async move {
             Ok((D::lock_user(&mut connection, name).await?, connection))
         }))
+    }
+
+    fn suspend_user<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<UserState, DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((D::suspend_user(&mut connection, name).await?, connection))
+        }))
+    }
+
+    fn end_sessions<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<UserState, DatabaseError>> {
+        Box::pin(async move {
+            let _turn = self.turns.acquire().await.map_err(DatabaseError::unavailable)?;
+            within(STEP_TIMEOUT, self.driver.end_sessions(name, &self.password)).await
+        })
     }
 
     fn drop_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>> {
@@ -236,6 +255,14 @@ mod tests {
         async fn lock_user((): &mut (), _: &str) -> Result<(), DatabaseError> {
             sleep(STEP_TIMEOUT / 2).await;
             Ok(())
+        }
+
+        fn suspend_user((): &mut (), _: &str) -> impl Request<UserState> {
+            pending()
+        }
+
+        fn end_sessions(&self, _: &str, _: &str) -> impl Request<UserState> {
+            pending()
         }
 
         fn drop_user(&self, (): &mut (), _: &str, _: &str) -> impl Request<()> {

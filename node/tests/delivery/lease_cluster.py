@@ -92,7 +92,7 @@ class Issuer:
         cluster.load(
             f"- !policy\n  id: conjur/issuers/{name}\n"
             f"  annotations: {{issuer/type: {database.engine}, issuer/roles: shop_rw}}\n"
-            "  body: [!variable url, !variable username, !variable password, !variable ca-cert]\n"
+            "  body: [!variable url, !variable username, !variable password, !variable ca-cert, !variable replica-urls]\n"
         )
         for variable, value in (database.issuer_variables() | ({"url": proxy.url} if proxy else {})).items():
             self.set(variable, value)

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hvac
 import postgresql_cases
+import replica_cases
 from lease_cases import (
     expiry_closes_connections_and_drops_the_user,
     leader_is_killed_at_each_step,
@@ -231,6 +232,7 @@ def main():
                 postgresql_cases.issuer_may_get_its_privileges_from_its_default_role,
                 postgresql_cases.passwords_of_both_users_are_rotated,
             ]),
+            Case(replica_cases.revocation_ends_sessions_on_replicas, cluster, hardened, standby),
             Case(postgresql_cases.work_waits_for_the_primary_during_a_switchover, cluster, hardened, standby),
             Case(outage.result, name="outage"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),

@@ -136,6 +136,7 @@ def hardened_cases(cluster, database, other_mysql, postgresql):
         case(mysql_hardened_cases.revocation_ends_sessions_with_the_providers_procedure, cluster, database),
         case(mysql_hardened_cases.revocation_ends_a_session_inside_another_users_routine, cluster, database),
         case(mysql_hardened_cases.lease_of_a_missing_user_is_revoked, cluster, database),
+        case(mysql_hardened_cases.revocation_ends_sessions_on_replicas, cluster, database),
         case(mysql_hardened_cases.revocation_follows_a_switchover, cluster, database),
         case(mysql_hardened_cases.rotation_waits_until_the_address_leads_to_the_primary, cluster, database),
         case(lease_cases.expiry_closes_connections_and_drops_the_user, cluster, database),

@@ -51,6 +51,15 @@ class Member:
         listed = ", ".join(f"{self.source.split()[-1]}_{name} = {value!r}" for name, value in settings.items())
         self.sql("SET GLOBAL read_only = ON", f"CHANGE {self.source} TO {listed}", "START REPLICA", database=None)
 
+    @contextlib.contextmanager
+    def paused(self):
+        """Applies no changes until the block ends."""
+        self.sql("STOP REPLICA SQL_THREAD")
+        try:
+            yield
+        finally:
+            self.sql("START REPLICA SQL_THREAD")
+
     def catch_up(self, primary):
         file, offset = primary.position()
         wait = f"SELECT {self.source.split()[-1]}_POS_WAIT('{file}', {offset}, {PATIENCE_S})"

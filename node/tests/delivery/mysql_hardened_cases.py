@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import replica_cases
 from lease_cluster import ACCOUNT, PATIENCE_S, Issuer, databases, until
 from rotation_cases import FIRST, Rotation
 
@@ -63,6 +64,10 @@ def lease_of_a_missing_user_is_revoked(cluster, database):
     database.sql(f"DROP USER {login[0]}")
     issuer.revoke(lease)
     assert not issuer.leases()
+
+
+def revocation_ends_sessions_on_replicas(cluster, database):
+    replica_cases.revocation_ends_sessions_on_replicas(cluster, database.primary, database.replica)
 
 
 def revocation_follows_a_switchover(cluster, database):

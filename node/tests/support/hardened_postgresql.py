@@ -3,9 +3,10 @@
 The profile `default` is `databases.server`, whose interface this one shares."""
 
 import contextlib
+import time
 from collections.abc import Iterator
 
-from databases import ISSUER_PASSWORD, PostgreSql
+from databases import ISSUER_PASSWORD, TIMEOUT, PostgreSql
 
 KIND = "postgresql-18-hardened"
 # Every login that Conclave uses has these defaults.
@@ -75,6 +76,19 @@ class Standby(PostgreSql):
         self._run(self.program("pg_basebackup"), "-D", self.data, "-h", self.primary.directory, "-U", "postgres",
                   "-p", str(self.primary.port), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
         self.start()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Applies no changes until the block ends."""
+        self.sql("SELECT pg_wal_replay_pause()")
+        try:
+            deadline = time.monotonic() + TIMEOUT
+            while self.sql("SELECT pg_get_wal_replay_pause_state()") != [("paused",)]:
+                assert time.monotonic() < deadline, "the standby did not pause"
+                time.sleep(0.05)
+            yield
+        finally:
+            self.sql("SELECT pg_wal_replay_resume()")
 
     def switch_over(self) -> None:
         """Takes over without losing a transaction. The former primary returns as a standby."""

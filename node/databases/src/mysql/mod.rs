@@ -25,9 +25,12 @@ use self::error::{PASSWORD_NOT_VALID, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, US
 use self::plugin::native_hash;
 use self::quoting::{account, identifier, literal};
 use self::sessions::{end_all_sessions, end_sessions};
-use crate::database::{NewUser, Settings};
+use crate::database::{NewUser, Settings, UserState};
 use crate::driver::Driver;
 use crate::error::{DatabaseError, ErrorKind};
+
+/// MariaDB does not show a lock in `mysql.user`, so the same statement sets a limit that it does show.
+const LOCK_MARK: &str = "WITH MAX_CONNECTIONS_PER_HOUR 1 ";
 
 pub(crate) struct MySql {
     target: LoginTarget,
@@ -38,6 +41,20 @@ impl MySql {
     pub(crate) async fn new(settings: &Settings<'_>) -> Result<Self, DatabaseError> {
         let target = LoginTarget::new(settings).await?;
         Ok(Self { target, username: settings.username.trim().to_owned() })
+    }
+
+    /// Logs in as the user of the settings, on a primary or a replica.
+    async fn log_in(&self, password: &str) -> Result<Login, DatabaseError> {
+        let mut login = self.target.log_in(&self.username, password).await?;
+        // Without this mode, a late GRANT would create a dropped user again, without a password.
+        let mode = if login.is_mariadb { ",NO_AUTO_CREATE_USER" } else { "" };
+        let session = format!(
+            "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES{mode}', autocommit = 1, \
+             lock_wait_timeout = 5, sql_select_limit = {}",
+            u64::MAX
+        );
+        login.query(&session).await?;
+        Ok(login)
     }
 
     /// Logs in as a new user, and makes its role the default, without which it has no privileges. On MariaDB, only the
@@ -62,15 +79,7 @@ impl Driver for MySql {
     type Connection = Login;
 
     async fn connect(&self, password: &str) -> Result<Login, DatabaseError> {
-        let mut login = self.target.log_in(&self.username, password).await?;
-        // Without this mode, a late GRANT would create a dropped user again, without a password.
-        let mode = if login.is_mariadb { ",NO_AUTO_CREATE_USER" } else { "" };
-        let session = format!(
-            "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES{mode}', autocommit = 1, \
-             lock_wait_timeout = 5, sql_select_limit = {}",
-            u64::MAX
-        );
-        login.query(&session).await?;
+        let mut login = self.log_in(password).await?;
         login.require_primary().await?;
         Ok(login)
     }
@@ -122,12 +131,8 @@ impl Driver for MySql {
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
-        lock_account(login, name).await?;
-        // Without PROCESS, the process list silently omits other users, whereas this table reports an error.
-        let probe = login.query("SELECT 1 FROM information_schema.innodb_cmp LIMIT 1").await;
-        probe.map_err(|error| {
-            error.with_hint(PRIVILEGE_MISSING, "grant the issuer's login PROCESS")
-        })?;
+        lock_account(login, name, "").await?;
+        require_process(login).await?;
         end_sessions(login, name).await?;
         // The revocation is reported after this step. A user that cannot be dropped stays locked, and `drop_user`
         // reports the reason.
@@ -139,6 +144,22 @@ impl Driver for MySql {
         // A login that was in progress when the user was locked was not listed then.
         end_all_sessions(login, name).await?;
         login.require_primary().await
+    }
+
+    async fn suspend_user(login: &mut Login, name: &str) -> Result<UserState, DatabaseError> {
+        lock_account(login, name, LOCK_MARK).await?;
+        require_process(login).await?;
+        end_sessions(login, name).await?;
+        let exists = user_state(login, name).await? != UserState::Missing;
+        login.require_primary().await?;
+        Ok(if exists { UserState::Locked } else { UserState::Missing })
+    }
+
+    async fn end_sessions(&self, name: &str, password: &str) -> Result<UserState, DatabaseError> {
+        let mut login = self.log_in(password).await?;
+        require_process(&mut login).await?;
+        let state = user_state(&mut login, name).await?;
+        end_all_sessions(&mut login, name).await.map(|()| state)
     }
 
     async fn drop_user(&self, login: &mut Login, name: &str, _: &str) -> Result<(), DatabaseError> {
@@ -191,13 +212,32 @@ async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), Da
         .map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
 }
 
-async fn lock_account(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
-    match login.query(&format!("ALTER USER IF EXISTS {} ACCOUNT LOCK", account(name))).await {
+/// Without `PROCESS`, the process list silently omits other users, whereas this table reports an error.
+async fn require_process(login: &mut Login) -> Result<(), DatabaseError> {
+    let probe = login.query("SELECT 1 FROM information_schema.innodb_cmp LIMIT 1").await;
+    probe
+        .map(drop)
+        .map_err(|error| error.with_hint(PRIVILEGE_MISSING, "grant the issuer's login PROCESS"))
+}
+
+/// Recognizes only a lock with [`LOCK_MARK`].
+async fn user_state(login: &mut Login, name: &str) -> Result<UserState, DatabaseError> {
+    let query = format!(
+        "SELECT max_connections FROM mysql.user WHERE host = '%' AND user = {}",
+        *literal(name)
+    );
+    Ok(match login.query(&query).await?.pop().as_deref() {
+        None => UserState::Missing,
+        Some("1") => UserState::Locked,
+        Some(_) => UserState::Unlocked,
+    })
+}
+
+async fn lock_account(login: &mut Login, name: &str, mark: &str) -> Result<(), DatabaseError> {
+    match login.query(&format!("ALTER USER IF EXISTS {} {mark}ACCOUNT LOCK", account(name))).await {
         // If the user does not exist, MySQL validates an empty password before it considers IF EXISTS.
         Err(error) if error.code() == Some(PASSWORD_NOT_VALID) => {
-            let query =
-                format!("SELECT 1 FROM mysql.user WHERE host = '%' AND user = {}", *literal(name));
-            if login.query(&query).await?.is_empty() { Ok(()) } else { Err(error) }
+            if user_state(login, name).await? == UserState::Missing { Ok(()) } else { Err(error) }
         }
         result => result.map(drop),
     }

@@ -114,7 +114,7 @@ impl LoginTarget {
             config.connect(connector).await.map_err(|error| describe(&error))?;
         let task = tokio::spawn(connection).abort_handle();
         let (backend_pid, scram) = captured.parse();
-        Ok(Login { client, task, is_waiting: false, backend_pid, scram })
+        Ok(Login { client, task, is_waiting: false, accepts_standby: false, backend_pid, scram })
     }
 }
 
@@ -123,6 +123,8 @@ pub(crate) struct Login {
     client: Client,
     task: AbortHandle,
     is_waiting: bool,
+    /// Whether transactions omit the safeguard that fails on a standby.
+    pub(super) accepts_standby: bool,
     /// The server process, as reported during the login.
     pub(super) backend_pid: Option<i32>,
     /// The parameters of the SCRAM verifier; none if another method was used.
@@ -151,7 +153,9 @@ impl Login {
         &mut self,
         statements: &str,
     ) -> Result<Vec<String>, DatabaseError> {
-        self.query(&Zeroizing::new(format!("{SAFEGUARDS}; {statements}"))).await
+        let access = if self.accepts_standby { "READ ONLY" } else { "READ WRITE" };
+        let safeguards = SAFEGUARDS.replace("READ WRITE", access);
+        self.query(&Zeroizing::new(format!("{safeguards}; {statements}"))).await
     }
 
     /// Fails on a standby.

@@ -23,7 +23,7 @@ use self::connection::{Login, LoginTarget};
 use self::error::has_state;
 use self::role_settings::RoleSettings;
 use self::tested_roles::TestedRoles;
-use crate::database::{NewUser, Settings};
+use crate::database::{NewUser, Settings, UserState};
 use crate::driver::Driver;
 use crate::error::DatabaseError;
 
@@ -149,7 +149,11 @@ impl Driver for PostgreSql {
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
-        let Some(user) = User::find(login, name).await? else { return Ok(()) };
+        Self::suspend_user(login, name).await.map(drop)
+    }
+
+    async fn suspend_user(login: &mut Login, name: &str) -> Result<UserState, DatabaseError> {
+        let Some(user) = User::find(login, name).await? else { return Ok(UserState::Missing) };
         let lock = format!("ALTER ROLE {} NOLOGIN", user.name);
         match login.transact(&lock).await {
             // The user holds that lock itself if it has changed its password in an open transaction.
@@ -159,7 +163,19 @@ impl Driver for PostgreSql {
             }
             locked => locked,
         }?;
-        user.end_connections(login).await
+        user.end_connections(login).await.map(|()| UserState::Locked)
+    }
+
+    async fn end_sessions(&self, name: &str, password: &str) -> Result<UserState, DatabaseError> {
+        let mut login = self.target.log_in(password).await?;
+        login.accepts_standby = true;
+        let Some(user) = User::find(&mut login, name).await? else { return Ok(UserState::Missing) };
+        let query = format!("SELECT 1 FROM pg_roles WHERE oid = {} AND rolcanlogin", user.oid);
+        if login.transact(&query).await?.is_empty() {
+            user.end_connections(&mut login).await.map(|()| UserState::Locked)
+        } else {
+            user.terminate(&mut login).await.map(|_| UserState::Unlocked)
+        }
     }
 
     async fn drop_user(

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::timeline;
-use conclave_databases::{Database, DatabaseError, ErrorKind, NewUser, Settings};
+use conclave_databases::{
+    Database, DatabaseError, ErrorKind, NewUser, Replicas, Settings, UserState,
+};
 use conclave_domain::issuer::issuer_variable;
 use conclave_domain::lease::{DatabaseIssuer, Engine, ISSUER_VARIABLES, UserName};
 use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Step};
@@ -24,6 +26,15 @@ const PASSWORD_REMEDY: &str = "make sure that the cluster has reached feature le
                                the policy accepts 32 characters with two each of uppercase \
                                letters, lowercase letters, digits and symbols";
 
+/// `replica-urls` is not among [`ISSUER_VARIABLES`], because it may be deleted while there are leases.
+const VARIABLES: [&str; 5] = {
+    let [url, username, password, ca_cert] = ISSUER_VARIABLES;
+    [url, username, password, ca_cert, "replica-urls"]
+};
+/// Positions in [`VARIABLES`].
+const URL: usize = 0;
+const REPLICA_URLS: usize = 4;
+
 pub(super) struct Connector {
     node: Arc<RunningNode>,
     pub(super) key: IssuerKey,
@@ -32,6 +43,7 @@ pub(super) struct Connector {
     mark: String,
     version: SettingsVersion,
     database: OnceCell<Arc<dyn Database>>,
+    replicas: OnceCell<Replicas>,
     /// For each role, the last lease whose user could not log in. More attempts could block its account.
     unusable: Mutex<HashMap<String, LeaseId>>,
 }
@@ -39,17 +51,33 @@ pub(super) struct Connector {
 #[derive(PartialEq, Eq)]
 struct SettingsVersion {
     engine: Option<Engine>,
-    values: [Option<(Version, Fingerprint)>; ISSUER_VARIABLES.len()],
+    values: [Option<(Version, Fingerprint)>; VARIABLES.len()],
 }
 
 impl SettingsVersion {
     fn of(state: &State, key: &IssuerKey) -> Self {
-        let values = ISSUER_VARIABLES.map(|name| {
+        let values = VARIABLES.map(|name| {
             let (version, record) =
                 state.secret(&issuer_variable(key, name)?)?.versions.last_key_value()?;
             record.has_value().then_some((*version, record.fingerprint))
         });
         Self { engine: DatabaseIssuer::of(state, key).map(|issuer| issuer.engine), values }
+    }
+}
+
+/// The decrypted settings.
+struct Values {
+    engine: Engine,
+    url: Zeroizing<String>,
+    username: Zeroizing<String>,
+    password: Zeroizing<String>,
+    ca_cert: Option<Zeroizing<String>>,
+}
+
+impl Values {
+    fn settings(&self) -> Settings<'_> {
+        let ca_cert = self.ca_cert.as_ref().map(|pem| pem.as_str());
+        Settings { url: &self.url, username: &self.username, password: &self.password, ca_cert }
     }
 }
 
@@ -63,6 +91,7 @@ impl Connector {
             mark: UserName::mark(&timeline, key),
             version: node.core.state.read(|view| SettingsVersion::of(view.state, key)),
             database: OnceCell::new(),
+            replicas: OnceCell::new(),
             unusable: Mutex::default(),
         })
     }
@@ -73,7 +102,7 @@ impl Connector {
 
     /// Whether all required variables have values.
     pub(super) const fn is_configured(&self) -> bool {
-        matches!(self.version.values, [Some(_), Some(_), Some(_), _])
+        matches!(self.version.values, [Some(_), Some(_), Some(_), _, _])
     }
 
     pub(super) fn is_own_user(&self, name: &str) -> bool {
@@ -150,6 +179,27 @@ impl Connector {
         self.database().await?.lock_user(name).await
     }
 
+    /// The first step of a revocation. If it returns a state, [`Self::end_replica_sessions`] and [`Self::lock_user`]
+    /// must follow.
+    pub(super) async fn begin_revocation(
+        &self,
+        name: &str,
+    ) -> Result<Option<UserState>, DatabaseError> {
+        if self.version.values[REPLICA_URLS].is_none() {
+            return self.lock_user(name).await.map(|()| None);
+        }
+        self.database().await?.suspend_user(name).await.map(Some)
+    }
+
+    pub(super) async fn end_replica_sessions(
+        &self,
+        name: &str,
+        on_primary: UserState,
+    ) -> Result<(), DatabaseError> {
+        let replicas = self.replicas.get_or_try_init(|| self.open_replicas()).await?;
+        replicas.end_sessions(name, on_primary).await
+    }
+
     pub(super) async fn drop_user(&self, name: &str) -> Result<(), DatabaseError> {
         self.database().await?.drop_user(name).await
     }
@@ -171,12 +221,22 @@ impl Connector {
     }
 
     async fn open(&self) -> Result<Arc<dyn Database>, DatabaseError> {
-        let values = self
+        let values = self.values(URL)?;
+        conclave_databases::open(values.engine, &values.settings()).await
+    }
+
+    async fn open_replicas(&self) -> Result<Replicas, DatabaseError> {
+        let values = self.values(REPLICA_URLS)?;
+        conclave_databases::open_replicas(values.engine, &values.settings()).await
+    }
+
+    /// `address` is the position of the variable that says where to connect.
+    fn values(&self, address: usize) -> Result<Values, DatabaseError> {
+        let [url, username, password, ca_cert] = self
             .node
             .core
             .state
-            .read(|view| std::array::from_fn(|position| self.value(view, position)));
-        let [url, username, password, ca_cert] = values;
+            .read(|view| [address, 1, 2, 3].map(|position| self.value(view, position)));
         let (Some(engine), Some(url), Some(username), Some(password), ca_cert) =
             (self.version.engine, url?, username?, password?, ca_cert?)
         else {
@@ -184,12 +244,7 @@ impl Connector {
                 "the issuer is not configured; set its variables url, username and password",
             ));
         };
-        let ca_cert = ca_cert.as_ref().map(|pem| pem.as_str());
-        conclave_databases::open(
-            engine,
-            &Settings { url: &url, username: &username, password: &password, ca_cert },
-        )
-        .await
+        Ok(Values { engine, url, username, password, ca_cert })
     }
 
     fn value(
@@ -197,7 +252,7 @@ impl Connector {
         view: &View<'_>,
         position: usize,
     ) -> Result<Option<Zeroizing<String>>, DatabaseError> {
-        let name = ISSUER_VARIABLES[position];
+        let name = VARIABLES[position];
         let Some((id, (version, _))) =
             issuer_variable(&self.key, name).zip(self.version.values[position])
         else {

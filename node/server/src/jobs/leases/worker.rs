@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_control::Backoff;
-use conclave_databases::{CONNECTIONS_MAX, DatabaseError, ErrorKind};
+use conclave_databases::{CONNECTIONS_MAX, DatabaseError, ErrorKind, UserState};
 use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Phase, Step};
 use conclave_domain::records::IssuerKey;
 use conclave_domain::state::State;
@@ -56,12 +56,17 @@ pub(super) struct Worker {
 #[derive(Default)]
 struct Tasks {
     creations: JoinSet<(LeaseId, String, Result<Step, DatabaseError>)>,
-    locks: JoinSet<(LeaseId, String, Result<(), DatabaseError>)>,
+    locks: JoinSet<(LeaseId, String, Locked)>,
+    /// Not limited, so that no revocation waits for a replica before it reaches the other servers.
+    replicas: JoinSet<(LeaseId, String, Result<(), DatabaseError>)>,
     drops: JoinSet<(String, Result<(), DatabaseError>)>,
     survey: JoinSet<Result<Option<Survey>, DatabaseError>>,
     probe: JoinSet<Result<(), DatabaseError>>,
     commit: JoinSet<Vec<Finished>>,
 }
+
+/// The user's state on the primary, if its sessions on the replicas remain to be ended.
+type Locked = Result<Option<UserState>, DatabaseError>;
 
 struct Finished {
     id: LeaseId,
@@ -117,6 +122,7 @@ impl Worker {
             tokio::select! {
                 Some(done) = self.tasks.creations.join_next() => self.created(done?),
                 Some(done) = self.tasks.locks.join_next() => self.locked(done?),
+                Some(done) = self.tasks.replicas.join_next() => self.left_replicas(done?),
                 Some(done) = self.tasks.drops.join_next() => self.dropped(done?),
                 Some(done) = self.tasks.survey.join_next() => self.surveyed(done?),
                 Some(done) = self.tasks.probe.join_next() => self.probed(done?),
@@ -233,7 +239,7 @@ impl Worker {
             self.busy.insert(name.clone());
             let connector = self.connector.clone();
             self.tasks.locks.spawn(async move {
-                let result = connector.lock_user(&name).await;
+                let result = connector.begin_revocation(&name).await;
                 (id, name, result)
             });
         }
@@ -302,12 +308,40 @@ impl Worker {
         self.finished.push(Finished { id, username, step, is_locked: false });
     }
 
-    fn locked(&mut self, (id, username, result): (LeaseId, String, Result<(), DatabaseError>)) {
+    fn locked(&mut self, (id, username, result): (LeaseId, String, Locked)) {
+        match result {
+            Ok(None) => {
+                self.finished.push(Finished { id, username, step: Step::Remove, is_locked: true });
+            }
+            Ok(Some(on_primary)) => {
+                let connector = self.connector.clone();
+                self.tasks.replicas.spawn(async move {
+                    let result = connector.end_replica_sessions(&username, on_primary).await;
+                    (id, username, result)
+                });
+            }
+            Err(error) => {
+                self.report(&format!("lock user {username}"), &error);
+                self.delay(id, Phase::Revoking, &username);
+            }
+        }
+    }
+
+    fn left_replicas(
+        &mut self,
+        (id, username, result): (LeaseId, String, Result<(), DatabaseError>),
+    ) {
         if let Err(error) = result {
-            self.report(&format!("lock user {username}"), &error);
+            // Any other kind would be taken for an outage of the primary.
+            let error = DatabaseError::new(ErrorKind::Refused, error);
+            self.report(&format!("terminate the sessions of user {username}"), &error);
             return self.delay(id, Phase::Revoking, &username);
         }
-        self.finished.push(Finished { id, username, step: Step::Remove, is_locked: true });
+        let connector = self.connector.clone();
+        self.tasks.locks.spawn(async move {
+            let result = connector.lock_user(&username).await.map(|()| None);
+            (id, username, result)
+        });
     }
 
     fn committed(&mut self, batch: Vec<Finished>) {

@@ -1,0 +1,94 @@
+//! Ends the sessions of a revoked user on the servers in an issuer's variable `replica-urls`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::database::{Database, UserState};
+use crate::error::DatabaseError;
+use crate::pool::within;
+
+const REPLICAS_MAX: usize = 16;
+/// How long one attempt waits for the lock to be replicated.
+const LAG_MAX: Duration = Duration::from_secs(3);
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// Includes the wait for a connection, so that the queue of a silent replica cannot delay the retries on the others.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The replicas of one issuer. An invalid entry fails like an unreachable one, and does not affect the others.
+pub struct Replicas(pub(crate) Vec<Result<Arc<dyn Database>, DatabaseError>>);
+
+impl Replicas {
+    /// Succeeds once the user has no session on any replica, and cannot open one. `on_primary` is the result of
+    /// [`Database::suspend_user`].
+    pub async fn end_sessions(
+        &self,
+        name: &str,
+        on_primary: UserState,
+    ) -> Result<(), DatabaseError> {
+        let mut attempts = Vec::new();
+        for replica in &self.0 {
+            attempts.push(within(ATTEMPT_TIMEOUT, async move {
+                let replica = replica.as_ref().map_err(DatabaseError::clone)?;
+                end_once_locked(replica.as_ref(), name, on_primary).await
+            }));
+        }
+        for (index, result) in join_all(attempts).await.into_iter().enumerate() {
+            result
+                .map_err(|error| error.in_step(&format!("entry {} of replica-urls", index + 1)))?;
+        }
+        Ok(())
+    }
+}
+
+/// The entries of the variable.
+pub(crate) fn split(urls: &str) -> Result<Vec<&str>, DatabaseError> {
+    let entries: Vec<_> = urls.split_whitespace().collect();
+    // Of several hosts in one URL, only one would be visited.
+    if entries.len() > REPLICAS_MAX || urls.contains(',') {
+        return Err(DatabaseError::settings(format_args!(
+            "invalid variable replica-urls: list at most {REPLICAS_MAX} URLs, separated by spaces \
+             or line breaks and without commas"
+        )));
+    }
+    Ok(entries)
+}
+
+async fn end_once_locked(
+    replica: &dyn Database,
+    name: &str,
+    on_primary: UserState,
+) -> Result<(), DatabaseError> {
+    let (start, mut pause) = (Instant::now(), FIRST_PAUSE);
+    loop {
+        // A user that only the replica lacks is still to be created there, and could then log in.
+        let state = replica.end_sessions(name).await?;
+        if state == UserState::Locked || state == on_primary {
+            return Ok(());
+        }
+        if start.elapsed() > LAG_MAX {
+            return Err(DatabaseError::refused(
+                "the lock has not been replicated yet; check the replication, or remove the entry",
+            ));
+        }
+        sleep(pause).await;
+        pause *= 2;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ErrorKind;
+
+    #[test]
+    fn list_is_bounded_and_has_one_server_in_each_entry() {
+        assert_eq!(split(" a/shop\r\nb:1/shop ").unwrap(), ["a/shop", "b:1/shop"]);
+        assert_eq!(split(&"a ".repeat(REPLICAS_MAX)).unwrap().len(), REPLICAS_MAX);
+        for urls in ["a,b/shop", "a ".repeat(REPLICAS_MAX + 1).as_str()] {
+            assert_eq!(split(urls).unwrap_err().kind(), ErrorKind::Settings);
+        }
+    }
+}
