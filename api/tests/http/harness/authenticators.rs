@@ -103,6 +103,9 @@ impl TestServer {
         if reason.starts_with("CONJ00016E") {
             let error = reply.json();
             assert_eq!(error["error"]["message"], "CONJ00016E Token expired", "{what}: {error}");
+        } else if reply.status == StatusCode::SERVICE_UNAVAILABLE {
+            assert_eq!(reply.json()["error"]["code"], "unavailable", "{what}");
+            assert!(!reply.text().contains(reason), "{what}: {}", reply.text());
         } else {
             assert_eq!(reply.text(), "", "{what}");
         }

@@ -354,7 +354,8 @@ async fn login_gets_503_when_too_many_wait_for_an_oidc_provider() {
     let together =
         (0..80).map(|_| fixture.authenticate_with_code("a-code", &login.nonce, &login.verifier));
     let replies = futures::future::join_all(together).await;
-    let refused = |reply: &&Reply| reply.status == StatusCode::BAD_GATEWAY;
+    // On a busy machine, an admitted exchange times out before it gets the invalid response.
+    let refused = |reply: &&Reply| matches!(reply.status.as_u16(), 502 | 504);
     assert_eq!(replies.iter().filter(refused).count(), 64);
     fixture.server.assert_overloaded(&replies, 16, "waiting for providers");
 }
