@@ -36,6 +36,8 @@ pub(super) fn describe(number: u16) -> DatabaseError {
         1142 | 1143 | 1227 => (Refused, "the user has insufficient privileges"),
         1959 | 3523 => (Refused, "the role does not exist"),
         1819 => (PasswordRejected, "the password does not satisfy the server's password policy"),
+        3638 => (PasswordRejected, "the server's password history policy forbids the password"),
+        4165 => (PasswordRejected, "the password is too similar to the current one"),
         4006 => (Refused, "the user is the definer of a view or stored program"),
         1040 | 1203 | 1226 => (Unavailable, "too many connections"),
         1053 | 1317 | 1927 => (Unavailable, "the statement was interrupted"),
@@ -66,6 +68,13 @@ mod tests {
             let error = describe(number);
             assert_eq!(error.kind(), Refused);
             assert!(error.to_string().contains("blocked"), "{error}");
+        }
+    }
+
+    #[test]
+    fn every_password_policy_error_is_a_rejected_password() {
+        for number in [1819, 3638, 4165] {
+            assert_eq!(describe(number).kind(), PasswordRejected, "{number}");
         }
     }
 }
