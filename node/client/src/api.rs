@@ -409,6 +409,15 @@ impl HttpsClient {
             ask = ask.header("x-conclave-consistency", "local");
         }
         let answer = self.send(Caller::Anonymous, ask).await?;
+        if answer.status == StatusCode::BAD_REQUEST {
+            let Failure { exit, message } = answer.to_failure();
+            let message = format!(
+                "{}. The login was refused. An administrator can find the reason in the audit \
+                 trail with `conclave audit query`",
+                message.trim_end_matches('.')
+            );
+            return Err(Failure { exit, message });
+        }
         Ok(Token {
             json: body_text(
                 &answer.success().map_err(|failure| credentials_refused(failure, &self.account))?,
