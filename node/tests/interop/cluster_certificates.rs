@@ -482,8 +482,8 @@ print(next(node["pid"] for node in nodes if node["name"] == "n3"))'; }
         old=$(pid); kill -STOP $old
         generation() { $conclave cert show --config $cfg cluster --output json | grep -o '"revision": [0-9]*' | grep -o '[0-9]*$'; }
         before=$(generation)
-        # Three weeks later what is presented is renewed; two more and what the node has is over.
-        echo +21d > $FAKETIME_TIMESTAMP_FILE
+        # With its jitter, the renewal is due after at most 21.5 days. After 35, what the node has is over.
+        echo +22d > $FAKETIME_TIMESTAMP_FILE
         for i in $(seq 300); do test $(generation) -gt $before && break; sleep 0.1; done
         test $(generation) -gt $before || { $conclave cert show --config $cfg cluster; false; }
         echo +35d > $FAKETIME_TIMESTAMP_FILE
