@@ -1,6 +1,7 @@
 //! Links the paths to the values that were in the trash before the level that keeps [`KvTrash`] rows.
 //!
-//! The deletion of a variable used to erase its key from the history, so only the times tell which versions had a value.
+//! The deletion of a variable used to erase its key from the history, so only the times tell which versions had a value:
+//! the rows of one log entry have the same time. Times are compared only for equality, so a wrong clock does no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +38,7 @@ pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effe
         for (id, records) in variables(archive.trash(entry)?) {
             let Some((path, key)) = KvPath::of(&id) else { continue };
             let Some(stored) = state.kv_history(&path) else { continue };
-            let contents = contents(stored, &records, summary.at);
+            let Some(contents) = contents(stored, &records, summary.at) else { continue };
             let (history, values) =
                 paths.entry(path).or_insert_with(|| (stored.clone(), Vec::new()));
             if state.secret(&id).is_none() {
@@ -70,16 +71,33 @@ fn variables(trash: Vec<Row>) -> BTreeMap<ResourceId, Records> {
     variables
 }
 
-/// For each version of a path, the version of a deleted variable that it had when the next one replaced it.
-fn contents(history: &KvHistory, records: &Records, deleted_at: Timestamp) -> Vec<Option<Version>> {
-    let contents = history.versions.iter().enumerate().map(|(position, one)| {
-        let end = history.versions.get(position + 1)?.created_at;
-        let (version, record) = records
-            .iter()
-            .rfind(|(_, record)| record.created_at <= one.created_at || record.created_at < end)?;
-        (end <= deleted_at && !record.is_removed()).then_some(*version)
-    });
-    contents.collect()
+/// For each version of a path, the version of a deleted variable that it contained. `None` if no version precedes the
+/// deletion, or if the times are ambiguous. The values then stay in the trash until it expires.
+fn contents(
+    history: &KvHistory,
+    records: &Records,
+    deleted_at: Timestamp,
+) -> Option<Vec<Option<Version>>> {
+    let written_at = |time: Timestamp| -> Vec<usize> {
+        let versions = history.versions.iter().enumerate();
+        versions.filter(|(_, one)| one.created_at == time).map(|(position, _)| position).collect()
+    };
+    let [mut end] = written_at(deleted_at)[..] else { return None };
+    let mut contents = vec![None; history.versions.len()];
+    for (version, record) in records.iter().rev() {
+        let start = match written_at(record.created_at)[..] {
+            // The value is older than the oldest version that is kept.
+            [] => 0,
+            [start] if start < end => start,
+            _ => return None,
+        };
+        contents[start..end].fill((!record.is_removed()).then_some(*version));
+        end = start;
+        if end == 0 {
+            break;
+        }
+    }
+    Some(contents)
 }
 
 /// Lets the life cycle of the versions apply to the values after an undo, too.
