@@ -265,6 +265,47 @@ async fn versions_reach_values_that_were_in_the_trash_before_the_upgrade() {
     }
 }
 
+/// Writes three versions of a key and deletes it at these seconds, and upgrades. Returns the request for the undo.
+async fn trash_before_upgrade(seconds: [u64; 4]) -> (Kv, String) {
+    let kv = Kv::at_level(feature_level::AUDIT_SEGMENTS).await;
+    let [writes @ .., deletion] = seconds.map(Duration::from_secs);
+    for (offset, number) in writes.into_iter().zip(1..) {
+        kv.clock.advance(offset);
+        kv.put("a", json!({"k": number, "kept": "v"})).await;
+        kv.clock.set_back(offset);
+    }
+    kv.clock.advance(deletion);
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    (kv, undo)
+}
+
+#[tokio::test]
+async fn version_from_before_the_upgrade_destroys_only_its_own_value_despite_clock_skew() {
+    for seconds in [[4, 3, 2, 1], [2, 3, 1, 4], [1, 4, 2, 3]] {
+        for destroyed in 1..=3 {
+            let (kv, undo) = trash_before_upgrade(seconds).await;
+            change(&kv, "destroy", &[destroyed]).await;
+            kv.conjur(&undo, "").await.is(200);
+            assert!(!is_stored(&kv, "secret/a/k", destroyed), "{seconds:?}");
+            for other in (1..=3).filter(|one| *one != destroyed) {
+                assert_eq!(kv.get(&format!("a?version={other}")).await["k"], other, "{seconds:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn upgrade_does_not_guess_between_versions_with_the_same_time() {
+    for seconds in [[1, 1, 2, 3], [1, 2, 1, 3], [1, 1, 1, 1]] {
+        let (kv, undo) = trash_before_upgrade(seconds).await;
+        change(&kv, "destroy", &[1]).await;
+        kv.conjur(&undo, "").await.is(200);
+        assert!(is_stored(&kv, "secret/a/k", 2) && is_stored(&kv, "secret/a/k", 3), "{seconds:?}");
+    }
+}
+
 #[tokio::test]
 async fn value_in_the_trash_is_destroyed_with_the_last_version_that_contains_it() {
     let kv = start().await;
@@ -336,11 +377,16 @@ async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with
     // The first mount returns, and is older than the deletion from the second one.
     kv.put("b", json!({"k": "v"})).await;
     move_to_trash(&kv, "secret", "b/k").await;
+    // A load into the root policy does not record the mount.
+    kv.put("c", json!({"k": "v"})).await;
+    move_to_trash(&kv, "root", "secret/c/k").await;
     kv.conjur(&format!("POST /undo/demo/{declared}"), "").await.is(200);
     kv.conjur(&undo, "").await.is(200);
-    let reply = kv.call("stranger", "DELETE secret/metadata/b", "").await;
-    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
-    assert_eq!(values_in_trash(&kv), 1);
+    for path in ["b", "c"] {
+        let reply = kv.call("stranger", &format!("DELETE secret/metadata/{path}"), "").await;
+        assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    }
+    assert_eq!(values_in_trash(&kv), 2);
 }
 
 #[tokio::test]

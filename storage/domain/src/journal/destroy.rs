@@ -3,7 +3,7 @@
 use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, Summary};
-use super::undo;
+use super::{rows, undo};
 use crate::effect::{Row, RowKey};
 use crate::event::Event;
 use crate::evolve::destruction_effects;
@@ -64,12 +64,9 @@ pub(super) fn trashed_values<A: Archive>(
         } else {
             let authority = Authority::new(state, &summary, actor);
             let required = delta.governor(state, first).map(|policy| authority.successor(&policy));
-            let enclosed_it = |policy: &ResourceId, created_at: Timestamp| {
-                recorded_creation(&summary, &delta, policy)
-                    .map_or(created_at <= summary.at, |then| then == created_at)
-            };
+            let created_at = |policy: &ResourceId| recorded_creation(&summary, &delta, policy);
             let is_permitted = authority.governs_record(&delta, id)
-                || actor.is_some_and(|actor| may_purge_deleted(state, actor, id, enclosed_it));
+                || actor.is_some_and(|actor| may_purge_deleted(state, actor, id, created_at));
             required.filter(|_| !is_permitted)
         };
         if let Err(rejection) = undo::authorize(state, actor, policy) {
@@ -92,10 +89,10 @@ pub(super) fn trashed_values<A: Archive>(
     })
 }
 
-/// When the policy that an entry deleted or names was created. A later undo can bring back an older one with its ID.
+/// The incarnation that a policy had before an entry; `None` if it had none, or the entry does not record it.
 fn recorded_creation(summary: &Summary, delta: &Delta, policy: &ResourceId) -> Option<Timestamp> {
-    if let Some(Row::Resource(_, row)) = delta.before(&RowKey::Resource(policy.clone())) {
-        return Some(row.created_at);
+    if let Some(change) = delta.find(&RowKey::Resource(policy.clone())) {
+        return change.before.as_deref().and_then(rows::created_at);
     }
     summary.scope.lineage.get(policy).map(|then| then.created_at)
 }

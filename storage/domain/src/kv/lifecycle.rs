@@ -110,19 +110,19 @@ pub(crate) fn destroys_dropped_values(state: &State, path: &KvPath, own: KvSetti
         || deletes_like_vault(state, path) && is_unmanaged(state, path)
 }
 
-/// Whether the permanent deletion of a path by this subject includes a deleted variable. `enclosed_it` tells whether
-/// a policy with this time of creation existed at the deletion. If one did not, the value may belong to another owner.
+/// Whether the permanent deletion of a path by this subject includes a deleted variable. Every policy above it must
+/// have the incarnation that the deletion has `recorded`. Otherwise, the value may belong to another owner.
 pub(crate) fn may_purge_deleted(
     state: &State,
     subject: Subject<'_>,
     id: &ResourceId,
-    enclosed_it: impl Fn(&ResourceId, Timestamp) -> bool,
+    recorded: impl Fn(&ResourceId) -> Option<Timestamp>,
 ) -> bool {
     let Some((path, _)) = KvPath::of(id) else { return false };
     let privilege = if is_versioned(state, &path) { "manage" } else { "delete" };
     let folder = path.folder();
     let is_same_branch = folder.policies_from_here().all(|policy| {
-        state.resource(&policy).is_none_or(|row| enclosed_it(&policy, row.created_at))
+        state.resource(&policy).is_none_or(|row| recorded(&policy) == Some(row.created_at))
     });
     is_same_branch
         && has_narrow_privileges(state, &path)
