@@ -40,7 +40,7 @@ use crate::key_cache::{KeyCache, KeySource, ProviderMetadata};
 use crate::variables::Variables;
 
 pub(super) const NAME: &str = "authn-oidc";
-const VARIABLES: [&str; 12] = [
+const VARIABLES: [&str; 13] = [
     "provider-uri",
     "ca-cert",
     "client-id",
@@ -53,6 +53,7 @@ const VARIABLES: [&str; 12] = [
     "name",
     "token-ttl",
     "groups-claim",
+    "userinfo-groups",
 ];
 const EXCHANGE_FAILED: &str = "CONJ00133E The code cannot be exchanged";
 /// Longest code, verifier or nonce that is read, in bytes.
@@ -134,6 +135,8 @@ pub struct OidcCodeConfig {
     token_seconds: u32,
     /// The claim with the user's groups.
     groups_claim: Option<ClaimPath>,
+    /// Whether that claim may come from `UserInfo`. Not by default, because an upgrade must give nobody new access.
+    user_info_groups: Option<bool>,
 }
 
 impl OidcCodeConfig {
@@ -206,6 +209,11 @@ impl OidcCodeConfig {
                     invalid("token-ttl", "must be a duration of at most PT5H, such as PT60M")
                 })?,
         };
+        let user_info_groups = variables.non_empty("userinfo-groups").map(str::trim).map(|text| {
+            text.parse().map_err(|_| {
+                invalid("userinfo-groups", &format!("must be true or false, got {text:?}"))
+            })
+        });
         let name = variables.non_empty("name").unwrap_or(service_id(webservice));
         Ok(Self {
             source: KeySource::oidc_provider(&variables)?,
@@ -219,6 +227,7 @@ impl OidcCodeConfig {
             name: name.trim().to_owned(),
             token_seconds,
             groups_claim: groups::groups_claim(&variables)?,
+            user_info_groups: user_info_groups.transpose()?,
         })
     }
 }
@@ -364,32 +373,37 @@ impl OidcCodeFlow {
         {
             return Err(Denied::new("the identity provider did not authenticate the user again"));
         }
-        let user_info = self.user_info_if_needed(&service, &endpoints, &tokens, &claims).await?;
-        let source_of = |claim: Option<&ClaimPath>| {
-            if claim.is_none_or(|claim| has_claim(&claims, claim)) { &claims } else { &user_info }
-        };
-        let login_claim = &service.login_claim;
-        let role = user_from_login_claim(login_claim, source_of(Some(login_claim)), attempt)?;
         let groups_claim = service.groups_claim.as_ref();
-        groups::set_groups_from_claim(call, &webservice, groups_claim, source_of(groups_claim))?;
+        let lacks_groups = groups_claim.is_some_and(|claim| !has_claim(&claims, claim));
+        if lacks_groups && service.user_info_groups.is_none() {
+            let reason =
+                "the ID token has no groups; set the variable userinfo-groups to true or false";
+            tracing::warn!(service = %webservice, reason, "authn.groups_unavailable");
+        }
+        let needs_groups = lacks_groups && service.user_info_groups == Some(true);
+        let needs_login = !has_claim(&claims, &service.login_claim);
+        let missing =
+            needs_login.then_some(Missing::Login).or(needs_groups.then_some(Missing::Groups));
+        let user_info = self.user_info(&service, &endpoints, &tokens, &claims, missing).await?;
+        let source = |is_needed: bool| if is_needed { &user_info } else { &claims };
+        let role = user_from_login_claim(&service.login_claim, source(needs_login), attempt)?;
+        groups::set_groups_from_claim(call, &webservice, groups_claim, source(needs_groups))?;
         call.token_lifetime_seconds = Some(service.token_seconds);
         Ok(role)
     }
 
     /// The claims from the `UserInfo` endpoint; none if the ID token is complete or there is no such endpoint.
-    async fn user_info_if_needed(
+    async fn user_info(
         &self,
         service: &OidcCodeConfig,
         endpoints: &ProviderMetadata,
         tokens: &Tokens,
         claims: &Claims,
+        missing: Option<Missing>,
     ) -> Result<Claims, Denied> {
-        let has_login = has_claim(claims, &service.login_claim);
-        let has_groups = service.groups_claim.as_ref().is_none_or(|claim| has_claim(claims, claim));
-        if (has_login && has_groups) || endpoints.userinfo_endpoint.is_empty() {
+        let Some(missing) = missing.filter(|_| !endpoints.userinfo_endpoint.is_empty()) else {
             return Ok(Claims::new());
-        }
-        let missing = if has_login { Missing::Groups } else { Missing::Login };
+        };
         let _permit = self.permits.try_acquire().map_err(|_| Denied::overloaded("providers"))?;
         let authorities = service.source.authorities.as_deref();
         user_info::fetch(&self.outbound, endpoints, authorities, &tokens.access, claims, missing)

@@ -47,6 +47,7 @@ const POLICY: &str = "
   - !variable token-ttl
   - !variable response-type
   - !variable groups-claim
+  - !variable userinfo-groups
   - !group groups/ops
   - !group groups/dev
 - !policy

@@ -10,6 +10,12 @@ use crate::mocks::ClosedPort;
 use crate::mocks::issuer::{MockIssuer, MockResponse};
 
 async fn start_fixture() -> OidcCodeFixture {
+    let fixture = start_with_defaults().await;
+    fixture.set_variable("idp", "userinfo-groups", "true").await;
+    fixture
+}
+
+async fn start_with_defaults() -> OidcCodeFixture {
     let fixture = OidcCodeFixture::new().await;
     let endpoint = format!("{}/userinfo", fixture.issuer.url);
     fixture.set_provider_metadata(&json!({"userinfo_endpoint": endpoint}));
@@ -114,5 +120,23 @@ async fn user_without_groups_logs_in_although_user_info_is_unusable() {
         let fixture = start_fixture().await;
         fixture.set_provider_metadata(&json!({"userinfo_endpoint": format!("{server}/userinfo")}));
         assert_only_the_login_claim_is_required(&fixture, &server, 502).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_come_from_user_info_only_on_request() {
+    let fixture = start_with_defaults().await;
+    set_user_info(&fixture, json!({"sub": "1", "preferred_username": "alice", "groups": ["ops"]}));
+    for (setting, has_group) in [(None, false), (Some("true\n"), true), (Some("false"), false)] {
+        if let Some(value) = setting {
+            fixture.set_variable("idp", "userinfo-groups", value).await;
+        }
+        for id_token in [json!({}), json!({"preferred_username": null})] {
+            let what = format!("{setting:?}, {id_token}");
+            let reply = fixture.log_in_with_claims(&id_token).await;
+            fixture.server.assert_logged_in(&what, &reply, "demo:user:alice");
+            let record = fixture.server.last_record().to_string();
+            assert_eq!(record.contains("idp/groups/ops"), has_group, "{what}");
+        }
     }
 }
