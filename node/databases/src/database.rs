@@ -51,6 +51,9 @@ pub struct Passwords {
     pub abandoned: Vec<Zeroizing<String>>,
 }
 
+/// Confirms that the stored password is still the one of the [`Settings`].
+pub type IsCurrent<'a> = &'a (dyn Fn() -> BoxFuture<'a, bool> + Sync);
+
 /// One login at one database server.
 ///
 /// Every step can be cancelled and repeated. The steps for users wait for one of [`crate::CONNECTIONS_MAX`]
@@ -92,8 +95,12 @@ pub trait Database: Send + Sync {
 
     /// Changes the login's own password unless an interrupted attempt has done so, and returns the new password
     /// after testing it. Further steps need new [`Settings`].
+    ///
+    /// It takes a lock in the database before it asks `is_current`, and keeps the lock until it is done. A statement
+    /// that is delayed, or that a paused leader sends, can therefore not overwrite the result of a later rotation.
     fn change_password<'a>(
         &'a self,
         passwords: &'a Passwords,
+        is_current: IsCurrent<'a>,
     ) -> BoxFuture<'a, Result<&'a str, DatabaseError>>;
 }

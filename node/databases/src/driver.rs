@@ -3,6 +3,9 @@
 use crate::database::{NewUser, UserState};
 use crate::error::DatabaseError;
 
+/// After this many idle seconds, the server ends a session that holds the lock of a rotation. Its leader may be gone.
+pub(crate) const LOCK_IDLE_SECONDS: u32 = 30;
+
 /// A request to the server.
 pub(crate) trait Request<T>: Future<Output = Result<T, DatabaseError>> + Send {}
 
@@ -47,6 +50,9 @@ pub(crate) trait Driver: Send + Sync + 'static {
     ) -> impl Request<()>;
 
     fn list_users(connection: &mut Self::Connection, prefix: &str) -> impl Request<Vec<String>>;
+
+    /// Excludes other rotations of this login until the connection is closed. It precedes [`Self::change_password`].
+    fn lock_password(connection: &mut Self::Connection) -> impl Request<()>;
 
     /// A connection pooler may have a copy of the old password and reject the new one. So the new password is tested
     /// while `connection` is still open, which restores the old one if necessary.

@@ -87,6 +87,12 @@ impl DatabaseError {
         Self::unavailable("the server is read-only: point the variable url at the primary")
     }
 
+    pub(crate) fn rotation_in_progress() -> Self {
+        Self::unavailable(
+            "another session holds the lock of this rotation; if this persists, terminate that session",
+        )
+    }
+
     /// Refuses a role with which the holder of a lease could keep access.
     pub(crate) fn lasting_access(role: &str, privilege: &str) -> Self {
         let text = format!(

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
-use crate::database::{Database, NewUser, Passwords, UserState};
+use crate::database::{Database, IsCurrent, NewUser, Passwords, UserState};
 use crate::driver::{Driver, Request};
 use crate::error::{DatabaseError, ErrorKind};
 
@@ -180,6 +180,7 @@ impl<D: Driver> Database for Pool<D> {
     fn change_password<'a>(
         &'a self,
         passwords: &'a Passwords,
+        is_current: IsCurrent<'a>,
     ) -> BoxFuture<'a, Result<&'a str, DatabaseError>> {
         let Passwords { next, kept, abandoned } = passwords;
         // The likeliest come first, because failed logins can lock the account.
@@ -188,9 +189,15 @@ impl<D: Driver> Database for Pool<D> {
         Box::pin(async move {
             let mut rejection = DatabaseError::refused("there is no new password");
             for password in next {
-                let (connection, current) = self.connect_with_any(&known).await?;
+                let (mut connection, current) = self.connect_with_any(&known).await?;
                 if next.iter().chain(kept).any(|one| one.as_str() == current) {
                     return Ok(current);
+                }
+                within(STEP_TIMEOUT, D::lock_password(&mut connection)).await?;
+                if !is_current().await {
+                    return Err(DatabaseError::unavailable(
+                        "the variable or the leader changed during the rotation",
+                    ));
                 }
                 match self.set_password(connection, current, password).await {
                     Ok(()) => return Ok(password.as_str()),
@@ -273,6 +280,10 @@ mod tests {
             pending()
         }
 
+        fn lock_password((): &mut ()) -> impl Request<()> {
+            ready(Ok(()))
+        }
+
         fn change_password(&self, (): (), _: &str, next: &str) -> impl Request<()> {
             self.offered.lock().unwrap().push(next.to_owned());
             if next.starts_with("weak") {
@@ -323,7 +334,8 @@ mod tests {
             ("other", Err(ErrorKind::Credentials)),
         ] {
             let pool = pool_of_login_with(before);
-            assert_eq!(pool.change_password(&passwords).await.map_err(|error| error.kind()), after);
+            let changed = pool.change_password(&passwords, &|| Box::pin(ready(true))).await;
+            assert_eq!(changed.map_err(|error| error.kind()), after);
             assert_eq!(*pool.driver.password.lock().unwrap(), after.unwrap_or(before));
         }
     }
@@ -336,7 +348,8 @@ mod tests {
             ("abandoned", ["weak", "weaker"], Err(ErrorKind::Refused)),
         ] {
             let (pool, passwords) = (pool_of_login_with(before), passwords(next));
-            assert_eq!(pool.change_password(&passwords).await.map_err(|error| error.kind()), after);
+            let changed = pool.change_password(&passwords, &|| Box::pin(ready(true))).await;
+            assert_eq!(changed.map_err(|error| error.kind()), after);
             assert_eq!(*pool.driver.offered.lock().unwrap(), next);
             assert_eq!(*pool.driver.password.lock().unwrap(), after.unwrap_or(before));
         }

@@ -175,6 +175,8 @@ def main():
             case(scram_iterations_are_lowered_only_on_request, stable, postgresql),
             *(case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, stable, one, postgresql)
               for one in both),
+            *(case(rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password, stable, one)
+              for one in [postgresql, *both]),
             case(rotation_cases.unsafe_alternation_changes_nothing, stable, postgresql),
             case(open_transaction_does_not_block_a_revocation, stable, postgresql),
         ]

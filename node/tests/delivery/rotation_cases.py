@@ -91,17 +91,35 @@ def next_leader_finishes_a_password_change(cluster, database, alternates):
     assert database.accepts(*changed)
     proxy = Proxy(database)
     rotation.set("url", proxy.url)
-    with proxy.holding(rb"SET PASSWORD") as arrived:
+    statement = "WITH PASSWORD" if database.engine == "postgresql" else "SET PASSWORD"
+    with proxy.holding(statement.encode()) as arrived:
         rotation.start()
         assert arrived.wait(PATIENCE_S)
         leader = cluster.leader()
         leader.end(signal.SIGKILL)
+        # Otherwise the delayed statement could undo later rotations. That of MySQL names the old password instead.
+        if database.kind != "mysql":
+            rotation.fails_with("holds the lock")
     until("the change in the database", lambda: not database.accepts(*changed))
     leader.start()
     login = rotation.next_login()
     assert login[0] == changed[0] and database.accepts(*login) and rotation.version()[0] == 2
     assert database.accepts(rotation.name, FIRST) == alternates
-    assert "SET PASSWORD" in database.log() and login[1] not in database.log()
+    assert statement in database.log() and login[1] not in database.log()
+
+
+def delayed_attempt_does_not_overwrite_a_newer_password(cluster, database):
+    rotation, proxy = Rotation(cluster, database, "delayed"), Proxy(database)
+    rotation.set("url", proxy.url)
+    # The first statement after the login.
+    with proxy.holding(rb"statement_timeout|@@version") as arrived:
+        rotation.start()
+        assert arrived.wait(PATIENCE_S)
+        user = f'"{rotation.name}" PASSWORD' if database.engine == "postgresql" else f"`{rotation.name}` IDENTIFIED BY"
+        database.sql(f"ALTER USER {user} '{SPARE}'")
+        rotation.set("password", SPARE)
+    assert database.accepts(*rotation.next_login(SPARE))
+    rotation.stop()
 
 
 def login_works_for_one_more_ttl_after_it_is_due(cluster, database):

@@ -12,6 +12,7 @@ pub(super) const TABLE_DENIED: &str = "1142";
 pub(super) const NO_USABLE_PROCEDURE: [&str; 2] = ["1305", "1370"];
 pub(super) const USER_LIMIT_REACHED: [&str; 2] = ["1203", "1226"];
 pub(super) const PRIVILEGE_MISSING: &str = "1227";
+pub(super) const NOT_SUPPORTED: &str = "1235";
 pub(super) const PREVENTED_BY_OPTION: &str = "1290";
 pub(super) const PASSWORD_NOT_VALID: &str = "1819";
 

@@ -21,12 +21,14 @@ mod wire;
 use zeroize::Zeroizing;
 
 use self::connection::{Login, LoginTarget};
-use self::error::{PASSWORD_NOT_VALID, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED};
+use self::error::{
+    NOT_SUPPORTED, PASSWORD_NOT_VALID, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED,
+};
 use self::plugin::native_hash;
 use self::quoting::{account, identifier, literal};
 use self::sessions::{end_all_sessions, end_sessions};
 use crate::database::{NewUser, Settings, UserState};
-use crate::driver::Driver;
+use crate::driver::{Driver, LOCK_IDLE_SECONDS};
 use crate::error::{DatabaseError, ErrorKind};
 
 /// MariaDB does not show a lock in `mysql.user`, so the same statement sets a limit that it does show.
@@ -172,6 +174,21 @@ impl Driver for MySql {
         let mut names = login.query("SELECT user FROM mysql.user WHERE host = '%'").await?;
         names.retain(|name| name.starts_with(prefix));
         Ok(names)
+    }
+
+    async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
+        // MySQL needs no lock, because its statement names the password that it replaces.
+        if !login.is_mariadb {
+            return Ok(());
+        }
+        login.query(&format!("SET wait_timeout = {LOCK_IDLE_SECONDS}")).await?;
+        let lock = "SELECT GET_LOCK(CONCAT('conclave-rotation-', CRC32(CURRENT_USER())), 1) <=> 1";
+        match login.query(lock).await {
+            Ok(rows) if rows != ["1"] => Err(DatabaseError::rotation_in_progress()),
+            // Some versions of Galera have no named locks. The timeout still limits the delay.
+            Err(error) if error.code() == Some(NOT_SUPPORTED) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     async fn change_password(

@@ -204,6 +204,10 @@ impl Driver for PostgreSql {
             .await
     }
 
+    async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
+        password::lock(login).await
+    }
+
     async fn change_password(
         &self,
         login: Login,

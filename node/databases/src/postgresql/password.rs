@@ -7,21 +7,33 @@ use zeroize::Zeroizing;
 use super::connection::{Login, LoginTarget, SAFEGUARDS};
 use super::error::has_state;
 use super::scram::{ITERATIONS, ScramParameters};
+use crate::driver::LOCK_IDLE_SECONDS;
 use crate::error::{DatabaseError, ErrorKind};
 
 const POOLER_REMEDY: &str = "point the variable url at the database itself, or configure the \
                              pooler to query the database (auth_query in PgBouncer)";
+/// The first key of the advisory lock. The second one is the role's OID.
+const LOCK_CLASS: i32 = i32::from_be_bytes(*b"conc");
 
-pub(super) async fn change(
-    target: &LoginTarget,
-    mut login: Login,
-    current: &str,
-    next: &str,
-) -> Result<(), DatabaseError> {
-    // A session can change only the password of its current role.
-    let begin = format!("BEGIN; {SAFEGUARDS}; SET LOCAL ROLE NONE");
-    // In a transaction, a pooler keeps the server connection for this client.
-    let served_by = login.query(&format!("{begin}; SELECT pg_backend_pid()")).await?;
+/// In a transaction, a pooler keeps the server connection for this client. A session can change only the password of
+/// its current role.
+fn begin() -> String {
+    format!(
+        "BEGIN; {SAFEGUARDS}; SET LOCAL ROLE NONE; \
+         SET LOCAL idle_in_transaction_session_timeout = '{LOCK_IDLE_SECONDS}s'; \
+         SELECT FROM pg_advisory_xact_lock({LOCK_CLASS}, \
+             (SELECT oid::int FROM pg_roles WHERE rolname = session_user))"
+    )
+}
+
+/// Opens the transaction that [`change`] commits.
+pub(super) async fn lock(login: &mut Login) -> Result<(), DatabaseError> {
+    let served_by = match login.query(&format!("{}; SELECT pg_backend_pid()", begin())).await {
+        Err(error) if has_state(&error, &SqlState::LOCK_NOT_AVAILABLE) => {
+            Err(DatabaseError::rotation_in_progress())
+        }
+        result => result,
+    }?;
     let is_pooled = login.backend_pid.is_some_and(|pid| served_by != [pid.to_string()]);
     if is_pooled && login.scram.is_none() {
         return Err(DatabaseError::refused(format!(
@@ -29,9 +41,18 @@ pub(super) async fn change(
              password: {POOLER_REMEDY} and store the password as scram-sha-256"
         )));
     }
+    Ok(())
+}
+
+pub(super) async fn change(
+    target: &LoginTarget,
+    mut login: Login,
+    current: &str,
+    next: &str,
+) -> Result<(), DatabaseError> {
     let role = escape_identifier(target.username());
     let before = login.scram.take().map_or_else(|| ScramParameters::generate(ITERATIONS), Ok)?;
-    set_password(&mut login, &role, &target.verifier(next)?, &begin).await?;
+    set_password(&mut login, &role, &target.verifier(next)?, &begin()).await?;
     let mut tested = match target.log_in(next).await {
         Err(error) if has_state(&error, &SqlState::TOO_MANY_CONNECTIONS) => {
             // There may be room for one connection only.

@@ -232,7 +232,14 @@ async fn rotate(
     let retired = keys.retired_ciphers(plan.possible_since().before(CLOCK_TOLERANCE));
     let passwords = plan.passwords(&cipher, retired);
     let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
-    let next = database.change_password(&passwords).await.map_err(|error| plan.explain(error))?;
+    let is_current = || {
+        async {
+            control.barrier().await && control.state().read(|view| plan.is_current(view.state))
+        }
+        .boxed()
+    };
+    let changed = database.change_password(&passwords, &is_current).await;
+    let next = changed.map_err(|error| plan.explain(error))?;
     let now = control.now();
     let change = Change::from(plan.command(&cipher, next, now)?);
     let committed = control.commit(change.audited(vec![record(resource, None, now)])).await;

@@ -4,8 +4,7 @@
 //! finds whichever one an earlier attempt has set. Release 0.1.0 knows only the alphanumeric password, which is
 //! therefore the only one that is set until the feature level rules out a leader of that release.
 //!
-//! That password comes first at every level. MariaDB accepts it, and does not check the old password, so a delayed
-//! statement of an earlier attempt would overwrite any other.
+//! That password comes first at every level, so applications get symbols only if the server requires them.
 
 use conclave_databases::Passwords;
 use conclave_domain::feature_level::PARTNERS;

@@ -68,6 +68,17 @@ impl Plan {
         self.spare.as_ref().unwrap_or(&self.active)
     }
 
+    /// Whether the usernames and passwords are still those that were read.
+    pub(super) fn is_current(&self, state: &State) -> bool {
+        let users = std::iter::once(&self.active).chain(&self.spare);
+        users.flat_map(|user| [&user.name, &user.password]).all(|read| {
+            let newest = state.secret(&read.id).and_then(|one| one.versions.last_key_value());
+            newest.is_some_and(|(version, record)| {
+                (*version, record.created_at) == (read.version, read.created_at)
+            })
+        })
+    }
+
     pub(super) fn settings(&self) -> Settings<'_> {
         Settings {
             url: &self.url.value,
