@@ -25,6 +25,16 @@ def revocation_ends_sessions_on_replicas(cluster, primary, replica):
     issuer.revoke(lease)
     assert not session.is_open() and not replica.accepts(*login)
 
+    # A sweep keeps a user until its lock has reached the replica.
+    lease, login, session = take()
+    with replica.paused():
+        cluster.request("DELETE", f"/leases/{ACCOUNT}/{lease}?forget=true")
+        assert [user["username"] for user in issuer.sweep()["leftover_users"]] == [login[0]]
+        assert not primary.accepts(*login) and not session.is_open()
+        session = replica.connect(*login)
+    until("the user is gone", lambda: issuer.sweep() and login[0] not in issuer.users())
+    assert not session.is_open() and not replica.accepts(*login)
+
     # The replica lacks the lock of the first user, and does not have the second yet.
     known = take()[:2]
     with replica.paused():

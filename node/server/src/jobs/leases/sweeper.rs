@@ -34,8 +34,17 @@ pub(super) struct Sweeper {
 /// A user to drop.
 pub(super) struct Removal {
     pub(super) name: String,
-    /// Whether a sweep has found it. Otherwise its lease was just revoked, and it is already locked.
-    pub(super) is_swept: bool,
+    pub(super) stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// A sweep has found it.
+    Found,
+    /// A sweep has found it, and has ended its sessions on the replicas.
+    LeftReplicas,
+    /// Its lease was just revoked, and it is already locked.
+    Revoked,
 }
 
 #[derive(Default)]
@@ -125,7 +134,7 @@ impl Sweeper {
                 self.removing.contains(name) || self.handle.findings().leftovers.contains_key(name);
             if all || is_known || is_own(name) || max_expires_at <= now {
                 pending.insert(name.clone());
-                self.remove(Removal { name: name.clone(), is_swept: true });
+                self.remove(Removal { name: name.clone(), stage: Stage::Found });
             } else {
                 sweep.result.kept += 1;
                 self.sweep_within(max_expires_at.since(now).clamp(SWEEP_SOON, SWEEP_INTERVAL));
@@ -139,6 +148,10 @@ impl Sweeper {
         if self.removing.insert(removal.name.clone()) {
             self.queue.push_back(removal);
         }
+    }
+
+    pub(super) fn left_replicas(&mut self, name: String) {
+        self.queue.push_back(Removal { name, stage: Stage::LeftReplicas });
     }
 
     pub(super) fn next_removal(&mut self, is_free: impl Fn(&str) -> bool) -> Option<Removal> {
@@ -240,7 +253,7 @@ mod tests {
     #[test]
     fn sweep_waits_for_a_running_drop_instead_of_repeating_it() {
         let mut sweeper = Sweeper::new(Arc::default());
-        sweeper.remove(Removal { name: OWN.to_owned(), is_swept: false });
+        sweeper.remove(Removal { name: OWN.to_owned(), stage: Stage::Revoked });
         let running = sweeper.next_removal(|_| true).unwrap();
         let mut result = begin(&mut sweeper, false);
         assert!(find(&mut sweeper, &[OWN]).is_empty() && result.try_recv().is_err());

@@ -22,7 +22,7 @@ use super::log::{LeaseLog, STEPS_MAX};
 use super::records;
 use super::roles::FailedRole;
 use super::survey::{Survey, survey};
-use super::sweeper::{Removal, SWEEP_INTERVAL, SWEEP_SOON, Sweeper};
+use super::sweeper::{Removal, SWEEP_INTERVAL, SWEEP_SOON, Stage, Sweeper};
 use crate::running_node::issuers::IssuerHandle;
 
 /// How often pauses and deadlines are checked while there is unfinished work.
@@ -57,9 +57,10 @@ pub(super) struct Worker {
 struct Tasks {
     creations: JoinSet<(LeaseId, String, Result<Step, DatabaseError>)>,
     locks: JoinSet<(LeaseId, String, Locked)>,
-    /// Not limited, so that no revocation waits for a replica before it reaches the other servers.
-    replicas: JoinSet<(LeaseId, String, Result<(), DatabaseError>)>,
-    drops: JoinSet<(String, Result<(), DatabaseError>)>,
+    /// Not limited, so that no revocation waits for a replica before it reaches the other servers. A user that a
+    /// sweep has found has no lease.
+    replicas: JoinSet<(Option<LeaseId>, String, Result<(), DatabaseError>)>,
+    drops: JoinSet<(String, Locked)>,
     survey: JoinSet<Result<Option<Survey>, DatabaseError>>,
     probe: JoinSet<Result<(), DatabaseError>>,
     commit: JoinSet<Vec<Finished>>,
@@ -284,6 +285,14 @@ impl Worker {
         }
     }
 
+    fn start_replicas(&mut self, id: Option<LeaseId>, username: String, on_primary: UserState) {
+        let connector = self.connector.clone();
+        self.tasks.replicas.spawn(async move {
+            let result = connector.end_replica_sessions(&username, on_primary).await;
+            (id, username, result)
+        });
+    }
+
     fn start_probe(&mut self, state: &State) {
         let Some(outage) = self.outage.as_mut().filter(|_| self.tasks.probe.is_empty()) else {
             return;
@@ -313,13 +322,7 @@ impl Worker {
             Ok(None) => {
                 self.finished.push(Finished { id, username, step: Step::Remove, is_locked: true });
             }
-            Ok(Some(on_primary)) => {
-                let connector = self.connector.clone();
-                self.tasks.replicas.spawn(async move {
-                    let result = connector.end_replica_sessions(&username, on_primary).await;
-                    (id, username, result)
-                });
-            }
+            Ok(Some(on_primary)) => self.start_replicas(Some(id), username, on_primary),
             Err(error) => {
                 self.report(&format!("lock user {username}"), &error);
                 self.delay(id, Phase::Revoking, &username);
@@ -329,14 +332,18 @@ impl Worker {
 
     fn left_replicas(
         &mut self,
-        (id, username, result): (LeaseId, String, Result<(), DatabaseError>),
+        (id, username, result): (Option<LeaseId>, String, Result<(), DatabaseError>),
     ) {
         if let Err(error) = result {
             // Any other kind would be taken for an outage of the primary.
             let error = DatabaseError::new(ErrorKind::Refused, error);
             self.report(&format!("terminate the sessions of user {username}"), &error);
-            return self.delay(id, Phase::Revoking, &username);
+            return match id {
+                Some(id) => self.delay(id, Phase::Revoking, &username),
+                None => self.sweeper.removed(username, Some(&error), self.log.now()),
+            };
         }
+        let Some(id) = id else { return self.sweeper.left_replicas(username) };
         let connector = self.connector.clone();
         self.tasks.locks.spawn(async move {
             let result = connector.lock_user(&username).await.map(|()| None);
@@ -348,7 +355,7 @@ impl Worker {
         for Finished { username, step, is_locked, .. } in batch {
             self.busy.remove(&username);
             if is_locked {
-                self.sweeper.remove(Removal { name: username, is_swept: false });
+                self.sweeper.remove(Removal { name: username, stage: Stage::Revoked });
             } else if step == Step::Remove {
                 // The user of a failed lease may exist nevertheless.
                 self.sweeper.sweep_within(SWEEP_SOON);
@@ -356,7 +363,10 @@ impl Worker {
         }
     }
 
-    fn dropped(&mut self, (name, result): (String, Result<(), DatabaseError>)) {
+    fn dropped(&mut self, (name, result): (String, Locked)) {
+        if let Ok(Some(on_primary)) = result {
+            return self.start_replicas(None, name, on_primary);
+        }
         let error = result.err().inspect(|error| self.report(&format!("drop user {name}"), error));
         self.sweeper.removed(name, error.as_ref(), self.log.now());
     }
@@ -416,18 +426,20 @@ impl Worker {
     }
 }
 
-async fn remove_user(
-    log: &LeaseLog,
-    connector: &Connector,
-    removal: &Removal,
-) -> Result<(), DatabaseError> {
-    if !removal.is_swept {
-        return connector.drop_user(&removal.name).await;
+async fn remove_user(log: &LeaseLog, connector: &Connector, removal: &Removal) -> Locked {
+    let name = &removal.name;
+    match removal.stage {
+        Stage::Revoked => return connector.drop_user(name).await.map(|()| None),
+        Stage::LeftReplicas => connector.lock_user(name).await?,
+        Stage::Found => {
+            if let Some(on_primary) = connector.begin_revocation(name).await? {
+                return Ok(Some(on_primary));
+            }
+        }
     }
-    connector.lock_user(&removal.name).await?;
-    connector.drop_user(&removal.name).await?;
-    log.audit(&[records::of_swept_user(&connector.key, &removal.name, log.now())]).await;
-    Ok(())
+    connector.drop_user(name).await?;
+    log.audit(&[records::of_swept_user(&connector.key, name, log.now())]).await;
+    Ok(None)
 }
 
 fn refusal(error: &DatabaseError) -> Step {
