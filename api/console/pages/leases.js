@@ -53,9 +53,10 @@ function status({ failing, leftover_count: leftovers, last_sweep_at: swept }) {
 }
 
 /** @param {IssuerStatus} issuer */
-function problems({ name, failing, last_error: error, last_error_at: at, leftover_users: users }) {
+function problems({ name, failing, last_error: error, last_error_at: at, leftover_users: users, risks = [] }) {
   return html`${error && at && html`<p class=${failing ? 'callout bad' : 'soft'}>Last error of ${name} (${h(Time, { at })}): ${error}</p>`}
-    ${users.map(({ username, reason }) => html`<p class="callout warn">Issuer ${name} cannot drop <code>${username}</code>: ${reason}</p>`)}`;
+    ${users.map(({ username, reason }) => html`<p class="callout warn">Issuer ${name} cannot drop <code>${username}</code>: ${reason}</p>`)}
+    ${risks.map((risk) => html`<p class="callout warn">Issuer ${name}: ${risk}.</p>`)}`;
 }
 
 /** Checks the privilege first, because a denied request would appear among the recent failures. @param {AbortSignal} signal */

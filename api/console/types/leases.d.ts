@@ -16,6 +16,7 @@ interface IssuerStatus {
   oldest_revoking_seconds: number | null;
   leftover_count: number;
   leftover_users: { username: string; reason: string }[];
+  risks?: string[];
   failing: boolean;
   last_error: string | null;
   last_error_at: string | null;

@@ -22,6 +22,9 @@ pub struct IssuerStatus {
     pub leftover_count: u32,
     /// The first 20 leftover users.
     pub leftover_users: Vec<LeftoverUser>,
+    /// The ways in which the holder of a revoked lease could keep access, each with a remedy.
+    #[serde(default)]
+    pub risks: Vec<String>,
     /// Whether operations on the database are currently failing.
     pub failing: bool,
     /// The most recent error since the current leader was elected.

@@ -93,6 +93,9 @@ pub trait Database: Send + Sync {
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<String>, DatabaseError>>;
 
+    /// How many servers replicate directly from this one.
+    fn count_replicas(&self) -> BoxFuture<'_, Result<usize, DatabaseError>>;
+
     /// Changes the login's own password unless an interrupted attempt has done so, and returns the new password
     /// after testing it. Further steps need new [`Settings`].
     ///

@@ -51,6 +51,8 @@ pub(crate) trait Driver: Send + Sync + 'static {
 
     fn list_users(connection: &mut Self::Connection, prefix: &str) -> impl Request<Vec<String>>;
 
+    fn count_replicas(connection: &mut Self::Connection) -> impl Request<usize>;
+
     /// Excludes other rotations of this login until the connection is closed. It precedes [`Self::change_password`].
     fn lock_password(connection: &mut Self::Connection) -> impl Request<()>;
 

@@ -177,6 +177,12 @@ impl<D: Driver> Database for Pool<D> {
         }))
     }
 
+    fn count_replicas(&self) -> BoxFuture<'_, Result<usize, DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((D::count_replicas(&mut connection).await?, connection))
+        }))
+    }
+
     fn change_password<'a>(
         &'a self,
         passwords: &'a Passwords,
@@ -277,6 +283,10 @@ mod tests {
         }
 
         fn list_users((): &mut (), _: &str) -> impl Request<Vec<String>> {
+            pending()
+        }
+
+        fn count_replicas((): &mut ()) -> impl Request<usize> {
             pending()
         }
 

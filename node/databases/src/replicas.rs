@@ -21,6 +21,11 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Replicas(pub(crate) Vec<Result<Arc<dyn Database>, DatabaseError>>);
 
 impl Replicas {
+    /// The number of entries.
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Succeeds once the user has no session on any replica, and cannot open one. `on_primary` is the result of
     /// [`Database::suspend_user`].
     pub async fn end_sessions(

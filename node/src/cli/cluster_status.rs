@@ -258,7 +258,8 @@ fn issuers_text(status: &AdminStatus) -> Text {
             .leftover_users
             .iter()
             .map(|user| format!("  leftover user {}: {}", user.username, user.reason));
-        std::iter::once(summary).chain(error).chain(leftovers)
+        let risks = issuer.risks.iter().map(|risk| format!("  risk: {risk}"));
+        std::iter::once(summary).chain(error).chain(leftovers).chain(risks)
     }))
 }
 

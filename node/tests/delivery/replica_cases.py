@@ -8,7 +8,16 @@ from lease_cluster import ACCOUNT, Issuer, until
 def revocation_ends_sessions_on_replicas(cluster, primary, replica):
     issuer = Issuer(cluster, primary, "replicas")
     servers = f"{primary.url}\n{replica.url}"
+
+    def has_risk():
+        return any("replica-urls" in risk for risk in issuer.status()["risks"])
+
+    until("the risk", lambda: issuer.sweep() and has_risk())
+    until("the advice", lambda: "issuer-risk" in [one["code"] for one in cluster.leader().status()["health"]["advice"]])
+    issuer.set("replica-urls", f"{primary.url},{replica.url}")
+    until("the error", lambda: (status := issuer.status())["failing"] and "replica-urls" in status["last_error"])
     issuer.set("replica-urls", servers)
+    until("the end of both", lambda: issuer.sweep() and not has_risk() and not issuer.status()["failing"])
 
     def take():
         lease, login = issuer.take()
@@ -19,7 +28,8 @@ def revocation_ends_sessions_on_replicas(cluster, primary, replica):
         cluster.request("DELETE", f"/leases/{ACCOUNT}/{lease}?async=true")
         until("the error", lambda: (status := issuer.status())["failing"]
               and f"entry {entry} of replica-urls" in status["last_error"])
-        assert login[0] in issuer.leases() and not primary.accepts(*login)
+        until("the lock", lambda: not primary.accepts(*login))
+        assert login[0] in issuer.leases()
 
     lease, login, session = take()
     issuer.revoke(lease)

@@ -176,6 +176,12 @@ impl Driver for MySql {
         Ok(names)
     }
 
+    async fn count_replicas(login: &mut Login) -> Result<usize, DatabaseError> {
+        let query =
+            "SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
+        Ok(login.query(query).await?.len())
+    }
+
     async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
         // MySQL needs no lock, because its statement names the password that it replaces.
         if !login.is_mariadb {

@@ -204,6 +204,14 @@ impl Driver for PostgreSql {
             .await
     }
 
+    async fn count_replicas(login: &mut Login) -> Result<usize, DatabaseError> {
+        // Logical replication connects to a database, and copies no users.
+        let query = "SELECT 1 FROM pg_stat_replication AS sender JOIN pg_stat_activity USING (pid) \
+                     WHERE datid IS NULL \
+                         AND sender.application_name !~ '^(pg_basebackup|pg_receivewal|barman_)'";
+        Ok(login.transact(query).await?.len())
+    }
+
     async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
         password::lock(login).await
     }

@@ -90,7 +90,14 @@ pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
             "Add a third voter.",
         )
     });
-    rehearsal.into_iter().chain(backups).chain(voters).collect()
+    let issuers = status.issuers.iter().any(|one| !one.risks.is_empty()).then(|| {
+        advice(
+            "issuer-risk",
+            "The holder of a database lease may be able to keep access after its revocation.",
+            "Run `conclave cluster status` with --config to see the risks of each issuer.",
+        )
+    });
+    rehearsal.into_iter().chain(backups).chain(voters).chain(issuers).collect()
 }
 
 fn invalid_ca(node: &RunningNode) -> Option<Problem> {

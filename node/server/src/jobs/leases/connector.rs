@@ -34,6 +34,8 @@ const VARIABLES: [&str; 5] = {
 /// Positions in [`VARIABLES`].
 const URL: usize = 0;
 const REPLICA_URLS: usize = 4;
+/// No username begins with this.
+const NOBODY: &str = "cv_probe_";
 
 pub(super) struct Connector {
     node: Arc<RunningNode>,
@@ -200,6 +202,22 @@ impl Connector {
         replicas.end_sessions(name, on_primary).await
     }
 
+    /// Fails if a revocation would fail on a listed server. Returns a risk if the primary has replicas beyond these.
+    pub(super) async fn check_replicas(&self) -> Result<Option<String>, DatabaseError> {
+        if self.version.values[REPLICA_URLS].is_some() {
+            self.end_replica_sessions(NOBODY, UserState::Missing).await?;
+        }
+        let listed = self.replicas.get().map_or(0, Replicas::count);
+        // The other steps report an outage of the primary.
+        let servers = 1 + self.database().await?.count_replicas().await.unwrap_or(0);
+        Ok((servers > listed.max(1)).then(|| {
+            format!(
+                "the database has {servers} servers and replica-urls lists {listed}, so a revoked \
+                 user may keep its sessions on a replica; list the primary and all replicas"
+            )
+        }))
+    }
+
     pub(super) async fn drop_user(&self, name: &str) -> Result<(), DatabaseError> {
         self.database().await?.drop_user(name).await
     }
@@ -210,7 +228,7 @@ impl Connector {
 
     /// Fails unless a primary accepts the issuer's login.
     pub(super) async fn probe(&self) -> Result<(), DatabaseError> {
-        match self.database().await?.list_users("cv_probe_").await {
+        match self.database().await?.list_users(NOBODY).await {
             Err(error) if !error.is_refusal() => Err(error),
             _ => Ok(()),
         }

@@ -50,6 +50,7 @@ pub(super) struct Worker {
     finished: Vec<Finished>,
     outage: Option<Outage>,
     failed_roles: Vec<FailedRole>,
+    has_failed_replica: bool,
 }
 
 /// Each kind has its own limit, so a flood of one kind cannot starve another.
@@ -62,6 +63,7 @@ struct Tasks {
     replicas: JoinSet<(Option<LeaseId>, String, Result<(), DatabaseError>)>,
     drops: JoinSet<(String, Locked)>,
     survey: JoinSet<Result<Option<Survey>, DatabaseError>>,
+    replica_check: JoinSet<Result<Option<String>, DatabaseError>>,
     probe: JoinSet<Result<(), DatabaseError>>,
     commit: JoinSet<Vec<Finished>>,
 }
@@ -109,6 +111,7 @@ impl Worker {
             finished: Vec::new(),
             outage: None,
             failed_roles: Vec::new(),
+            has_failed_replica: false,
             log,
             key,
             handle,
@@ -126,6 +129,7 @@ impl Worker {
                 Some(done) = self.tasks.replicas.join_next() => self.left_replicas(done?),
                 Some(done) = self.tasks.drops.join_next() => self.dropped(done?),
                 Some(done) = self.tasks.survey.join_next() => self.surveyed(done?),
+                Some(done) = self.tasks.replica_check.join_next() => self.checked_replicas(done?),
                 Some(done) = self.tasks.probe.join_next() => self.probed(done?),
                 Some(done) = self.tasks.commit.join_next() => self.committed(done?),
                 () = self.handle.wake.notified() => {}
@@ -139,6 +143,7 @@ impl Worker {
         if !self.connector.is_current(state) {
             self.connector = Connector::new(&self.log.node, &self.key);
             self.tasks.probe = JoinSet::new();
+            self.tasks.replica_check = JoinSet::new();
             self.retry_everything();
         }
         self.start_commit(state, now);
@@ -155,7 +160,8 @@ impl Worker {
         }
         let is_failing =
             self.outage_error().is_some() || !self.delayed.is_empty() || self.sweeper.is_failing();
-        self.handle.findings().is_failing = is_failing || !self.failed_roles.is_empty();
+        self.handle.findings().is_failing =
+            is_failing || self.has_failed_replica || !self.failed_roles.is_empty();
         self.gauges.publish(state, &self.handle.findings(), now);
         match (is_unused, is_failing) {
             (true, _) => SWEEP_INTERVAL,
@@ -335,9 +341,7 @@ impl Worker {
         (id, username, result): (Option<LeaseId>, String, Result<(), DatabaseError>),
     ) {
         if let Err(error) = result {
-            // Any other kind would be taken for an outage of the primary.
-            let error = DatabaseError::new(ErrorKind::Refused, error);
-            self.report(&format!("terminate the sessions of user {username}"), &error);
+            self.record(&format!("terminate the sessions of user {username}"), &error);
             return match id {
                 Some(id) => self.delay(id, Phase::Revoking, &username),
                 None => self.sweeper.removed(username, Some(&error), self.log.now()),
@@ -380,9 +384,21 @@ impl Worker {
                 }
                 self.failed_roles.clone_from(&survey.failed_roles);
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
+                if self.tasks.replica_check.is_empty() {
+                    let connector = self.connector.clone();
+                    self.tasks.replica_check.spawn(async move { connector.check_replicas().await });
+                }
             }
             Ok(None) => self.sweeper.begin_again(),
             Err(error) => self.sweeper.survey_failed(&error),
+        }
+    }
+
+    fn checked_replicas(&mut self, result: Result<Option<String>, DatabaseError>) {
+        self.has_failed_replica = result.is_err();
+        match result {
+            Ok(risk) => self.handle.findings().replica_risk = risk,
+            Err(error) => self.record("check the replicas", &error),
         }
     }
 
@@ -416,13 +432,18 @@ impl Worker {
         self.outage.as_ref()?.error.as_ref()
     }
 
+    /// Records an error of the primary, which may be the sign of an outage.
     fn report(&mut self, action: &str, error: &DatabaseError) {
-        let text = format!("failed to {action}: {error}");
-        tracing::warn!(account = %self.key.account, issuer = self.key.issuer, error = text, "lease.database");
-        self.handle.findings().last_error = Some((self.log.now(), text));
+        self.record(action, error);
         if !error.is_refusal() {
             self.outage.get_or_insert_default();
         }
+    }
+
+    fn record(&self, action: &str, error: &DatabaseError) {
+        let text = format!("failed to {action}: {error}");
+        tracing::warn!(account = %self.key.account, issuer = self.key.issuer, error = text, "lease.database");
+        self.handle.findings().last_error = Some((self.log.now(), text));
     }
 }
 
