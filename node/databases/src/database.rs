@@ -30,6 +30,14 @@ pub struct NewUser<'a> {
     pub valid_until: Timestamp,
 }
 
+/// What is known about a role that can be granted.
+pub struct RoleReport {
+    /// A privilege with which its users can store code that later runs in the sessions of others.
+    pub stored_code: Option<String>,
+    /// Fails if new users lack one of its session settings.
+    pub settings: Result<(), DatabaseError>,
+}
+
 /// What one server knows about the user of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UserState {
@@ -64,13 +72,13 @@ pub trait Database: Send + Sync {
     fn create_user<'a>(&'a self, user: &'a NewUser<'a>)
     -> BoxFuture<'a, Result<(), DatabaseError>>;
 
-    /// Repeats the check that [`Self::create_user`] makes of a role. It reports `false` if only a new user can tell:
+    /// Repeats the check that [`Self::create_user`] makes of a role. It returns `None` if only a new user can tell:
     /// MySQL shows the grants only to an existing `user` of the role, whose holder may have changed the password.
-    fn is_role_accepted<'a>(
+    fn check_role<'a>(
         &'a self,
         role: &'a str,
         user: Option<&'a NewUser<'a>>,
-    ) -> BoxFuture<'a, Result<bool, DatabaseError>>;
+    ) -> BoxFuture<'a, Result<Option<RoleReport>, DatabaseError>>;
 
     /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user. On MySQL, it
     /// also drops the user if possible.

@@ -1,6 +1,6 @@
 //! What differs between the kinds of database: the login, and the statements of each step.
 
-use crate::database::{NewUser, UserState};
+use crate::database::{NewUser, RoleReport, UserState};
 use crate::error::DatabaseError;
 
 /// After this many idle seconds, the server ends a session that holds the lock of a rotation. Its leader may be gone.
@@ -27,12 +27,12 @@ pub(crate) trait Driver: Send + Sync + 'static {
         user: &NewUser<'_>,
     ) -> impl Request<()>;
 
-    fn is_role_accepted(
+    fn check_role(
         &self,
         connection: &mut Self::Connection,
         role: &str,
         user: Option<&NewUser<'_>>,
-    ) -> impl Request<bool>;
+    ) -> impl Request<Option<RoleReport>>;
 
     fn lock_user(connection: &mut Self::Connection, name: &str) -> impl Request<()>;
 

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use conclave_domain::lease::Engine;
 use conclave_outbound::rehearsal;
 
-pub use self::database::{Database, IsCurrent, NewUser, Passwords, Settings, UserState};
+pub use self::database::{
+    Database, IsCurrent, NewUser, Passwords, RoleReport, Settings, UserState,
+};
 pub use self::error::{DatabaseError, ErrorKind};
 pub use self::pool::CONNECTIONS_MAX;
 use self::pool::Pool;

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
-use crate::database::{Database, IsCurrent, NewUser, Passwords, UserState};
+use crate::database::{Database, IsCurrent, NewUser, Passwords, RoleReport, UserState};
 use crate::driver::{Driver, Request};
 use crate::error::{DatabaseError, ErrorKind};
 
@@ -127,13 +127,13 @@ impl<D: Driver> Database for Pool<D> {
         }))
     }
 
-    fn is_role_accepted<'a>(
+    fn check_role<'a>(
         &'a self,
         role: &'a str,
         user: Option<&'a NewUser<'a>>,
-    ) -> BoxFuture<'a, Result<bool, DatabaseError>> {
+    ) -> BoxFuture<'a, Result<Option<RoleReport>, DatabaseError>> {
         Box::pin(self.run(move |mut connection| async move {
-            Ok((self.driver.is_role_accepted(&mut connection, role, user).await?, connection))
+            Ok((self.driver.check_role(&mut connection, role, user).await?, connection))
         }))
     }
 
@@ -256,12 +256,12 @@ mod tests {
             pending()
         }
 
-        fn is_role_accepted(
+        fn check_role(
             &self,
             (): &mut (),
             _: &str,
             _: Option<&NewUser<'_>>,
-        ) -> impl Request<bool> {
+        ) -> impl Request<Option<RoleReport>> {
             pending()
         }
 

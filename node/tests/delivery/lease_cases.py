@@ -79,6 +79,45 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     until("the audit records", lambda: {login[0] for login in doomed} <= set(cluster.audited_users("withdraw")))
 
 
+def role_that_can_store_code_is_reported_or_refused(cluster, database):
+    is_postgresql = database.engine == "postgresql"
+    database.sql("CREATE ROLE clerk", "CREATE ROLE coder", "GRANT coder TO clerk", "CREATE TABLE drafts (id int)",
+                 "GRANT SELECT, INSERT ON orders TO clerk", "GRANT clerk TO issuer WITH ADMIN OPTION")
+    issuer = Issuer(cluster, database, "code")
+    issuer.offer("clerk")
+
+    def allow(value):
+        annotation = f"issuer/allow-stored-code: '{value}'"
+        cluster.load(f"- !policy {{id: conjur/issuers/{issuer.name}, annotations: {{{annotation}}}}}")
+
+    def risky_roles():
+        issuer.sweep()
+        return [role for role in ["clerk", "shop_rw"] if any(f'"{role}"' in one for one in issuer.status()["risks"])]
+
+    lease, _ = issuer.take()
+    session = database.connect(*issuer.take("clerk")[1])
+    if is_postgresql:
+        session.sql("CREATE TEMPORARY TABLE scratch (id serial, note text)", "SELECT lo_create(0)")
+    assert risky_roles() == ["shop_rw"] and not issuer.status()["failing"]
+    allow("true")
+    assert not risky_roles()
+    allow("false")
+    until("the warning", lambda: issuer.sweep() and issuer.status()["failing"])
+    issuer.revoke(lease)
+
+    privileges = ["TRIGGER ON drafts", *(["CREATE ON SCHEMA public", "CREATE ON DATABASE shop"] if is_postgresql
+                                         else ["CREATE ROUTINE ON shop.*", "EVENT ON shop.*"])]
+    changes = [(f"GRANT {one} TO coder", f"REVOKE {one} FROM coder") for one in privileges]
+    if is_postgresql:
+        changes.append(("ALTER TABLE drafts OWNER TO coder", "DROP TABLE drafts"))
+    for grant, revoke in changes:
+        database.sql(grant)
+        assert refusal(issuer.take, "clerk") is hvac.exceptions.BadGateway, grant
+        database.sql(revoke)
+    assert database.accepts(*issuer.take("clerk")[1]) and session.is_open()
+    until("the end of the warning", lambda: issuer.sweep() and not issuer.status()["failing"])
+
+
 def expiry_closes_connections_and_drops_the_user(cluster, database):
     issuer = Issuer(cluster, database, "expiry")
 

@@ -19,7 +19,16 @@ const WRITING: [&str; 4] = ["ALL PRIVILEGES", "ALTER", "INSERT", "UPDATE"];
 /// With these, the holder can give its access to another login.
 const OPTIONS: [&str; 2] = [" WITH GRANT OPTION", " WITH ADMIN OPTION"];
 
-/// Describes the first such privilege. Names must be quoted with backticks.
+/// With these, the holder can store code that runs later, by itself or in the sessions of others.
+const STORING_CODE: [&str; 6] =
+    ["ALL PRIVILEGES", "ALTER ROUTINE", "CREATE ROUTINE", "CREATE VIEW", "EVENT", "TRIGGER"];
+
+pub(super) fn stored_code_privilege(grants: &[String]) -> Option<String> {
+    let mut granted = privileges(grants, "GRANT ").map(|(privilege, _)| privilege);
+    granted.find(|privilege| STORING_CODE.contains(privilege)).map(str::to_owned)
+}
+
+/// Describes the first privilege that leads to another login. Names must be quoted with backticks.
 pub(super) fn lasting_privilege(grants: &[String]) -> Option<String> {
     // MySQL can exempt a schema from a global privilege.
     let is_exempt = |wanted| {

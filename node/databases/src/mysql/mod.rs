@@ -27,7 +27,7 @@ use self::error::{
 use self::plugin::native_hash;
 use self::quoting::{account, identifier, literal};
 use self::sessions::{end_all_sessions, end_sessions};
-use crate::database::{NewUser, Settings, UserState};
+use crate::database::{NewUser, RoleReport, Settings, UserState};
 use crate::driver::{Driver, LOCK_IDLE_SECONDS};
 use crate::error::{DatabaseError, ErrorKind};
 
@@ -112,23 +112,22 @@ impl Driver for MySql {
         }
         login.require_primary().await?;
         let mut session = self.activate(user).await.map_err(DatabaseError::of_new_user)?;
-        refuse_lasting_access(&mut session, user.role).await
+        check_grants(&mut session, user.role).await.map(drop)
     }
 
-    async fn is_role_accepted(
+    async fn check_role(
         &self,
         _: &mut Login,
         role: &str,
         user: Option<&NewUser<'_>>,
-    ) -> Result<bool, DatabaseError> {
-        let Some(user) = user else { return Ok(false) };
+    ) -> Result<Option<RoleReport>, DatabaseError> {
+        let Some(user) = user else { return Ok(None) };
         let check = async {
-            refuse_lasting_access(&mut self.target.log_in(user.name, user.password).await?, role)
-                .await
+            check_grants(&mut self.target.log_in(user.name, user.password).await?, role).await
         };
         match check.await {
             Err(error) if error.is_lasting_access() => Err(error),
-            checked => Ok(checked.is_ok()),
+            checked => Ok(checked.ok()),
         }
     }
 
@@ -224,15 +223,17 @@ impl Driver for MySql {
 }
 
 /// Asks in the new user's own session, because the issuer's login may not be allowed to see the grants of a role.
-async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), DatabaseError> {
+async fn check_grants(session: &mut Login, role: &str) -> Result<RoleReport, DatabaseError> {
     // The holder can change its default role, and activate MySQL's mandatory roles.
     let active = if session.is_mariadb { identifier(role) } else { "ALL".to_owned() };
     session.query(&format!("SET ROLE {active}")).await?;
     session.query("SET sql_mode = '', sql_quote_show_create = 1").await?;
     // On MariaDB, one line has the hash of the user's password.
     let grants = Zeroizing::new(session.query("SHOW GRANTS").await?);
-    grants::lasting_privilege(&grants)
-        .map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
+    if let Some(privilege) = grants::lasting_privilege(&grants) {
+        return Err(DatabaseError::lasting_access(role, &privilege));
+    }
+    Ok(RoleReport { stored_code: grants::stored_code_privilege(&grants), settings: Ok(()) })
 }
 
 /// Without `PROCESS`, the process list silently omits other users, whereas this table reports an error.

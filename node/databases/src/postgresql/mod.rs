@@ -4,6 +4,7 @@
 mod connection;
 mod error;
 mod password;
+mod privileges;
 mod role_settings;
 mod scram;
 mod stream;
@@ -21,17 +22,15 @@ use zeroize::Zeroizing;
 
 use self::connection::{Login, LoginTarget};
 use self::error::has_state;
+use self::privileges::{refuse_lasting_access, stored_code_privilege};
 use self::role_settings::RoleSettings;
 use self::tested_roles::TestedRoles;
-use crate::database::{NewUser, Settings, UserState};
+use crate::database::{NewUser, RoleReport, Settings, UserState};
 use crate::driver::Driver;
 use crate::error::DatabaseError;
 
 /// The first pause while terminated connections exit; it doubles each time.
 const EXIT_PAUSE: Duration = Duration::from_millis(5);
-
-const SERVER_ACCESS_ROLES: &str =
-    "'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'";
 
 pub(crate) struct PostgreSql {
     target: LoginTarget,
@@ -130,12 +129,12 @@ impl Driver for PostgreSql {
         Ok(())
     }
 
-    async fn is_role_accepted(
+    async fn check_role(
         &self,
         login: &mut Login,
         role: &str,
         _: Option<&NewUser<'_>>,
-    ) -> Result<bool, DatabaseError> {
+    ) -> Result<Option<RoleReport>, DatabaseError> {
         let query =
             format!("SELECT 1 FROM pg_roles WHERE rolname = {}::name", escape_literal(role));
         // The users of a role that was renamed are still its members.
@@ -145,7 +144,8 @@ impl Driver for PostgreSql {
             ));
         }
         refuse_lasting_access(login, role).await?;
-        RoleSettings::read(login, role).await?.ensure_complete(role).map(|()| true)
+        let settings = RoleSettings::read(login, role).await?.ensure_complete(role);
+        Ok(Some(RoleReport { stored_code: stored_code_privilege(login, role).await?, settings }))
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
@@ -224,31 +224,6 @@ impl Driver for PostgreSql {
     ) -> Result<(), DatabaseError> {
         password::change(&self.target, login, current, next).await
     }
-}
-
-/// A session can change the password of any role that it acts as, and would keep that login after its lease. With
-/// `CREATEROLE` it can create a login, with `ADMIN OPTION` it can give its access to another, and access to the
-/// server's files or programs leads to that of a superuser.
-///
-/// Memberships without the `SET` option count too, because an inherited ownership can run code as the owner.
-async fn refuse_lasting_access(login: &mut Login, role: &str) -> Result<(), DatabaseError> {
-    // Unlike `pg_has_role`, this does not visit every user of every lease.
-    let query = format!(
-        "WITH RECURSIVE granted (id, is_admin) AS ( \
-             SELECT oid, false FROM pg_roles WHERE rolname = {}::name \
-             UNION SELECT roleid, admin_option FROM pg_auth_members JOIN granted ON member = id) \
-         SELECT privilege FROM (SELECT ( \
-             SELECT CASE WHEN rolsuper THEN 'SUPERUSER' \
-                 WHEN rolcreaterole THEN 'CREATEROLE' \
-                 WHEN rolcanlogin THEN 'LOGIN' \
-                 WHEN is_admin THEN 'a grant WITH ADMIN OPTION' \
-                 WHEN rolname IN ({SERVER_ACCESS_ROLES}) THEN 'the privileges of ' || rolname END \
-             FROM pg_roles WHERE oid = id) AS privilege FROM granted) AS privileges \
-         WHERE privilege IS NOT NULL",
-        escape_literal(role)
-    );
-    let privilege = login.transact(&query).await?.pop();
-    privilege.map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
 }
 
 /// An existing user, quoted for statements. Its connections keep the OID after it is dropped.

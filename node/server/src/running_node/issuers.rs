@@ -36,6 +36,7 @@ pub(crate) struct Findings {
     pub(crate) last_sweep_at: Option<Timestamp>,
     /// Why each of these users could not be dropped.
     pub(crate) leftovers: BTreeMap<String, String>,
+    pub(crate) role_risks: Vec<String>,
     pub(crate) replica_risk: Option<String>,
 }
 
@@ -70,7 +71,7 @@ impl Issuers {
             oldest_revoking_seconds: oldest_revoking_seconds(state, &key, now),
             leftover_count: saturate(findings.leftovers.len()),
             leftover_users: findings.named_leftovers(),
-            risks: findings.replica_risk.iter().cloned().collect(),
+            risks: findings.replica_risk.iter().chain(&findings.role_risks).cloned().collect(),
             failing: findings.is_failing,
             last_error,
             last_error_at: last_error_at.map(format_time),

@@ -14,8 +14,8 @@ pub use decide::{
     BATCH_MAX, exposure_mark, is_entitled, is_exposed, may_forget, may_manage, step_applies,
 };
 pub use policy::{
-    DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION, TYPE_ANNOTATION,
-    Terms, is_dynamic,
+    DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION,
+    STORED_CODE_ANNOTATION, TYPE_ANNOTATION, Terms, is_dynamic,
 };
 pub use token_period::{
     EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, NO_PERIOD, PERIOD_ANNOTATION,

@@ -13,6 +13,8 @@ use crate::state::State;
 pub const TYPE_ANNOTATION: &str = "issuer/type";
 /// The annotation with the database roles that an issuer may grant, separated by spaces or commas.
 pub const ROLES_ANNOTATION: &str = "issuer/roles";
+/// The annotation that says whether leased users may leave code in the database, such as a trigger.
+pub const STORED_CODE_ANNOTATION: &str = "issuer/allow-stored-code";
 /// The variables with the connection settings of an issuer.
 pub const ISSUER_VARIABLES: [&str; 4] = ["url", "username", "password", "ca-cert"];
 
@@ -107,12 +109,22 @@ pub struct DatabaseIssuer {
     pub engine: Engine,
     /// The database roles that variables may request.
     pub roles: Vec<String>,
+    /// See [`STORED_CODE_ANNOTATION`]. Without the annotation, such roles are granted and reported.
+    pub allows_stored_code: Option<bool>,
 }
 
 impl DatabaseIssuer {
     /// Checks the annotations of an issuer's policy, given as names and values.
     pub fn validate(annotations: &[(&str, &str)]) -> Result<(), InvalidAnnotation> {
-        refuse_unknown(annotations, "issuer/", &[TYPE_ANNOTATION, ROLES_ANNOTATION])?;
+        refuse_unknown(
+            annotations,
+            "issuer/",
+            &[TYPE_ANNOTATION, ROLES_ANNOTATION, STORED_CODE_ANNOTATION],
+        )?;
+        let stored_code = find(annotations, STORED_CODE_ANNOTATION);
+        if stored_code.is_some_and(|text| text.parse::<bool>().is_err()) {
+            return Err(invalid(STORED_CODE_ANNOTATION, stored_code, reason::a_boolean()));
+        }
         let kind = find(annotations, TYPE_ANNOTATION);
         kind.and_then(Engine::parse)
             .ok_or_else(|| invalid(TYPE_ANNOTATION, kind, reason::an_engine()))?;
@@ -127,7 +139,9 @@ impl DatabaseIssuer {
         let roles = state.annotation(&policy, ROLES_ANNOTATION).map_or("", |roles| &roles.value);
         let roles =
             roles.split(',').flat_map(str::split_ascii_whitespace).map(str::to_owned).collect();
-        Some(Self { engine, roles })
+        let allows_stored_code =
+            state.annotation(&policy, STORED_CODE_ANNOTATION).map(|one| one.value == "true");
+        Some(Self { engine, roles, allows_stored_code })
     }
 
     /// The database issuers of an account, by name.

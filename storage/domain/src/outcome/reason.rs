@@ -218,6 +218,7 @@ reasons! {
     has_value(value) => "is '{value}'; specify ";
     is_missing() => "is missing; specify ";
     is_unsupported(known) => "is not supported for databases; use one of {known}";
+    a_boolean() => "'true' or 'false'";
     an_engine() => "'postgresql' or 'mysql'";
     database_roles() => "the database roles that the issuer may grant";
     an_issuer() => "an existing database issuer";

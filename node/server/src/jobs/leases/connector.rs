@@ -6,16 +6,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::timeline;
 use conclave_databases::{
-    Database, DatabaseError, ErrorKind, NewUser, Replicas, Settings, UserState,
+    Database, DatabaseError, ErrorKind, NewUser, Replicas, RoleReport, Settings, UserState,
 };
 use conclave_domain::issuer::issuer_variable;
-use conclave_domain::lease::{DatabaseIssuer, Engine, ISSUER_VARIABLES, UserName};
+use conclave_domain::lease::{
+    DatabaseIssuer, Engine, ISSUER_VARIABLES, STORED_CODE_ANNOTATION, UserName,
+};
 use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Step};
 use conclave_domain::records::{Fingerprint, IssuerKey, Version};
 use conclave_domain::state::State;
 use conclave_domain::text;
 use conclave_storage::View;
 use conclave_storage::seal::Cipher;
+use futures::TryFutureExt as _;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -128,7 +131,15 @@ impl Connector {
             .issued_at
             .after(CREATE_TIMEOUT)
             .since(self.node.core.control.clock().access_time());
-        match timeout(time_left, self.database().await?.create_user(&user)).await {
+        let database = self.database().await?;
+        let creation = async {
+            database.create_user(&user).await?;
+            if self.allows_stored_code() == Some(false) {
+                self.judge_stored_code(user.role, &self.report_of_new(&user).await?)?;
+            }
+            Ok::<_, DatabaseError>(())
+        };
+        match timeout(time_left, creation).await {
             Ok(created) => created
                 .map(|()| Step::Activate)
                 .map_err(|error| error.with_password_remedy(PASSWORD_REMEDY)),
@@ -136,16 +147,61 @@ impl Connector {
         }
     }
 
-    /// Fails if a new lease with the role of this one would be refused.
-    pub(super) async fn check_role(&self, id: LeaseId, lease: &Lease) -> Result<(), DatabaseError> {
+    /// Fails if a new lease with the role of this one would be refused. Returns a risk that nobody has accepted.
+    pub(super) async fn check_role(
+        &self,
+        id: LeaseId,
+        lease: &Lease,
+    ) -> Result<Option<String>, DatabaseError> {
+        let report = self.report_of_role(id, lease).await?;
+        let risk = self.judge_stored_code(&lease.database_role, &report)?;
+        report.settings.map(|()| risk)
+    }
+
+    fn allows_stored_code(&self) -> Option<bool> {
+        self.node
+            .core
+            .state
+            .read(|view| DatabaseIssuer::of(view.state, &self.key)?.allows_stored_code)
+    }
+
+    fn judge_stored_code(
+        &self,
+        role: &str,
+        report: &RoleReport,
+    ) -> Result<Option<String>, DatabaseError> {
+        let Some(privilege) = &report.stored_code else { return Ok(None) };
+        let risk = format!(
+            "dynamic/role {role:?} has {privilege}, so a leased user may be able to leave code that runs \
+             after its lease; remove that privilege, or set {STORED_CODE_ANNOTATION} to true"
+        );
+        match self.allows_stored_code() {
+            Some(true) => Ok(None),
+            Some(false) => Err(DatabaseError::new(ErrorKind::Refused, risk)),
+            None => Ok(Some(risk)),
+        }
+    }
+
+    async fn report_of_new(&self, user: &NewUser<'_>) -> Result<RoleReport, DatabaseError> {
+        let report = self.database().await?.check_role(user.role, Some(user)).await?;
+        report.ok_or_else(|| {
+            DatabaseError::new(ErrorKind::Unavailable, "cannot read the grants of the new user")
+        })
+    }
+
+    async fn report_of_role(
+        &self,
+        id: LeaseId,
+        lease: &Lease,
+    ) -> Result<RoleReport, DatabaseError> {
         let (database, role) = (self.database().await?, &lease.database_role);
         // After a rotation of the root key, the password is unknown.
         let password = self.cipher()?.lease_password(id, lease);
         let password = password.filter(|_| self.unusable().get(role) != Some(&id));
         let user = password.as_ref().map(|password| user_of(lease, password));
-        match database.is_role_accepted(role, user.as_ref()).await {
-            Ok(true) => Ok(()),
-            Ok(false) => {
+        match database.check_role(role, user.as_ref()).await {
+            Ok(Some(report)) => Ok(report),
+            Ok(None) => {
                 self.unusable().insert(role.clone(), id);
                 self.try_new_user(lease).await
             }
@@ -158,7 +214,7 @@ impl Connector {
     }
 
     /// Creates a user like that of a lease, and drops it.
-    async fn try_new_user(&self, like: &Lease) -> Result<(), DatabaseError> {
+    async fn try_new_user(&self, like: &Lease) -> Result<RoleReport, DatabaseError> {
         let (database, cipher, mut id) = (self.database().await?, self.cipher()?, LeaseId([0; 16]));
         fill_random(&mut id.0)
             .map_err(|error| DatabaseError::new(ErrorKind::Unavailable, error))?;
@@ -167,10 +223,11 @@ impl Connector {
         let level = self.node.core.state.read(|view| view.state.feature_level());
         let trial = Lease { username, key_check: cipher.lease_key_check(level), ..like.clone() };
         let password = cipher.lease_password(id, &trial).ok_or_else(|| invalid("no password"))?;
-        let created = database.create_user(&user_of(&trial, &password)).await;
+        let user = user_of(&trial, &password);
+        let report = database.create_user(&user).and_then(|()| self.report_of_new(&user)).await;
         // If it remains, the sweep finds it without a lease.
         database.drop_user(&trial.username).await.ok();
-        created
+        report
     }
 
     fn unusable(&self) -> MutexGuard<'_, HashMap<String, LeaseId>> {

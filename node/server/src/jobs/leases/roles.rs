@@ -35,18 +35,19 @@ impl FailedRole {
     }
 }
 
-/// Checks each role that has active leases, and each that was refused in the `last` check and is still offered. The
-/// refused roles come last in the result.
+/// Checks each role that has active leases, and each that was refused in the `last` check and is still offered. Returns
+/// the failures, with the refused roles last, and the risks of the other roles.
 pub(super) async fn check(
     log: &LeaseLog,
     connector: &Connector,
     last: &[FailedRole],
-) -> Vec<FailedRole> {
+) -> (Vec<FailedRole>, Vec<String>) {
     let roles =
         block_in_place(|| log.control.state().read(|view| roles(view.state, connector, last)));
-    let mut failures = Vec::new();
+    let (mut failures, mut risks) = (Vec::new(), Vec::new());
     for (ids, sample) in roles {
-        let Err(error) = connector.check_role(sample.0, &sample.1).await else { continue };
+        let checked = connector.check_role(sample.0, &sample.1).await;
+        let Err(error) = checked.map(|risk| risks.extend(risk)) else { continue };
         if error.is_lasting_access() && !ids.is_empty() {
             log.revoke(&ids, &error.to_string()).await;
         }
@@ -57,7 +58,7 @@ pub(super) async fn check(
         failures.push(FailedRole { sample, error, was_refused });
     }
     failures.sort_by_key(|failure| failure.error.is_lasting_access());
-    failures
+    (failures, risks)
 }
 
 /// The active leases of each role, and the one that expires last.

@@ -17,6 +17,7 @@ pub(super) struct Survey {
     /// The number of leases that were removed because their user is missing.
     pub(super) lost: usize,
     pub(super) failed_roles: Vec<FailedRole>,
+    pub(super) role_risks: Vec<String>,
 }
 
 /// The order is what makes this safe. A lease is active only after its user exists, so lost leases are taken from
@@ -44,11 +45,8 @@ pub(super) async fn survey(
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }
-    Ok(Some(Survey {
-        unleased,
-        lost,
-        failed_roles: roles::check(log, connector, failed_roles).await,
-    }))
+    let (failed_roles, role_risks) = roles::check(log, connector, failed_roles).await;
+    Ok(Some(Survey { unleased, lost, failed_roles, role_risks }))
 }
 
 fn compare(

@@ -215,6 +215,7 @@ mod tests {
             unleased: names.iter().map(ToString::to_string).collect(),
             lost: 0,
             failed_roles: Vec::new(),
+            role_risks: Vec::new(),
         };
         sweeper.surveyed(&survey, |name| name == OWN, NOW);
         let mut names: Vec<_> =

@@ -383,6 +383,7 @@ impl Worker {
                     self.report(&action, error);
                 }
                 self.failed_roles.clone_from(&survey.failed_roles);
+                self.handle.findings().role_risks.clone_from(&survey.role_risks);
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
                 if self.tasks.replica_check.is_empty() {
                     let connector = self.connector.clone();
