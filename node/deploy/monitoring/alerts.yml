@@ -166,14 +166,3 @@ groups:
     annotations:
       summary: "A certificate of the kind {{ $labels.kind }} expires within 30 days, and must be replaced manually"
       runbook: monitoring.md#manual-renewal
-  - alert: ConclaveBalancerCertificate
-    # The cluster does not store this certificate, so the rule uses a probe by the Prometheus blackbox exporter.
-    expr: >-
-      probe_ssl_earliest_cert_expiry{job="probe-conclave"} - time() < 14 * 86400
-      or probe_success{job="probe-conclave"} == 0
-      or up{job="probe-conclave"} == 0
-    for: 15m
-    labels: {severity: warning}
-    annotations:
-      summary: "The certificate of the load balancer {{ $labels.instance }} expires within 14 days or cannot be verified"
-      runbook: monitoring.md#balancer-certificate

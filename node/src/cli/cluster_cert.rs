@@ -85,7 +85,7 @@ one under the same name.")]
 Run this command on a voter. The certificate has the group's name and the names from `cluster seed --names`,
 and clients that trust the cluster's root accept it. It is not renewed automatically and cannot be revoked.")]
     IssueBalancer(BalancerArgs),
-    /// Remove an imported certificate.
+    /// Remove an imported certificate, or the record of a load balancer's certificate.
     #[command(after_help = OPERATE_HELP)]
     Remove(NameArgs),
     /// Show the trusted root CAs, or stop trusting a root that has been replaced.

@@ -96,8 +96,15 @@ def cluster_issues_the_certificate_for_the_balancer_of_a_group():
     leader, follower = (next(node for node in nodes() if node["part"] == part) for part in ("leader", "follower"))
     # A follower without a group has one of its own name.
     group, file = follower["name"], SCRATCH / "issued.pem"
-    subprocess.run([os.environ["CONCLAVE"], "cluster", "cert", "issue-balancer", "--group", group, "--out", file,
-                    "--config", FOLDER / leader["name"] / "conclave.toml"], check=True, timeout=60)
+
+    def cert(*arguments):
+        return subprocess.check_output([os.environ["CONCLAVE"], "cluster", "cert", *arguments, "--config",
+                                        FOLDER / leader["name"] / "conclave.toml"], text=True, timeout=60)
+
+    cert("issue-balancer", "--group", group, "--out", file)
+    assert f"balancer/{group}" in cert("list")
+    cert("remove", f"balancer/{group}")
+    assert f"balancer/{group}" not in cert("list")
     assert file.stat().st_mode & 0o777 == 0o600
     with balancer(DEPLOY / "followers.cfg", SCRATCH, F1=address(follower), SITE_PEM=str(file)) as port:
         def healthy():

@@ -331,30 +331,3 @@ tests:
       exp_annotations:
         summary: "A certificate of the kind service-ca expires within 30 days, and must be replaced manually"
         runbook: monitoring.md#manual-renewal
-- interval: 1m
-  input_series:
-  - {series: 'probe_ssl_earliest_cert_expiry{job="probe-conclave", instance="expiring"}', values: 1000000x15}
-  - {series: 'probe_ssl_earliest_cert_expiry{job="probe-conclave", instance="valid"}', values: 2000000x15}
-  - {series: 'probe_success{job="probe-conclave", instance="valid"}', values: 1x15}
-  - {series: 'up{job="probe-conclave", instance="valid"}', values: 1x15}
-  - {series: 'probe_success{job="probe-conclave", instance="untrusted"}', values: 0x15}
-  - {series: 'up{job="probe-conclave", instance="unprobed"}', values: 0x15}
-  - {series: 'probe_success{job="other", instance="unrelated"}', values: 0x15}
-  alert_rule_test:
-  - {alertname: ConclaveNoLeader, eval_time: 15m}
-  - {alertname: ConclaveBalancerCertificate, eval_time: 14m}
-  - alertname: ConclaveBalancerCertificate
-    eval_time: 15m
-    exp_alerts:
-    - exp_labels: {severity: warning, job: probe-conclave, instance: expiring}
-      exp_annotations:
-        summary: "The certificate of the load balancer expiring expires within 14 days or cannot be verified"
-        runbook: monitoring.md#balancer-certificate
-    - exp_labels: {severity: warning, job: probe-conclave, instance: untrusted}
-      exp_annotations:
-        summary: "The certificate of the load balancer untrusted expires within 14 days or cannot be verified"
-        runbook: monitoring.md#balancer-certificate
-    - exp_labels: {severity: warning, job: probe-conclave, instance: unprobed}
-      exp_annotations:
-        summary: "The certificate of the load balancer unprobed expires within 14 days or cannot be verified"
-        runbook: monitoring.md#balancer-certificate

@@ -11,6 +11,7 @@
 //! [`crate::state::State::feature_level`] in `decide`. Commands are proposed only if the cluster
 //! has reached their level, so no member ever sees one that it does not know.
 
+use crate::cluster_ca::BALANCER_PREFIX;
 use crate::command::{Actor, Command, Envelope};
 use crate::event::Event;
 use crate::folder_scope::Scope;
@@ -20,7 +21,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 20;
+pub const NEWEST: u32 = 21;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -103,6 +104,9 @@ pub const VAULT_MIGRATION: u32 = 19;
 /// The passwords of leases contain symbols, and those of MySQL rotations may. Older members cannot derive them.
 pub const PARTNERS: u32 = 20;
 
+/// The state has the certificates of load balancers.
+pub const BALANCER_CERTIFICATES: u32 = 21;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -137,6 +141,11 @@ pub fn required_level(envelope: &Envelope) -> u32 {
             CERTIFICATE_SERVICE
         }
         (Command::ServiceCa(_), _) => SERVICE_CAS,
+        (Command::InstallCertificates { certificates }, _)
+            if certificates.iter().any(|(key, _)| key.name.starts_with(BALANCER_PREFIX)) =>
+        {
+            BALANCER_CERTIFICATES
+        }
         (Command::Keys(_), _) => KEY_ROTATION,
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         (Command::Journal(_), _) => JOURNAL,

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
 use conclave_domain::cluster_ca::{
-    CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin, CertificateRecord,
-    EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
+    BALANCER_PREFIX, CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin,
+    CertificateRecord, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::digest::{hex, sha256};
 use conclave_domain::records::ClusterMember;
@@ -237,7 +237,11 @@ fn certificate_info(
     let parsed = parse_chain(&certificate.chain_pem)?.swap_remove(0);
     let fingerprint = hex(&parsed.fingerprint());
     let consumers = consumers(state, key, record, &fingerprint, reports);
-    let (state_word, reason) = condition_of(state, key, record, &consumers, now);
+    let group = key.name.strip_prefix(BALANCER_PREFIX);
+    let (state_word, reason) = match group {
+        Some(group) => balancer_condition(state, group, record, now)?,
+        None => condition_of(state, key, record, &consumers, now),
+    };
     Ok(CertificateInfo {
         name: key.name.clone(),
         revision: key.generation,
@@ -258,10 +262,10 @@ fn certificate_info(
         seconds_left: (certificate.not_after.0 - now.0).div_euclid(1000),
         state: state_word.to_owned(),
         reason,
-        storage: KEY_STORAGE.to_owned(),
+        storage: group.map_or(KEY_STORAGE, |_| "only on the load balancer").to_owned(),
         origin: match certificate.origin {
-            CertificateOrigin::Internal => "internal",
-            CertificateOrigin::Imported => "imported",
+            CertificateOrigin::Imported if group.is_none() => "imported",
+            CertificateOrigin::Internal | CertificateOrigin::Imported => "internal",
         }
         .to_owned(),
         consumers,
@@ -341,6 +345,33 @@ fn consumers(
         }
     };
     members.map(consumer).collect()
+}
+
+fn balancer_condition(
+    state: &State,
+    group: &str,
+    record: &CertificateRecord,
+    now: Timestamp,
+) -> Result<(&'static str, Option<String>), CertificateError> {
+    let certificate = &record.certificate;
+    let root = plan::active_root(state).and_then(|key| state.certificate_by_key(key));
+    let roots = root.map(|root| parse_chain(&root.certificate.chain_pem)).transpose()?;
+    let has_active_root = parse_chain(&certificate.chain_pem)?
+        .iter()
+        .any(|link| roots.iter().flatten().take(1).any(|root| link.verify_issuer(root).is_ok()));
+    let remedy = format!(
+        "replace it with conclave cluster cert issue-balancer --group {group}, or if it is no longer \
+         used, run conclave cluster cert remove {BALANCER_PREFIX}{group}"
+    );
+    Ok(if now >= certificate.not_after {
+        ("Expired", Some(remedy))
+    } else if !has_active_root {
+        ("Expiring", Some(format!("its root has been replaced; {remedy}")))
+    } else if now >= certificate.renew_at {
+        ("Expiring", Some(remedy))
+    } else {
+        ("Ready", None)
+    })
 }
 
 fn condition_of(

@@ -1,8 +1,8 @@
 //! Issues certificates with the keys in the cluster's state, and opens private keys.
 
 use conclave_domain::cluster_ca::{
-    CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
-    EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
+    BALANCER_PREFIX, CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey,
+    CertificateOrigin, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
 };
 use conclave_domain::feature_level;
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
@@ -487,12 +487,12 @@ impl ClusterIssuer<'_> {
     }
 
     /// Issues a certificate for the load balancer of a follower group, with the names that the group's seeds have
-    /// specified. It is not stored.
+    /// specified. Its private key is returned separately, because the cluster does not keep it.
     pub(crate) fn for_balancer(
         &self,
         group: &str,
         days: u16,
-    ) -> Result<(CertificateWithKey, Vec<String>, Validity), CertificateError> {
+    ) -> Result<(NewCertificate, Zeroizing<String>), CertificateError> {
         if !(1..=BALANCER_DAYS_MAX).contains(&days) {
             return refused(format!(
                 "--days must be between 1 and {BALANCER_DAYS_MAX}, got {days}"
@@ -514,7 +514,10 @@ impl ClusterIssuer<'_> {
         let (_, authority, _) = self.leaf_signer()?;
         let life = Validity::of_days(self.now, days);
         let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
-        Ok((authority.make_server(self.cluster_id, &names, life)?, names, life))
+        let mut issued = authority.make_server(self.cluster_id, &names, life)?;
+        let key_pem = std::mem::take(&mut issued.key_pem);
+        let stored = self.external(&format!("{BALANCER_PREFIX}{group}"), issued, life);
+        Ok((NewCertificate { names, ..stored }, key_pem))
     }
 
     /// Creates a new root. All members must trust it before it signs anything.
@@ -679,6 +682,7 @@ mod tests {
     use conclave_storage::seal::{Keyring, RootKey};
 
     use super::*;
+    use crate::cluster_ca::inventory::{ReportSnapshot, list_certificates};
     use crate::cluster_ca::{check, repair};
 
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
@@ -818,7 +822,9 @@ mod tests {
         let certificate = cluster.issuer(NOW).follower_certificate("f1", group, &more).unwrap();
         cluster.install(&[certificate.unwrap()]);
         cluster.admit(7, "f1", MemberRole::Follower);
-        let (issued, names, life) = cluster.issuer(NOW).for_balancer(group, 90).unwrap();
+        let (NewCertificate { issued, names, life, .. }, key_pem) =
+            cluster.issuer(NOW).for_balancer(group, 90).unwrap();
+        assert!(issued.key_pem.is_empty() && !key_pem.is_empty());
         assert_eq!(names, [group, "eu.example.com"]);
         cluster.assert_valid(&issued.certificate_pem, &[group, "eu.example.com"], NOW);
         let leaf = parse_chain(&issued.certificate_pem).unwrap().swap_remove(0);
@@ -828,6 +834,36 @@ mod tests {
             let refusal = cluster.issuer(NOW).for_balancer(group, days).map(drop);
             assert!(matches!(refusal, Err(CertificateError::Refused(_))), "{group}, {days}");
         }
+    }
+
+    #[test]
+    fn certificate_of_a_balancer_is_due_before_its_expiry_and_under_a_new_root() {
+        let mut cluster = TestCluster::new();
+        let group = "readers.example.com";
+        let certificate = cluster.issuer(NOW).follower_certificate("f1", group, &[]).unwrap();
+        cluster.install(&[certificate.unwrap()]);
+        let issue = |cluster: &mut TestCluster| {
+            let (certificate, _) = cluster.issuer(NOW).for_balancer(group, 90).unwrap();
+            cluster.install(&[certificate]);
+        };
+        let states = |cluster: &TestCluster, days: i64| -> Vec<String> {
+            let now = Timestamp(NOW.0 + days * DAY);
+            let all = list_certificates(&cluster.state, &ReportSnapshot::default(), now).unwrap();
+            let own = all.into_iter().filter(|one| one.name.starts_with(BALANCER_PREFIX));
+            own.map(|one| one.state).collect()
+        };
+        issue(&mut cluster);
+        for (days, state) in [(59, "Ready"), (61, "Expiring"), (91, "Expired")] {
+            assert_eq!(states(&cluster, days), [state]);
+        }
+        let root = cluster.issuer(NOW).next_root().unwrap();
+        let key = root.key().clone();
+        cluster.install(&[root]);
+        let intermediates = cluster.issuer(NOW).use_root(&key).unwrap();
+        cluster.install(&intermediates);
+        assert_eq!(states(&cluster, 0), ["Expiring"]);
+        issue(&mut cluster);
+        assert_eq!(states(&cluster, 0), ["Ready"]);
     }
 
     /// An external root that signs requests.

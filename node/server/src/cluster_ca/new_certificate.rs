@@ -46,6 +46,14 @@ impl NewCertificate {
         &self.key
     }
 
+    pub(crate) fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    pub(crate) const fn validity(&self) -> Validity {
+        self.life
+    }
+
     /// The certificate with its key.
     pub fn issued(&self) -> &CertificateWithKey {
         &self.issued

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{
-    CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
+    BALANCER_PREFIX, CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
 use conclave_domain::time::Timestamp;
@@ -80,6 +80,10 @@ impl Perform for RenewCertificate {
         };
         let key = newest()
             .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
+        if name.starts_with(BALANCER_PREFIX) {
+            let text = format!("to replace {name}, run `conclave cluster cert issue-balancer`");
+            return Err(Failure::new(Exit::Refused, text));
+        }
         let is_outside = node.core.state.read(|view| {
             let record = view.state.certificate_by_key(&key);
             record.is_some_and(|record| record.certificate.origin == CertificateOrigin::Imported)
@@ -175,14 +179,15 @@ impl Perform for IssueBalancerCertificate {
             ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
                 .for_balancer(&self.group, self.days)
         });
-        let (issued, names, life) =
+        let (certificate, key_pem) =
             issued.context(Exit::Refused, "cannot issue the certificate")?;
-        let not_after = whole_seconds(life.not_after);
+        let names = certificate.names().to_vec();
+        let not_after = whole_seconds(certificate.validity().not_after);
         call.note("names", names.join(" "));
         call.note("not-after", not_after.clone());
-        call.record_first().await?;
+        call.commit(installation(&cipher, std::slice::from_ref(&certificate))?).await?;
         let pem =
-            PrivateText::new([issued.certificate_pem.as_str(), issued.key_pem.as_str()].concat());
+            PrivateText::new([certificate.issued().certificate_pem.as_str(), &key_pem].concat());
         Ok(BalancerCertificate { pem, names, not_after })
     }
 }

@@ -4,7 +4,8 @@
 //! Names: [`ROOT_CA`]; `NAME-ca` for an intermediate ([`CLUSTER_CA`]); [`CLUSTER_CERT`] for the
 //! certificate of voters; `follower/GROUP` for the certificate of a group of followers; `edge/NAME`
 //! for an imported certificate, served to clients that ask for one of the operator's own names;
-//! `request/NAME` for a signing request to an external CA.
+//! `request/NAME` for a signing request to an external CA; `balancer/GROUP` for the certificate of a
+//! group's load balancer, which is stored without its key.
 //!
 //! Each name counts its generations from 1 without gaps, so if two nodes issue at the same time,
 //! one is rejected. Only the newest generation is kept, except for roots: all of them are trusted
@@ -28,13 +29,15 @@ pub const FOLLOWER_PREFIX: &str = "follower/";
 pub const EDGE_PREFIX: &str = "edge/";
 /// Name prefix of signing requests to an external CA.
 pub const CSR_PREFIX: &str = "request/";
+/// Name prefix of the certificates of load balancers.
+pub const BALANCER_PREFIX: &str = "balancer/";
 
 /// Where a certificate comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateOrigin {
     /// The cluster signed it.
     Internal,
-    /// It was imported, and whoever imported it renews it.
+    /// It was imported or is a load balancer's, and an operator renews it.
     Imported,
 }
 

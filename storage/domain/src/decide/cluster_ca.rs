@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::cluster_ca::key::CertificateKey;
 use crate::cluster_ca::{
-    CLUSTER_CA, CSR_PREFIX, Certificate, CertificateOrigin, EDGE_PREFIX, ROOT_CA,
+    BALANCER_PREFIX, CLUSTER_CA, CSR_PREFIX, Certificate, CertificateOrigin, EDGE_PREFIX, ROOT_CA,
 };
 use crate::outcome::Rejection;
 use crate::outcome::reason::{self, Reason};
@@ -36,8 +36,7 @@ pub(crate) fn validate_install(
         }
         match &certificate.issuer {
             None if key.name == ROOT_CA => {}
-            None if certificate.origin == CertificateOrigin::Imported
-                && (key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX)) => {}
+            None if certificate.origin == CertificateOrigin::Imported && is_standalone(key) => {}
             None => return invalid(reason::no_issuer(key)),
             Some(issuer) => {
                 if !new_keys.contains(issuer) && state.certificate_by_key(issuer).is_none() {
@@ -62,7 +61,7 @@ pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(),
     if state.certificate_by_key(key).is_none() {
         return invalid(reason::unknown_certificate(key));
     }
-    if key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX) {
+    if is_standalone(key) {
         return Ok(());
     }
     let newest = state.newest_certificate(&key.name).map_or(0, |(newest, _)| newest.generation);
@@ -78,6 +77,11 @@ pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(),
         Some(issued) => invalid(reason::still_signed_by(issued, key)),
         None => Ok(()),
     }
+}
+
+/// Whether the certificate has no place in the hierarchy that the cluster renews.
+fn is_standalone(key: &CertificateKey) -> bool {
+    [EDGE_PREFIX, CSR_PREFIX, BALANCER_PREFIX].iter().any(|prefix| key.name.starts_with(prefix))
 }
 
 /// Whether the certificate is signed directly by a root.
