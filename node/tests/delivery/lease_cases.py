@@ -174,7 +174,8 @@ def leader_is_killed_at_each_step(cluster, database):
 def outage_delays_only_the_issuers_own_revocations(cluster, database, other_database):
     """Stops `database` for the 20 seconds that a request waits."""
     proxy = Proxy(database)
-    issuer, other = Issuer(cluster, database, "outage", proxy), Issuer(cluster, other_database, "unaffected")
+    issuer = Issuer(cluster, database, "outage", proxy)
+    other = Issuer(cluster, other_database, f"beside-{database.label}")
     (kept, login), (revoked, revoked_login) = issuer.take(), issuer.take()
     database.stop()
     before = proxy.connections

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import os
 import pathlib
 import re
 import socket
@@ -31,6 +32,17 @@ def patiently(call, *arguments):
             return [call(*arguments)]
 
     return until(call.__name__, attempt)[0]
+
+
+def case(function, cluster, database, *arguments):
+    return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.label}")
+
+
+def started(pool, cases):
+    """Starts cases in the background, unless a single case is selected."""
+    if "CONCLAVE_CASE" in os.environ:
+        return cases
+    return [Case(pool.submit(one.function, *one.arguments).result, name=one.name) for one in cases]
 
 
 class Cluster:
@@ -87,7 +99,7 @@ class Issuer:
     """An issuer with a host of the same name, which may lease `long`, `short` and `capped` users."""
 
     def __init__(self, cluster, database, name, proxy=None):
-        self.cluster, self.database, self.name = cluster, database, f"{name}-{database.kind}"
+        self.cluster, self.database, self.name = cluster, database, f"{name}-{database.label}"
         name, self.mark = self.name, None
         cluster.load(
             f"- !policy\n  id: conjur/issuers/{name}\n"

@@ -6,16 +6,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import hvac
+import lease_cases
 import postgresql_cases
 import replica_cases
-from lease_cases import (
-    expiry_closes_connections_and_drops_the_user,
-    leader_is_killed_at_each_step,
-    leases_are_revoked_once_their_role_can_create_a_login,
-    outage_delays_only_the_issuers_own_revocations,
-    refusal,
-    roles_are_refused,
-)
+import rotation_cases
+from lease_cases import refusal, roles_are_refused
 from lease_cluster import (
     PATIENCE_S,
     Case,
@@ -23,13 +18,20 @@ from lease_cluster import (
     Issuer,
     Machine,
     Proxy,
+    case,
     databases,
     hardened_postgresql,
     patiently,
     run,
     run_all,
+    started,
     until,
 )
+
+
+def restore_user(database, name):
+    """Creates a user that the issuer can manage, like one from a backup."""
+    database.sql("SET ROLE issuer", f"CREATE USER {name} PASSWORD 'password'")
 
 
 def role_inherits_the_tables_of_a_dropped_user(cluster, database):
@@ -74,7 +76,7 @@ def role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep(cluster,
     (_, login), (old, (stray, _)) = issuer.take("former"), issuer.take()
     issuer.revoke(old)
     issuer.sweep()
-    database.create_user(stray, "password")
+    restore_user(database, stray)
     database.sql("ALTER ROLE former RENAME TO present")
     issuer.sweep()
     assert issuer.users() == set(issuer.leases()) == {login[0]}
@@ -115,11 +117,11 @@ def sweep_repairs_a_restored_database(cluster, database):
     issuer.revoke(old)
     issuer.sweep()
     for name in [dropped[0], foreign, "cv_reports"]:
-        database.create_user(name, "password")
+        restore_user(database, name)
     database.sql(f"DROP ROLE {missing}")
     assert issuer.sweep()["kept"] >= 1 and foreign in database.users()
     assert dropped[0] not in issuer.users() and missing not in issuer.leases()
-    assert cluster.audited_users("lost") == [missing]
+    assert [name for name in cluster.audited_users("lost") if name.startswith(issuer.mark)] == [missing]
     until("the audit record", lambda: dropped[0] in cluster.audited_users("drop-user"))
     assert refusal(patiently, issuer.client().sys.renew_lease, lost) is hvac.exceptions.InvalidRequest
     issuer.sweep(all_users=True)
@@ -198,49 +200,60 @@ def users_work_until_their_maximum_ttl_after_a_restore():
         assert database.accepts(*known) and database.accepts(*later)
 
 
+def cases_of(cluster, database):
+    """What runs in both profiles."""
+    return [case(function, cluster, database) for function in [
+        sweep_repairs_a_restored_database,
+        lease_cases.expiry_closes_connections_and_drops_the_user,
+        lease_ends_with_the_holders_privileges_but_not_with_its_token,
+        wrong_password_of_the_issuer_is_reported_until_it_is_corrected,
+        user_that_cannot_be_dropped_stays_locked_and_is_named,
+        role_inherits_the_tables_of_a_dropped_user,
+        role_that_can_log_in_is_not_granted,
+        role_that_can_create_a_login_is_not_granted,
+        lease_cases.role_that_can_store_code_is_reported_or_refused,
+        lease_cases.leases_are_revoked_once_their_role_can_create_a_login,
+        role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep,
+        postgresql_cases.user_gets_the_settings_of_its_role,
+        postgresql_cases.search_path_of_a_former_holder_does_not_reach_later_users,
+        postgresql_cases.issuer_may_get_its_privileges_from_its_default_role,
+        postgresql_cases.open_transaction_does_not_block_a_revocation,
+        postgresql_cases.scram_iterations_are_lowered_only_on_request,
+        postgresql_cases.passwords_of_both_users_are_rotated,
+        rotation_cases.unsafe_alternation_changes_nothing,
+        rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password,
+        rotation_cases.login_works_for_one_more_ttl_after_it_is_due,
+    ]]
+
+
+def failovers(cluster, database):
+    return [
+        case(deposed_leader_spares_users_that_it_does_not_know, cluster, database),
+        case(lease_cases.leader_is_killed_at_each_step, cluster, database),
+        case(rotation_cases.next_leader_finishes_a_password_change, cluster, database, False),
+    ]
+
+
 def main():
-    with (databases.server("postgresql-15") as old, databases.server("postgresql-18") as new,
-          hardened_postgresql.servers() as (hardened, standby), ThreadPoolExecutor() as pool):
-        cluster = Cluster("n", 3)
-        # These mostly wait, so they run beside the first cases.
-        outage = pool.submit(outage_delays_only_the_issuers_own_revocations, cluster, new, old)
-        restore = pool.submit(users_work_until_their_maximum_ttl_after_a_restore)
+    with (databases.server("postgresql-15", tls=True) as old, databases.server("postgresql-18", tls=True) as new,
+          hardened_postgresql.servers() as (hardened, standby), ThreadPoolExecutor(1) as queue,
+          ThreadPoolExecutor(1) as other_queue):
+        cluster, outage = Cluster("n", 3), lease_cases.outage_delays_only_the_issuers_own_revocations
         run_all([
-            Case(sweep_repairs_a_restored_database, cluster, old),
-            Case(expiry_closes_connections_and_drops_the_user, cluster, old),
-            Case(lease_ends_with_the_holders_privileges_but_not_with_its_token, cluster, old),
-            Case(wrong_password_of_the_issuer_is_reported_until_it_is_corrected, cluster, old),
-            Case(user_that_cannot_be_dropped_stays_locked_and_is_named, cluster, old),
-            Case(role_inherits_the_tables_of_a_dropped_user, cluster, old, name="ownership_15"),
-            Case(role_that_can_log_in_is_not_granted, cluster, old, name="login_role_15"),
-            Case(role_that_can_create_a_login_is_not_granted, cluster, old, name="creator_15"),
-            Case(leases_are_revoked_once_their_role_can_create_a_login, cluster, old),
-            Case(role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep, cluster, old),
-            Case(postgresql_cases.user_gets_the_settings_of_its_role, cluster, old),
-            Case(postgresql_cases.search_path_of_a_former_holder_does_not_reach_later_users, cluster, old),
-            Case(postgresql_cases.issuer_may_get_its_privileges_from_its_default_role, cluster, old),
-            *(Case(function, cluster, hardened, name=f"{function.__name__}-hardened") for function in [
-                expiry_closes_connections_and_drops_the_user,
-                lease_ends_with_the_holders_privileges_but_not_with_its_token,
-                wrong_password_of_the_issuer_is_reported_until_it_is_corrected,
-                user_that_cannot_be_dropped_stays_locked_and_is_named,
-                role_inherits_the_tables_of_a_dropped_user,
-                role_that_can_log_in_is_not_granted,
-                role_that_can_create_a_login_is_not_granted,
-                postgresql_cases.user_gets_the_settings_of_its_role,
-                postgresql_cases.search_path_of_a_former_holder_does_not_reach_later_users,
-                postgresql_cases.issuer_may_get_its_privileges_from_its_default_role,
-                postgresql_cases.passwords_of_both_users_are_rotated,
+            *cases_of(cluster, hardened),
+            case(replica_cases.revocation_ends_sessions_on_replicas, cluster, hardened, standby),
+            case(outage, cluster, hardened, old),
+            *started(queue, cases_of(cluster, old)),
+            *started(other_queue, [
+                Case(users_work_until_their_maximum_ttl_after_a_restore),
+                case(outage, cluster, new, old),
+                case(role_that_can_create_a_login_is_not_granted, cluster, new),
+                case(role_that_can_log_in_is_not_granted, cluster, new),
+                case(role_inherits_the_tables_of_a_dropped_user, cluster, new),
             ]),
-            Case(replica_cases.revocation_ends_sessions_on_replicas, cluster, hardened, standby),
-            Case(postgresql_cases.work_waits_for_the_primary_during_a_switchover, cluster, hardened, standby),
-            Case(outage.result, name="outage"),
-            Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),
-            Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),
-            Case(role_inherits_the_tables_of_a_dropped_user, cluster, new, name="ownership_18", needs=["outage"]),
-            Case(deposed_leader_spares_users_that_it_does_not_know, cluster, new, needs=["outage"]),
-            Case(leader_is_killed_at_each_step, cluster, new, needs=["outage"]),
-            Case(restore.result, name="restore"),
+            *failovers(cluster, new),
+            *failovers(cluster, hardened),
+            case(postgresql_cases.work_waits_for_the_primary_during_a_switchover, cluster, hardened, standby),
         ])
 
 

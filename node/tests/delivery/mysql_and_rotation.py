@@ -2,7 +2,7 @@
 directory."""
 
 import contextlib
-import os
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import hvac
@@ -10,7 +10,7 @@ import lease_cases
 import mysql_hardened
 import mysql_hardened_cases
 import rotation_cases
-from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, databases, run, run_all, until
+from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, case, databases, run, run_all, started, until
 
 
 def user_has_only_the_privileges_of_its_role(cluster, database):
@@ -69,7 +69,7 @@ def missing_privileges_of_the_issuer_are_reported(cluster, database):
 
 
 def revocation_waits_for_a_session_that_a_routine_hides(cluster, database):
-    """The server has no Performance Schema. Its other revocations would wait too, so this case comes last."""
+    """The server has no Performance Schema."""
     database.sql(f"CREATE PROCEDURE hide() DO GET_LOCK('hide', {PATIENCE_S})")
     issuer = Issuer(cluster, database, "hidden")
     lease, login = issuer.take()
@@ -101,96 +101,61 @@ def definer_of_a_view_stays_locked_and_is_named(cluster, database):
     until("the user is gone", lambda: issuer.sweep() and login[0] not in issuer.users())
 
 
-def open_transaction_does_not_block_a_revocation(cluster, database):
-    issuer = Issuer(cluster, database, "transaction")
-    lease, login = issuer.take()
-    session = database.connect(*login)
-    session.sql("SET ROLE NONE", "BEGIN", "ALTER ROLE CURRENT_USER PASSWORD 'another'")
-    issuer.revoke(lease)
-    assert not session.is_open() and not database.accepts(*login)
-
-
-def scram_iterations_are_lowered_only_on_request(cluster, database):
-    issuer = Issuer(cluster, database, "iterations")
-    for option, count in [("", 4096), ("?scram_iterations=1", 1)]:
-        issuer.set("url", database.url + option)
-        _, login = issuer.take()
-        [(verifier,)] = database.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{login[0]}'")
-        assert verifier.startswith(f"SCRAM-SHA-256${count}:") and database.accepts(*login)
-
-
-def case(function, cluster, database, *arguments):
-    profile = "hardened" if isinstance(database, mysql_hardened.Pair) else "default"
-    return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.kind}-{profile}")
-
-
-def hardened_cases(cluster, database, other_mysql, postgresql):
+def cases_of(cluster, database, other):
     """They run one at a time, because some of them reconfigure, switch or stop the server."""
+    functions = [
+        user_has_only_the_privileges_of_its_role,
+        role_that_can_create_a_user_is_not_granted,
+        lease_cases.role_that_can_store_code_is_reported_or_refused,
+        lease_cases.leases_are_revoked_once_their_role_can_create_a_login,
+        lease_cases.expiry_closes_connections_and_drops_the_user,
+        missing_privileges_of_the_issuer_are_reported,
+        rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password,
+        rotation_cases.login_works_for_one_more_ttl_after_it_is_due,
+    ]
+    if database.kind == "mysql":
+        functions.append(definer_of_a_view_stays_locked_and_is_named)
+    if isinstance(database, mysql_hardened.Pair):
+        functions += [
+            mysql_hardened_cases.revocation_ends_sessions_with_the_providers_procedure,
+            mysql_hardened_cases.revocation_ends_a_session_inside_another_users_routine,
+            mysql_hardened_cases.lease_of_a_missing_user_is_revoked,
+            mysql_hardened_cases.revocation_ends_sessions_on_replicas,
+            mysql_hardened_cases.revocation_follows_a_switchover,
+            mysql_hardened_cases.rotation_waits_until_the_address_leads_to_the_primary,
+        ]
+    else:
+        functions.append(revocation_waits_for_a_session_that_a_routine_hides)
     return [
-        case(user_has_only_the_privileges_of_its_role, cluster, database),
-        case(role_that_can_create_a_user_is_not_granted, cluster, database),
-        case(lease_cases.leases_are_revoked_once_their_role_can_create_a_login, cluster, database),
-        case(missing_privileges_of_the_issuer_are_reported, cluster, database),
-        *([case(definer_of_a_view_stays_locked_and_is_named, cluster, database)] if database.kind == "mysql" else []),
-        case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, cluster, database, postgresql),
-        case(mysql_hardened_cases.revocation_ends_sessions_with_the_providers_procedure, cluster, database),
-        case(mysql_hardened_cases.revocation_ends_a_session_inside_another_users_routine, cluster, database),
-        case(mysql_hardened_cases.lease_of_a_missing_user_is_revoked, cluster, database),
-        case(mysql_hardened_cases.revocation_ends_sessions_on_replicas, cluster, database),
-        case(mysql_hardened_cases.revocation_follows_a_switchover, cluster, database),
-        case(mysql_hardened_cases.rotation_waits_until_the_address_leads_to_the_primary, cluster, database),
-        case(lease_cases.expiry_closes_connections_and_drops_the_user, cluster, database),
-        case(lease_cases.outage_delays_only_the_issuers_own_revocations, cluster, database, other_mysql),
+        *(case(function, cluster, database) for function in functions),
+        case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, cluster, database, other),
+        case(lease_cases.outage_delays_only_the_issuers_own_revocations, cluster, database, other),
     ]
 
 
-def started(pool, one):
-    """Starts a case in the background, unless a single case is selected."""
-    if "CONCLAVE_CASE" in os.environ:
-        return one
-    return Case(pool.submit(one.function, *one.arguments).result, name=one.name)
-
-
 def main():
-    with contextlib.ExitStack() as stack, ThreadPoolExecutor(32) as pool, ThreadPoolExecutor(1) as queue:
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(8) as pool:
         default = [databases.server(kind, tls=True) for kind in ["postgresql-18", "mariadb", "mysql"]]
-        servers = pool.map(stack.enter_context, [*default, *map(mysql_hardened.pair, ["mariadb", "mysql"])])
-        # The same case declares the same names in both profiles, so each profile has a cluster.
-        stable, managed, failing = Cluster("stable", 1), Cluster("managed", 1), Cluster("failing", 3)
-        postgresql, mariadb, mysql, *hardened = servers
-        both = [mariadb, mysql]
-        waiting = [
-            *(case(rotation_cases.login_works_for_one_more_ttl_after_it_is_due, stable, one)
-              for one in [postgresql, *both]),
+        starting = pool.map(stack.enter_context, [*default, *map(mysql_hardened.pair, ["mariadb", "mysql"])])
+        stable, failing = Cluster("stable", 1), Cluster("failing", 3)
+        postgresql, *servers = starting
+        cases = started(pool, [
             case(rotation_cases.vault_agent_renders_each_rotation, stable, postgresql),
-        ]
-        brief = [
-            *(case(lease_cases.expiry_closes_connections_and_drops_the_user, stable, one) for one in both),
-            *(case(user_has_only_the_privileges_of_its_role, stable, one) for one in both),
-            *(case(role_that_can_create_a_user_is_not_granted, stable, one) for one in both),
-            *(case(lease_cases.leases_are_revoked_once_their_role_can_create_a_login, stable, one) for one in both),
             Case(grants_are_checked_on_a_server_with_other_defaults, stable),
-            *(case(missing_privileges_of_the_issuer_are_reported, stable, one) for one in both),
-            case(definer_of_a_view_stays_locked_and_is_named, stable, mysql),
-            case(scram_iterations_are_lowered_only_on_request, stable, postgresql),
-            *(case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, stable, one, postgresql)
-              for one in both),
-            *(case(rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password, stable, one)
-              for one in [postgresql, *both]),
-            case(rotation_cases.unsafe_alternation_changes_nothing, stable, postgresql),
-            case(open_transaction_does_not_block_a_revocation, stable, postgresql),
-        ]
-        queues = [stack.enter_context(ThreadPoolExecutor(1)) for _ in hardened]
-        run_all([
-            *(case(lease_cases.leader_is_killed_at_each_step, failing, one) for one in both),
-            case(rotation_cases.next_leader_finishes_a_password_change, failing, mariadb, False),
-            case(rotation_cases.next_leader_finishes_a_password_change, failing, mysql, True),
-            *(started(pool, one) for one in waiting),
-            *(started(queue, one) for one in brief),
-            *(started(own_queue, one) for own_queue, database, other in zip(queues, hardened, both, strict=True)
-              for one in hardened_cases(managed, database, other, postgresql)),
-            *(case(revocation_waits_for_a_session_that_a_routine_hides, stable, one) for one in both),
         ])
+        turn = threading.Lock()
+
+        def leader_fails(cluster, database):
+            with turn:
+                lease_cases.leader_is_killed_at_each_step(cluster, database)
+                rotation_cases.next_leader_finishes_a_password_change(cluster, database, database.kind == "mysql")
+
+        for position, database in enumerate(servers):
+            own = cases_of(stable, database, postgresql)
+            # At different points, so that the servers seldom wait for their turn.
+            own.insert(position * 5, case(leader_fails, failing, database))
+            cases += started(stack.enter_context(ThreadPoolExecutor(1)), own)
+        run_all(cases)
 
 
 run(main)

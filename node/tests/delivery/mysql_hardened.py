@@ -15,7 +15,7 @@ class Member:
 
     def __init__(self, kind):
         super().__init__(kind, tls=True)
-        self.twin = None
+        self.twin, self.label = None, f"{kind}-hardened"
 
     def _initialize(self):
         super()._initialize()

@@ -82,6 +82,24 @@ def issuer_may_get_its_privileges_from_its_default_role(cluster, database):
     assert not session.is_open() and not database.accepts(*login)
 
 
+def open_transaction_does_not_block_a_revocation(cluster, database):
+    issuer = Issuer(cluster, database, "transaction")
+    lease, login = issuer.take()
+    session = database.connect(*login)
+    session.sql("SET ROLE NONE", "BEGIN", "ALTER ROLE CURRENT_USER PASSWORD 'another'")
+    issuer.revoke(lease)
+    assert not session.is_open() and not database.accepts(*login)
+
+
+def scram_iterations_are_lowered_only_on_request(cluster, database):
+    issuer = Issuer(cluster, database, "iterations")
+    for option, count in [("", 4096), ("?scram_iterations=1", 1)]:
+        issuer.set("url", database.url + option)
+        _, login = issuer.take()
+        [(verifier,)] = database.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{login[0]}'")
+        assert verifier.startswith(f"SCRAM-SHA-256${count}:") and database.accepts(*login)
+
+
 def passwords_of_both_users_are_rotated(cluster, database):
     rotation = Rotation(cluster, database, "both", alternates=True)
     rotation.start()

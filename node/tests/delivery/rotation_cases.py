@@ -25,7 +25,7 @@ class Rotation:
     """A database user with the policies of the manual. Nothing is rotated until `start`."""
 
     def __init__(self, cluster, database, name, ttl="P1D", alternates=False, parent="database"):
-        self.cluster, self.name = cluster, f"{name}-{database.kind}"
+        self.cluster, self.name = cluster, f"{name}-{database.label}"
         self.path = f"{parent}/{self.name}"
         for policy in examples("yaml")[: 2 if alternates else 1]:
             policy = policy.replace("postgresql", database.engine).replace("P1D", ttl)

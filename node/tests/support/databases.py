@@ -75,6 +75,8 @@ class Server(abc.ABC):
 
     def __init__(self, kind: str, tls: bool) -> None:
         self.kind, self.tls = kind, tls
+        # Distinguishes the names that the same case declares for each kind and profile.
+        self.label = kind
         self.directory = Path(tempfile.mkdtemp(prefix="conclave-database-"))
         self.data, self.log_file = self.directory / "data", self.directory / "log"
         self.certificate, self.key = self.directory / "server.pem", self.directory / "server.key"
