@@ -33,15 +33,17 @@ pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effe
     let entries = archive.changes_after(retention.trash_after, &has_values, &BTreeSet::new())?;
     let mut paths = BTreeMap::<KvPath, (KvHistory, Vec<KvTrashedValue>)>::new();
     // A history can refer to only one variable of each name, which is the newest.
+    let mut seen = BTreeSet::new();
     for (entry, ..) in entries.into_iter().rev() {
         let Some(summary) = archive.summary(entry)? else { continue };
         for (id, records) in variables(archive.trash(entry)?) {
             let Some((path, key)) = KvPath::of(&id) else { continue };
             let Some(stored) = state.kv_history(&path) else { continue };
+            let is_newest = seen.insert(id.clone()) && state.secret(&id).is_none();
             let Some(contents) = contents(stored, &records, summary.at) else { continue };
             let (history, values) =
                 paths.entry(path).or_insert_with(|| (stored.clone(), Vec::new()));
-            if state.secret(&id).is_none() {
+            if is_newest {
                 restore_references(history, key, &contents);
             }
             for (&version, _) in records.iter().filter(|(_, record)| record.is_stored()) {
