@@ -57,6 +57,8 @@ pub struct Passwords {
     pub kept: Vec<Zeroizing<String>>,
     /// Passwords that are replaced if the login has one of them.
     pub abandoned: Vec<Zeroizing<String>>,
+    /// The key of a lock that all attempts share. Any user can take any lock, so it must be unpredictable.
+    pub lock: i64,
 }
 
 /// Confirms that the stored password is still the one of the [`Settings`].

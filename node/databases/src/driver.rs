@@ -53,8 +53,8 @@ pub(crate) trait Driver: Send + Sync + 'static {
 
     fn count_replicas(connection: &mut Self::Connection) -> impl Request<usize>;
 
-    /// Excludes other rotations of this login until the connection is closed. It precedes [`Self::change_password`].
-    fn lock_password(connection: &mut Self::Connection) -> impl Request<()>;
+    /// Excludes other attempts with this key until the connection is closed. It precedes [`Self::change_password`].
+    fn lock_password(connection: &mut Self::Connection, key: i64) -> impl Request<()>;
 
     /// A connection pooler may have a copy of the old password and reject the new one. So the new password is tested
     /// while `connection` is still open, which restores the old one if necessary.
@@ -63,5 +63,6 @@ pub(crate) trait Driver: Send + Sync + 'static {
         connection: Self::Connection,
         current: &str,
         next: &str,
+        lock: i64,
     ) -> impl Request<()>;
 }

@@ -88,9 +88,7 @@ impl DatabaseError {
     }
 
     pub(crate) fn rotation_in_progress() -> Self {
-        Self::unavailable(
-            "another session holds the lock of this rotation; if this persists, terminate that session",
-        )
+        Self::unavailable("the session of an earlier attempt still holds the lock of this rotation")
     }
 
     /// Refuses a role with which the holder of a lease could keep access.

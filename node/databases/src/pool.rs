@@ -97,11 +97,12 @@ impl<D: Driver> Pool<D> {
         connection: D::Connection,
         current: &str,
         next: &str,
+        lock: i64,
     ) -> Result<(), DatabaseError> {
         let driver = self.driver.clone();
         let [current, next] = [current, next].map(|text| Zeroizing::new(text.to_owned()));
         let change = tokio::spawn(async move {
-            within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next)).await
+            within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next, lock)).await
         });
         change.await.map_err(|_| DatabaseError::refused("the rotator panicked; see the log"))?
     }
@@ -188,7 +189,7 @@ impl<D: Driver> Database for Pool<D> {
         passwords: &'a Passwords,
         is_current: IsCurrent<'a>,
     ) -> BoxFuture<'a, Result<&'a str, DatabaseError>> {
-        let Passwords { next, kept, abandoned } = passwords;
+        let Passwords { next, kept, abandoned, lock } = passwords;
         // The likeliest come first, because failed logins can lock the account.
         let mut known = vec![self.password.as_str()];
         known.extend(next.iter().chain(kept).chain(abandoned).map(|password| password.as_str()));
@@ -196,16 +197,17 @@ impl<D: Driver> Database for Pool<D> {
             let mut rejection = DatabaseError::refused("there is no new password");
             for password in next {
                 let (mut connection, current) = self.connect_with_any(&known).await?;
+                // Even an attempt that has set its password may still restore the old one.
+                within(STEP_TIMEOUT, D::lock_password(&mut connection, *lock)).await?;
                 if next.iter().chain(kept).any(|one| one.as_str() == current) {
                     return Ok(current);
                 }
-                within(STEP_TIMEOUT, D::lock_password(&mut connection)).await?;
                 if !is_current().await {
                     return Err(DatabaseError::unavailable(
                         "the variable or the leader changed during the rotation",
                     ));
                 }
-                match self.set_password(connection, current, password).await {
+                match self.set_password(connection, current, password, *lock).await {
                     Ok(()) => return Ok(password.as_str()),
                     Err(error) if error.kind() != ErrorKind::PasswordRejected => return Err(error),
                     Err(error) if current == self.password.as_str() => rejection = error,
@@ -290,11 +292,11 @@ mod tests {
             pending()
         }
 
-        fn lock_password((): &mut ()) -> impl Request<()> {
+        fn lock_password((): &mut (), _: i64) -> impl Request<()> {
             ready(Ok(()))
         }
 
-        fn change_password(&self, (): (), _: &str, next: &str) -> impl Request<()> {
+        fn change_password(&self, (): (), _: &str, next: &str, _: i64) -> impl Request<()> {
             self.offered.lock().unwrap().push(next.to_owned());
             if next.starts_with("weak") {
                 return ready(Err(DatabaseError::new(ErrorKind::PasswordRejected, "rejected")));
@@ -329,6 +331,7 @@ mod tests {
             next: next.map(own).into(),
             kept: vec![own("kept")],
             abandoned: vec![own("abandoned")],
+            lock: 0,
         }
     }
 

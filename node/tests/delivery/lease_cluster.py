@@ -78,7 +78,7 @@ class Cluster:
         return self.request("PATCH", f"/policies/{ACCOUNT}/policy/root", policy).json()
 
     def leader(self, without=None):
-        candidates = [one for one in self.nodes if one != without]
+        candidates = [one for one in self.nodes if one != without and one.process]
         try:
             return until("a leader", lambda: next(filter(leads, candidates), None))
         except AssertionError as error:

@@ -181,14 +181,13 @@ impl Driver for MySql {
         Ok(login.query(query).await?.len())
     }
 
-    async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
+    async fn lock_password(login: &mut Login, key: i64) -> Result<(), DatabaseError> {
         // MySQL needs no lock, because its statement names the password that it replaces.
         if !login.is_mariadb {
             return Ok(());
         }
         login.query(&format!("SET wait_timeout = {LOCK_IDLE_SECONDS}")).await?;
-        let lock = "SELECT GET_LOCK(CONCAT('conclave-rotation-', CRC32(CURRENT_USER())), 1) <=> 1";
-        match login.query(lock).await {
+        match login.query(&format!("SELECT GET_LOCK('conclave-{key:x}', 1) <=> 1")).await {
             Ok(rows) if rows != ["1"] => Err(DatabaseError::rotation_in_progress()),
             // Some versions of Galera have no named locks. The timeout still limits the delay.
             Err(error) if error.code() == Some(NOT_SUPPORTED) => Ok(()),
@@ -201,6 +200,7 @@ impl Driver for MySql {
         mut login: Login,
         current: &str,
         next: &str,
+        _: i64,
     ) -> Result<(), DatabaseError> {
         set_password(&mut login, current, next).await?;
         login.require_primary().await?;

@@ -212,8 +212,8 @@ impl Driver for PostgreSql {
         Ok(login.transact(query).await?.len())
     }
 
-    async fn lock_password(login: &mut Login) -> Result<(), DatabaseError> {
-        password::lock(login).await
+    async fn lock_password(login: &mut Login, key: i64) -> Result<(), DatabaseError> {
+        password::lock(login, key).await
     }
 
     async fn change_password(
@@ -221,8 +221,9 @@ impl Driver for PostgreSql {
         login: Login,
         current: &str,
         next: &str,
+        lock: i64,
     ) -> Result<(), DatabaseError> {
-        password::change(&self.target, login, current, next).await
+        password::change(&self.target, login, current, next, lock).await
     }
 }
 

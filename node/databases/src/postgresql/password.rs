@@ -12,27 +12,27 @@ use crate::error::{DatabaseError, ErrorKind};
 
 const POOLER_REMEDY: &str = "point the variable url at the database itself, or configure the \
                              pooler to query the database (auth_query in PgBouncer)";
-/// The first key of the advisory lock. The second one is the role's OID.
-const LOCK_CLASS: i32 = i32::from_be_bytes(*b"conc");
 
 /// In a transaction, a pooler keeps the server connection for this client. A session can change only the password of
 /// its current role.
-fn begin() -> String {
+fn begin(lock: i64) -> String {
     format!(
         "BEGIN; {SAFEGUARDS}; SET LOCAL ROLE NONE; \
          SET LOCAL idle_in_transaction_session_timeout = '{LOCK_IDLE_SECONDS}s'; \
-         SELECT FROM pg_advisory_xact_lock({LOCK_CLASS}, \
-             (SELECT oid::int FROM pg_roles WHERE rolname = session_user))"
+         SELECT FROM pg_advisory_xact_lock({lock})"
     )
 }
 
 /// Opens the transaction that [`change`] commits.
-pub(super) async fn lock(login: &mut Login) -> Result<(), DatabaseError> {
-    let served_by = match login.query(&format!("{}; SELECT pg_backend_pid()", begin())).await {
+pub(super) async fn lock(login: &mut Login, key: i64) -> Result<(), DatabaseError> {
+    let served_by = match login.query(&format!("{}; SELECT pg_backend_pid()", begin(key))).await {
         Err(error) if has_state(&error, &SqlState::LOCK_NOT_AVAILABLE) => {
             Err(DatabaseError::rotation_in_progress())
         }
-        result => result,
+        result => result.map_err(|error| {
+            let hint = "grant the role EXECUTE on pg_advisory_xact_lock(bigint)";
+            error.with_hint(SqlState::INSUFFICIENT_PRIVILEGE.code(), hint)
+        }),
     }?;
     let is_pooled = login.backend_pid.is_some_and(|pid| served_by != [pid.to_string()]);
     if is_pooled && login.scram.is_none() {
@@ -49,10 +49,11 @@ pub(super) async fn change(
     mut login: Login,
     current: &str,
     next: &str,
+    lock: i64,
 ) -> Result<(), DatabaseError> {
     let role = escape_identifier(target.username());
     let before = login.scram.take().map_or_else(|| ScramParameters::generate(ITERATIONS), Ok)?;
-    set_password(&mut login, &role, &target.verifier(next)?, &begin()).await?;
+    set_password(&mut login, &role, &target.verifier(next)?, &begin(lock)).await?;
     let mut tested = match target.log_in(next).await {
         Err(error) if has_state(&error, &SqlState::TOO_MANY_CONNECTIONS) => {
             // There may be room for one connection only.

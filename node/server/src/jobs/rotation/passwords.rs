@@ -7,6 +7,7 @@
 //! That password comes first at every level, so applications get symbols only if the server requires them.
 
 use conclave_databases::Passwords;
+use conclave_domain::digest::sha256;
 use conclave_domain::feature_level::PARTNERS;
 use conclave_domain::id::ResourceId;
 use conclave_domain::lease::Engine;
@@ -47,7 +48,11 @@ impl Derivation<'_> {
             abandoned.push(self.alphanumeric(&cipher));
             abandoned.extend(self.with_symbols(&cipher));
         }
-        Passwords { next, kept, abandoned }
+        // The fingerprint is keyed, and unlike the passwords it outlasts a rotation of the root key.
+        let digest =
+            sha256(&[self.created_at.0.to_be_bytes().as_slice(), &self.fingerprint.0].concat());
+        let lock = i64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default());
+        Passwords { next, kept, abandoned, lock }
     }
 
     fn alphanumeric(&self, cipher: &Cipher) -> Zeroizing<String> {
@@ -142,6 +147,7 @@ mod tests {
         let passwords = derive(Engine::MySql, PARTNERS, 8, &[7]);
         let earlier = [ALPHANUMERIC.as_slice(), &WITH_SYMBOLS].concat();
         assert_eq!(texts(&passwords.abandoned), earlier);
+        assert_eq!(passwords.lock, derive(Engine::MySql, PARTNERS, 7, &[]).lock);
         assert!(texts(&passwords.next).iter().all(|next| !earlier.contains(next)));
     }
 }
