@@ -95,8 +95,10 @@ def role_that_can_store_code_is_reported_or_refused(cluster, database):
         return [role for role in ["clerk", "shop_rw"] if any(f'"{role}"' in one for one in issuer.status()["risks"])]
 
     lease, _ = issuer.take()
-    session = database.connect(*issuer.take("clerk")[1])
+    _, login = issuer.take("clerk")
+    session = database.connect(*login)
     if is_postgresql:
+        database.connect(*login, "postgres").sql("SELECT lo_create(0)")
         session.sql("CREATE TEMPORARY TABLE scratch (id serial, note text)", "SELECT lo_create(0)")
     assert risky_roles() == ["shop_rw"] and not issuer.status()["failing"]
     allow("true")

@@ -7,6 +7,7 @@ use crate::error::DatabaseError;
 
 const SERVER_ACCESS_ROLES: &str =
     "'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'";
+const CATALOGS_WITHOUT_CODE: &str = "'pg_largeobject'::regclass, 'pg_default_acl'::regclass";
 
 /// Defines `granted` as a role and all roles of which it is a member. Unlike `pg_has_role`, this does not visit every
 /// user of every lease.
@@ -61,16 +62,17 @@ pub(super) async fn stored_code_privilege(
          UNION ALL SELECT 'objects of its own' \
              FROM granted JOIN pg_shdepend ON refobjid = id LEFT JOIN pg_database ON oid = dbid \
              WHERE refclassid = 'pg_authid'::regclass AND deptype = 'o' \
-                 AND classid NOT IN ('pg_largeobject'::regclass, 'pg_default_acl'::regclass) \
+                 AND classid NOT IN ({CATALOGS_WITHOUT_CODE}) \
                  AND CASE WHEN datname = current_database() THEN ( \
                      SELECT identity IS NOT NULL AND coalesce(schema, '') !~ '^pg_(toast_)?temp' \
                      FROM pg_identify_object(classid, objid, 0)) ELSE dbid = 0 END \
          UNION ALL SELECT 'TRIGGER on a table' FROM granted, pg_class \
              WHERE relacl IS NOT NULL AND relpersistence <> 't' \
                  AND has_table_privilege(id, oid, 'TRIGGER') \
-         UNION ALL SELECT 'privileges in a database other than that of url' \
+         UNION ALL SELECT 'privileges in another database (OID ' || dbid || ')' \
              FROM granted JOIN pg_shdepend ON refobjid = id JOIN pg_database ON oid = dbid \
              WHERE refclassid = 'pg_authid'::regclass AND datname <> current_database() \
+                 AND classid NOT IN ({CATALOGS_WITHOUT_CODE}) \
          LIMIT 1",
         with_granted(role)
     );
