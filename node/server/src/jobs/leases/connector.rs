@@ -265,8 +265,10 @@ impl Connector {
             self.end_replica_sessions(NOBODY, UserState::Missing).await?;
         }
         let listed = self.replicas.get().map_or(0, Replicas::count);
-        // The other steps report an outage of the primary.
-        let servers = 1 + self.database().await?.count_replicas().await.unwrap_or(0);
+        let servers = match self.database().await?.count_replicas().await {
+            Ok(replicas) => 1 + replicas,
+            Err(error) => return Ok(Some(format!("cannot look for unlisted replicas: {error}"))),
+        };
         Ok((servers > listed.max(1)).then(|| {
             format!(
                 "the database has {servers} servers and replica-urls lists {listed}, so a revoked \

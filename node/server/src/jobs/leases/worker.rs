@@ -29,6 +29,8 @@ use crate::running_node::issuers::IssuerHandle;
 const TICK: Duration = Duration::from_millis(250);
 /// A drop may wait for a lock in the database, so drops never take all connections.
 const DROPS_MAX: usize = CONNECTIONS_MAX - 1;
+/// A sweep pauses while so many users wait for working replicas, because revocations join the same queue.
+const REPLICA_BACKLOG_MAX: usize = 64;
 /// How long a request waits if the issuer's login is rejected, as it is for a moment during a rotation.
 const LOGIN_GRACE: Duration = Duration::from_secs(3);
 
@@ -144,6 +146,7 @@ impl Worker {
             self.connector = Connector::new(&self.log.node, &self.key);
             self.tasks.probe = JoinSet::new();
             self.tasks.replica_check = JoinSet::new();
+            self.checked_replicas(Ok(None));
             self.retry_everything();
         }
         self.start_commit(state, now);
@@ -281,6 +284,7 @@ impl Worker {
             self.tasks.survey.spawn(async move { survey(&log, &connector, &failed_roles).await });
         }
         while self.tasks.drops.len() < DROPS_MAX
+            && (self.tasks.replicas.len() < REPLICA_BACKLOG_MAX || self.has_failed_replica)
             && let Some(removal) = self.sweeper.next_removal(|name| !self.busy.contains(name))
         {
             let (log, connector) = (self.log.clone(), self.connector.clone());
