@@ -13,7 +13,7 @@ STEPS = {
     "create": rb"CREATE (ROLE|USER)",
     "test login": rb"cv_\w{29}\0",
     "lock": rb"NOLOGIN|ACCOUNT LOCK",
-    "terminate": rb"pg_terminate_backend|PROCESSLIST",
+    "terminate": rb"pg_terminate_backend|processlist AS listed",
     "drop": rb"DROP (ROLE|USER)",
 }
 
@@ -64,7 +64,7 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     until("no further user", lambda: issuer.users() == everyone)
     for role in roles:
         database.sql(f"ALTER ROLE {role} CREATEROLE" if is_postgresql else f"GRANT CREATE USER ON *.* TO {role}")
-    database.sql("REVOKE promoted FROM issuer")
+    database.sql("REVOKE promoted FROM issuer" + (" CASCADE" if is_postgresql else ""))
     issuer.sweep()
     until("the users are gone", lambda: issuer.users() == {kept[0]})
     assert not any(session.is_open() for session in sessions)

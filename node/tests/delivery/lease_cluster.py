@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import urllib.parse
 
 import hvac
@@ -58,11 +59,14 @@ class Cluster:
         self.log_in()
 
     def log_in(self):
+        self.renew_at = time.monotonic() + 240
         token = self.request("POST", f"/authn/{ACCOUNT}/admin/authenticate", self.key).content
         self.headers = {"Authorization": f'Token token="{base64.b64encode(token).decode()}"'}
 
     def request(self, method, path, body=None, node=None):
         """A request of the administrator, which must eventually succeed."""
+        if time.monotonic() > self.renew_at:
+            self.log_in()
 
         def attempt():
             url = (node or self.nodes[-1]).url + path

@@ -27,9 +27,8 @@ def revocation_ends_sessions_on_replicas(cluster, primary, replica):
     def stays_pending(lease, login, entry):
         cluster.request("DELETE", f"/leases/{ACCOUNT}/{lease}?async=true")
         until("the error", lambda: (status := issuer.status())["failing"]
-              and f"entry {entry} of replica-urls" in status["last_error"])
-        until("the lock", lambda: not primary.accepts(*login))
-        assert login[0] in issuer.leases()
+              and "terminate the sessions" in status["last_error"] and f"entry {entry} of replica-urls" in status["last_error"])
+        assert login[0] in issuer.leases() and not primary.accepts(*login)
 
     lease, login, session = take()
     issuer.revoke(lease)

@@ -92,7 +92,9 @@ def next_leader_finishes_a_password_change(cluster, database, alternates):
     proxy = Proxy(database)
     rotation.set("url", proxy.url)
     statement = "WITH PASSWORD" if database.engine == "postgresql" else "SET PASSWORD"
-    with proxy.holding(statement.encode()) as arrived:
+    # The password policy rejects the first password, which has no symbol.
+    accepted = r" = '\w*[-_]" if database.label == "mysql-hardened" else ""
+    with proxy.holding((statement + accepted).encode()) as arrived:
         rotation.start()
         assert arrived.wait(PATIENCE_S)
         leader = cluster.leader()
