@@ -177,6 +177,9 @@ def platform_values_are_optional() -> None:
         "kubernetes.io/hostname": "ScheduleAnyway", "topology.kubernetes.io/zone": "DoNotSchedule"}
     spec, _ = voters(DEPLOY / "helm", f'--set-json=podSecurityContext={{"fsGroup": {ASSIGNED_ID}}}')
     assert spec["securityContext"] == default["securityContext"] | {"fsGroup": ASSIGNED_ID}
+    assert "name: crl" not in rendered
+    _, rendered = voters(DEPLOY / "helm", "--set=config.api.crl_listen=[::]:8080")
+    assert rendered.count("{name: crl, port: 80, targetPort: 8080}") == 2
 
 
 def form_cluster() -> None:

@@ -12,6 +12,9 @@ spec:
   selector: {{- $labels | nindent 4 }}
   ports:
   - {name: https, port: 443, targetPort: https}
+  {{- with dig "api" "crl_listen" "" $.Values.config }}
+  - {name: crl, port: 80, targetPort: {{ splitList ":" . | last | int }}}
+  {{- end }}
 ---
 apiVersion: v1
 kind: Service
