@@ -101,8 +101,9 @@ def cluster_issues_the_certificate_for_the_balancer_of_a_group():
         return subprocess.check_output([os.environ["CONCLAVE"], "cluster", "cert", *arguments, "--config",
                                         FOLDER / leader["name"] / "conclave.toml"], text=True, timeout=60)
 
-    cert("issue-balancer", "--group", group, "--out", file)
-    assert f"balancer/{group}" in cert("list")
+    for _ in range(2):
+        cert("issue-balancer", "--group", group, "--out", file)
+        assert cert("list").count(f"balancer/{group}") == 1
     cert("remove", f"balancer/{group}")
     assert f"balancer/{group}" not in cert("list")
     assert file.stat().st_mode & 0o777 == 0o600

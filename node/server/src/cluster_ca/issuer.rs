@@ -846,24 +846,23 @@ mod tests {
             let (certificate, _) = cluster.issuer(NOW).for_balancer(group, 90).unwrap();
             cluster.install(&[certificate]);
         };
-        let states = |cluster: &TestCluster, days: i64| -> Vec<String> {
+        let newest_state = |cluster: &TestCluster, days: i64| -> String {
             let now = Timestamp(NOW.0 + days * DAY);
             let all = list_certificates(&cluster.state, &ReportSnapshot::default(), now).unwrap();
-            let own = all.into_iter().filter(|one| one.name.starts_with(BALANCER_PREFIX));
-            own.map(|one| one.state).collect()
+            all.into_iter().rfind(|one| one.name.starts_with(BALANCER_PREFIX)).unwrap().state
         };
         issue(&mut cluster);
         for (days, state) in [(59, "Ready"), (61, "Expiring"), (91, "Expired")] {
-            assert_eq!(states(&cluster, days), [state]);
+            assert_eq!(newest_state(&cluster, days), state);
         }
         let root = cluster.issuer(NOW).next_root().unwrap();
         let key = root.key().clone();
         cluster.install(&[root]);
         let intermediates = cluster.issuer(NOW).use_root(&key).unwrap();
         cluster.install(&intermediates);
-        assert_eq!(states(&cluster, 0), ["Expiring"]);
+        assert_eq!(newest_state(&cluster, 0), "Expiring");
         issue(&mut cluster);
-        assert_eq!(states(&cluster, 0), ["Ready"]);
+        assert_eq!(newest_state(&cluster, 0), "Ready");
     }
 
     /// An external root that signs requests.
