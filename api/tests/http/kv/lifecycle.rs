@@ -233,6 +233,19 @@ async fn undo_does_not_return_a_value_that_was_withdrawn_while_it_was_in_the_tra
 }
 
 #[tokio::test]
+async fn request_for_versions_of_a_path_in_the_trash_does_not_report_success() {
+    let kv = start().await;
+    kv.put("a", json!({"k": "canary"})).await;
+    move_to_trash(&kv, "secret", "a/k").await;
+    for action in ["delete", "undelete", "destroy"] {
+        kv.refuses("admin", &format!("PUT secret/{action}/a"), FIRST, 400).await;
+    }
+    kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
+    assert_eq!(values_in_trash(&kv), 0);
+    change(&kv, "destroy", &[1]).await;
+}
+
+#[tokio::test]
 async fn versions_reach_values_that_were_in_the_trash_before_the_upgrade() {
     for level in [feature_level::AUDIT_SEGMENTS, feature_level::FOLDERS] {
         for action in ["delete", "destroy"] {

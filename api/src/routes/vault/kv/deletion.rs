@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::change::{add_event, add_path_event, authorize, ignore, propose, request_id, take_json};
 use super::json::object;
+use super::trash::refuse_deleted_path;
 use super::versions::SeenPath;
 use crate::routes::vault::body::refused;
 
@@ -42,6 +43,7 @@ pub(super) async fn change_versions(
     record(call, path, action, Some(&numbers)).await?;
     let command = KvCommand::ChangeVersions(path.clone(), action, numbers);
     propose(call, request_id(call)?, command).await??;
+    refuse_deleted_path(call, path).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

@@ -6,18 +6,21 @@ use std::ops::ControlFlow;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::ignored::quoted;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::effect::Row;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::kv;
 use conclave_domain::kv_types::KvPath;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::time::LogIndex;
 
 use super::change::add_event;
 use crate::routes::journal::{require_journal, unreadable};
+use crate::routes::vault::body::refused;
 
 pub(super) async fn destroy_deleted_keys(
     call: &mut RequestContext,
@@ -47,6 +50,25 @@ pub(super) async fn destroy_deleted_keys(
         );
     }
     Ok(())
+}
+
+/// The versions of a path go to the trash with its last variable. A request for them has then changed nothing, and must
+/// not report success, because an undo would bring them back as they were.
+pub(super) async fn refuse_deleted_path(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<(), ApiError> {
+    call.wait_for_index(call.log_index).await?;
+    let has_versions =
+        kv::history(call.version().view().state, path).is_some_and(|one| !one.versions.is_empty());
+    if has_versions || keys_in_trash(call, path).await?.is_empty() {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "no version was changed, because the whole path {} is in the trash; destroy all its versions \
+         with `vault kv metadata delete`, or undo its deletion first",
+        quoted(path.as_str())
+    )))
 }
 
 /// The variables of a path that have values in the trash after the request's write, with the entries that deleted them.
