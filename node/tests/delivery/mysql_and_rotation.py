@@ -101,6 +101,15 @@ def definer_of_a_view_stays_locked_and_is_named(cluster, database):
     until("the user is gone", lambda: issuer.sweep() and login[0] not in issuer.users())
 
 
+def sweep_ends_the_sessions_of_a_user_that_was_dropped_by_hand(cluster, database):
+    issuer = Issuer(cluster, database, "lost")
+    _, login = issuer.take()
+    session = database.connect(*login)
+    database.sql(f"DROP USER {login[0]}")
+    until("the end of the lease", lambda: issuer.sweep() and not issuer.leases())
+    assert not session.is_open() and login[0] in cluster.audited_users("lost")
+
+
 def cases_of(cluster, database, other):
     """They run one at a time, because some of them reconfigure, switch or stop the server."""
     functions = [
@@ -110,6 +119,7 @@ def cases_of(cluster, database, other):
         lease_cases.leases_are_revoked_once_their_role_can_create_a_login,
         lease_cases.expiry_closes_connections_and_drops_the_user,
         missing_privileges_of_the_issuer_are_reported,
+        sweep_ends_the_sessions_of_a_user_that_was_dropped_by_hand,
         rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password,
         rotation_cases.login_works_for_one_more_ttl_after_it_is_due,
     ]

@@ -110,6 +110,11 @@ impl Connector {
         matches!(self.version.values, [Some(_), Some(_), Some(_), _, _])
     }
 
+    /// Whether the sessions of a user can still be ended after somebody else has dropped it.
+    pub(super) fn finds_sessions_by_name(&self) -> bool {
+        self.version.engine == Some(Engine::MySql)
+    }
+
     pub(super) fn is_own_user(&self, name: &str) -> bool {
         UserName::parse(name).is_some_and(|name| name.mark == self.mark)
     }

@@ -7,7 +7,7 @@ use conclave_api_core::audit::Record;
 use conclave_control::{Change, ChangeError, Control};
 use conclave_domain::command::Command;
 use conclave_domain::lease::{self, BATCH_MAX};
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step};
+use conclave_domain::lease_types::{Lease, LeaseCommand, LeaseId, LeaseState, Step};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -46,19 +46,28 @@ impl LeaseLog {
         count
     }
 
-    /// Begins to revoke those of the leases that are still active, for a reason that the state does not show.
-    pub(super) async fn revoke(&self, ids: &[LeaseId], reason: &str) {
+    /// Begins to revoke those of the leases that are still active, for a reason that the state does not show. Returns
+    /// their number.
+    pub(super) async fn revoke(
+        &self,
+        ids: &[LeaseId],
+        record: impl Fn(LeaseId, &Lease, Timestamp) -> Record,
+    ) -> usize {
+        let mut count = 0;
         for batch in ids.chunks(STEPS_MAX) {
-            self.commit_plan(|state, now| {
-                let leases = batch.iter().filter_map(|id| Some((*id, state.leases().get(*id)?)));
-                let (ids, records): (Vec<_>, _) = leases
-                    .filter(|(_, lease)| lease.state == LeaseState::Active)
-                    .map(|(id, lease)| (id, records::of_withdrawal(id, lease, reason, now)))
-                    .unzip();
-                (ids.len(), LeaseCommand::Revoke(ids), records)
-            })
-            .await;
+            count += self
+                .commit_plan(|state, now| {
+                    let leases =
+                        batch.iter().filter_map(|id| Some((*id, state.leases().get(*id)?)));
+                    let (ids, records): (Vec<_>, _) = leases
+                        .filter(|(_, lease)| lease.state == LeaseState::Active)
+                        .map(|(id, lease)| (id, record(id, lease, now)))
+                        .unzip();
+                    (ids.len(), LeaseCommand::Revoke(ids), records)
+                })
+                .await;
         }
+        count
     }
 
     async fn commit_plan(&self, plan: impl Fn(&State, Timestamp) -> Plan) -> usize {

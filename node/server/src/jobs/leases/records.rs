@@ -50,6 +50,14 @@ pub(super) fn of_withdrawal(id: LeaseId, lease: &Lease, reason: &str, at: Timest
     about(id, lease, record("withdraw", Outcome::Success, revoking(lease, reason), at))
 }
 
+pub(super) fn of_loss(id: LeaseId, lease: &Lease, at: Timestamp) -> Record {
+    about(
+        id,
+        lease,
+        record("lost", Outcome::Failure, revoking(lease, "the user no longer exists"), at),
+    )
+}
+
 fn about(id: LeaseId, lease: &Lease, record: Record) -> Record {
     let subject = vec![
         ("resource".into(), lease.variable.to_string()),

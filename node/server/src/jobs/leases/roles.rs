@@ -10,6 +10,7 @@ use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
+use super::records;
 
 /// A role that is refused, or could not be checked.
 #[derive(Clone)]
@@ -49,7 +50,8 @@ pub(super) async fn check(
         let checked = connector.check_role(sample.0, &sample.1).await;
         let Err(error) = checked.map(|risk| risks.extend(risk)) else { continue };
         if error.is_lasting_access() && !ids.is_empty() {
-            log.revoke(&ids, &error.to_string()).await;
+            let reason = error.to_string();
+            log.revoke(&ids, |id, lease, at| records::of_withdrawal(id, lease, &reason, at)).await;
         }
         let is_same =
             |earlier: &FailedRole| earlier.sample.1.database_role == sample.1.database_role;

@@ -9,12 +9,13 @@ use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
+use super::records;
 use super::roles::{self, FailedRole};
 
 pub(super) struct Survey {
     /// Listed names that have no lease and will never have one.
     pub(super) unleased: HashSet<String>,
-    /// The number of leases that were removed because their user is missing.
+    /// The number of leases that were ended because their user is missing.
     pub(super) lost: usize,
     pub(super) failed_roles: Vec<FailedRole>,
     pub(super) role_risks: Vec<String>,
@@ -41,7 +42,12 @@ pub(super) async fn survey(
     }
     let (losses, unleased) =
         block_in_place(|| store.read(|view| compare(view.state, active, names)));
-    let lost = log.commit(&losses).await;
+    let lost = if connector.finds_sessions_by_name() {
+        log.revoke(&losses, records::of_loss).await
+    } else {
+        let steps: Vec<_> = losses.into_iter().map(|id| (id, Step::Lose)).collect();
+        log.commit(&steps).await
+    };
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }
@@ -53,12 +59,12 @@ fn compare(
     state: &State,
     active: Vec<LeaseId>,
     names: Vec<String>,
-) -> (Vec<(LeaseId, Step)>, HashSet<String>) {
+) -> (Vec<LeaseId>, HashSet<String>) {
     let mut names: HashSet<_> = names.into_iter().collect();
     let is_lost = |id: &LeaseId| {
         state.leases().get(*id).is_some_and(|lease| !names.contains(&lease.username))
     };
-    let losses = active.iter().copied().filter(is_lost).map(|id| (id, Step::Lose)).collect();
+    let losses = active.iter().copied().filter(is_lost).collect();
     // Other issuers may share the database. Their leases are searched only if the issuer's own leave a name over.
     let own = active.into_iter().filter_map(|id| state.leases().get(id));
     for lease in own.chain(state.leases().all().map(|(_, lease)| lease)) {
