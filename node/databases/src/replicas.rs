@@ -21,9 +21,14 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Replicas(pub(crate) Vec<Result<Arc<dyn Database>, DatabaseError>>);
 
 impl Replicas {
-    /// The number of entries.
-    pub fn count(&self) -> usize {
-        self.0.len()
+    /// The number of entries that lead to a replica, and not to the primary under one of its names.
+    pub async fn count(&self) -> usize {
+        let mut steps = Vec::new();
+        for server in self.0.iter().flatten() {
+            steps.push(server.count_replicas());
+        }
+        let results = join_all(steps).await;
+        results.into_iter().filter(|result| *result == Err(DatabaseError::replica())).count()
     }
 
     /// Succeeds once the user has no session on any replica, and cannot open one. `on_primary` is the result of
@@ -56,6 +61,12 @@ pub(crate) fn split(urls: &str) -> Result<Vec<&str>, DatabaseError> {
         return Err(DatabaseError::settings(format_args!(
             "invalid variable replica-urls: list at most {REPLICAS_MAX} URLs, separated by spaces \
              or line breaks and without commas"
+        )));
+    }
+    if let Some(index) = (0..entries.len()).find(|at| entries[..*at].contains(&entries[*at])) {
+        return Err(DatabaseError::settings(format_args!(
+            "invalid variable replica-urls: entry {} repeats an earlier one; list each server once",
+            index + 1
         )));
     }
     Ok(entries)
@@ -91,8 +102,10 @@ mod tests {
     #[test]
     fn list_is_bounded_and_has_one_server_in_each_entry() {
         assert_eq!(split(" a/shop\r\nb:1/shop ").unwrap(), ["a/shop", "b:1/shop"]);
-        assert_eq!(split(&"a ".repeat(REPLICAS_MAX)).unwrap().len(), REPLICAS_MAX);
-        for urls in ["a,b/shop", "a ".repeat(REPLICAS_MAX + 1).as_str()] {
+        let list =
+            |count| (0..count).map(|one: usize| one.to_string()).collect::<Vec<_>>().join(" ");
+        assert_eq!(split(&list(REPLICAS_MAX)).unwrap().len(), REPLICAS_MAX);
+        for urls in ["a,b/shop", "a b a", &list(REPLICAS_MAX + 1)] {
             assert_eq!(split(urls).unwrap_err().kind(), ErrorKind::Settings);
         }
     }

@@ -16,6 +16,8 @@ def revocation_ends_sessions_on_replicas(cluster, primary, replica):
     until("the advice", lambda: "issuer-risk" in [one["code"] for one in cluster.leader().status()["health"]["advice"]])
     issuer.set("replica-urls", f"{primary.url},{replica.url}")
     until("the error", lambda: (status := issuer.status())["failing"] and "replica-urls" in status["last_error"])
+    issuer.set("replica-urls", f"{primary.url} {primary.url}?sslmode=disable")
+    until("the risk despite two entries", lambda: issuer.sweep() and has_risk() and not issuer.status()["failing"])
     issuer.set("replica-urls", servers)
     until("the end of both", lambda: issuer.sweep() and not has_risk() and not issuer.status()["failing"])
 

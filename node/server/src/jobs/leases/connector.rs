@@ -269,15 +269,18 @@ impl Connector {
         if self.version.values[REPLICA_URLS].is_some() {
             self.end_replica_sessions(NOBODY, UserState::Missing).await?;
         }
-        let listed = self.replicas.get().map_or(0, Replicas::count);
-        let servers = match self.database().await?.count_replicas().await {
-            Ok(replicas) => 1 + replicas,
+        let listed = match self.replicas.get() {
+            Some(replicas) => replicas.count().await,
+            None => 0,
+        };
+        let found = match self.database().await?.count_replicas().await {
+            Ok(found) => found,
             Err(error) => return Ok(Some(format!("cannot look for unlisted replicas: {error}"))),
         };
-        Ok((servers > listed.max(1)).then(|| {
+        Ok((found > listed).then(|| {
             format!(
-                "the database has {servers} servers and replica-urls lists {listed}, so a revoked \
-                 user may keep its sessions on a replica; list the primary and all replicas"
+                "replica-urls lists {listed} of {found} replicas, so a revoked user may keep its \
+                 sessions on another; list the primary and all replicas"
             )
         }))
     }
