@@ -56,6 +56,7 @@ pub(super) struct Connector {
 #[derive(PartialEq, Eq)]
 struct SettingsVersion {
     engine: Option<Engine>,
+    allows_stored_code: Option<bool>,
     values: [Option<(Version, Fingerprint)>; VARIABLES.len()],
 }
 
@@ -66,7 +67,9 @@ impl SettingsVersion {
                 state.secret(&issuer_variable(key, name)?)?.versions.last_key_value()?;
             record.has_value().then_some((*version, record.fingerprint))
         });
-        Self { engine: DatabaseIssuer::of(state, key).map(|issuer| issuer.engine), values }
+        let issuer = DatabaseIssuer::of(state, key);
+        let allows_stored_code = issuer.as_ref().and_then(|issuer| issuer.allows_stored_code);
+        Self { engine: issuer.map(|issuer| issuer.engine), allows_stored_code, values }
     }
 }
 
@@ -139,7 +142,7 @@ impl Connector {
         let database = self.database().await?;
         let creation = async {
             database.create_user(&user).await?;
-            if self.allows_stored_code() == Some(false) {
+            if self.version.allows_stored_code == Some(false) {
                 self.judge_stored_code(user.role, &self.report_of_new(&user).await?)?;
             }
             Ok::<_, DatabaseError>(())
@@ -163,13 +166,6 @@ impl Connector {
         report.settings.map(|()| risk)
     }
 
-    fn allows_stored_code(&self) -> Option<bool> {
-        self.node
-            .core
-            .state
-            .read(|view| DatabaseIssuer::of(view.state, &self.key)?.allows_stored_code)
-    }
-
     fn judge_stored_code(
         &self,
         role: &str,
@@ -180,7 +176,7 @@ impl Connector {
             "dynamic/role {role:?} has {privilege}, so a leased user may be able to leave code that runs \
              after its lease; remove that privilege, or set {STORED_CODE_ANNOTATION} to true"
         );
-        match self.allows_stored_code() {
+        match self.version.allows_stored_code {
             Some(true) => Ok(None),
             Some(false) => Err(DatabaseError::new(ErrorKind::Refused, risk)),
             None => Ok(Some(risk)),
