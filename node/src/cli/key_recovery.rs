@@ -151,7 +151,8 @@ fn next_steps(status: &KeysStatus) -> Text {
          request`, import the signed certificate, and have the old one revoked."
     } else {
         "Export the new root with `conclave cluster cert export-ca`, and install it in place of the old \
-         root on all clients and load balancers."
+         root on all clients and load balancers. First replace any certificate from `conclave cluster cert \
+         issue-balancer`."
     };
     Text::line("Next steps:")
         .then("1. Rotate the API keys, secret values and CAs that `conclave keys exposed` lists.")

@@ -501,7 +501,7 @@ impl ClusterIssuer<'_> {
         let name = format!("{FOLLOWER_PREFIX}{group}");
         let Some((_, record)) = self.state.newest_certificate(&name) else {
             return refused(format!(
-                "there is no follower group {group:?}; `conclave cluster cert list` shows each group as follower/GROUP"
+                "there is no follower group {group:?}; `conclave cluster cert list` shows each group as follower/GROUP. After a restore, add the followers first"
             ));
         };
         let mut names = self.requirements(&name, &record.certificate, &[])?.configured;
