@@ -32,6 +32,10 @@ pub(crate) fn find_list(
         let cas = view.state.service_cas();
         let number = number.or_else(|| cas.active_generation(ca).map(|(number, _)| number));
         let id = number.map(|number| GenerationId { ca: ca.clone(), number });
+        let is_unknown = id.as_ref().is_some_and(|id| cas.generation(id).is_none());
+        if is_unknown && cas.active_generation(ca).is_some() {
+            return Err(ApiError::NOT_FOUND);
+        }
         Ok(id.and_then(|id| cas.revocation_list(&id).map(|list| list.der.clone())))
     })?;
     found.ok_or_else(|| nothing(call, ca))

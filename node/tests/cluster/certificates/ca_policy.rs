@@ -327,6 +327,8 @@ async fn retired_root_is_kept_only_for_its_crl_and_is_not_needed_to_revoke() {
     rotate.send().await.assert_status(StatusCode::NO_CONTENT);
     wait_for_only(&ca.admin, 2).await;
     crl(1).wait_for_status(StatusCode::NOT_FOUND).await;
+    let unknown = ca.client.get(&format!("/ca/{ACCOUNT}/team/crl/99"));
+    unknown.send().await.assert_status(StatusCode::NOT_FOUND);
     revoke(&ca.admin, &first).await;
     let all = intermediates(&ca.admin).await;
     assert!(all.contains(&[first.clone(), "Revoked".to_owned()]));
