@@ -240,6 +240,7 @@ async fn request_for_versions_of_a_path_in_the_trash_does_not_report_success() {
     for action in ["delete", "undelete", "destroy"] {
         kv.refuses("admin", &format!("PUT secret/{action}/a"), FIRST, 400).await;
     }
+    kv.refuses("admin", "DELETE secret/data/a", "", 400).await;
     kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
     assert_eq!(values_in_trash(&kv), 0);
     change(&kv, "destroy", &[1]).await;
@@ -359,6 +360,64 @@ async fn deleted_value_stays_unreadable_even_if_its_key_was_reused() {
 }
 
 #[tokio::test]
+async fn versions_regain_the_values_of_whichever_variable_of_a_reused_name_is_restored() {
+    for restores_first in [true, false] {
+        let kv = start().await;
+        let mut undos = Vec::new();
+        for values in [["a1", "a2"], ["b1", "b2"]] {
+            for value in values {
+                kv.put("a", json!({"k": value, "kept": "v"})).await;
+            }
+            undos.push(move_to_trash(&kv, "secret", "a/k").await);
+        }
+        let (own, other, value) = if restores_first { (1, 4, "a1") } else { (4, 1, "b1") };
+        if restores_first {
+            kv.load_policy("demo", "- !variable {id: secret/a/k, owner: !policy secret}").await;
+        }
+        kv.conjur(&undos[usize::from(!restores_first)], "").await.is(200);
+        assert_eq!(kv.get(&format!("a?version={own}")).await, json!({"k": value, "kept": "v"}));
+        assert_eq!(kv.get("a?version=3").await, json!({"kept": "v"}));
+
+        change(&kv, "destroy", &[other]).await;
+        assert_eq!(values_in_trash(&kv), 1);
+        kv.variable("secret/a/k?version=1").await.is(200);
+        change(&kv, "destroy", &[own]).await;
+        assert!(!is_stored(&kv, "secret/a/k", 1) && is_stored(&kv, "secret/a/k", 2));
+    }
+}
+
+#[tokio::test]
+async fn upgrade_keeps_the_versions_of_a_key_that_was_removed_before_its_deletion() {
+    let kv = Kv::at_level(feature_level::AUDIT_SEGMENTS).await;
+    for data in [json!({"k": "canary", "kept": 1}), json!({"kept": 1})] {
+        kv.put("a", data).await;
+        kv.clock.advance(Duration::from_secs(1));
+    }
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    kv.conjur(&undo, "").await.is(200);
+    assert_eq!(kv.get("a?version=1").await, json!({"k": "canary", "kept": 1}));
+    assert_eq!(kv.get("a?version=2").await, json!({"kept": 1}));
+    change(&kv, "destroy", &[1]).await;
+    assert!(!is_stored(&kv, "secret/a/k", 1));
+}
+
+#[tokio::test]
+async fn trashed_value_of_a_reused_key_needs_the_privilege_on_the_folder() {
+    let kv = Kv::at_level(feature_level::AUDIT_SEGMENTS).await;
+    kv.put("mixed", json!({"allowed": 1, "hidden": 1})).await;
+    kv.clock.advance(Duration::from_secs(1));
+    move_to_trash(&kv, "secret", "mixed/hidden").await;
+    kv.clock.advance(Duration::from_secs(1));
+    kv.put("mixed", json!({"allowed": 1, "hidden": 2})).await;
+    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    kv.refuses("partial", "PUT secret/destroy/mixed", FIRST, 403).await;
+    assert_eq!(values_in_trash(&kv), 1);
+}
+
+#[tokio::test]
 async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with_its_name() {
     let kv = start().await;
     let permits = permit("user stranger", "read, update", "secret")
@@ -384,7 +443,7 @@ async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with
         .await;
     let declared = kv.state.applied_index();
     let reply = kv.call("stranger", "DELETE secret/metadata/a", "").await;
-    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    assert!(reply.is(200).json()["warnings"].to_string().contains("trash"));
     assert_eq!(values_in_trash(&kv), 1);
 
     // The first mount returns, and is older than the deletion from the second one.
@@ -397,7 +456,7 @@ async fn permanent_deletion_reaches_the_trash_but_not_that_of_another_mount_with
     kv.conjur(&undo, "").await.is(200);
     for path in ["b", "c"] {
         let reply = kv.call("stranger", &format!("DELETE secret/metadata/{path}"), "").await;
-        assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+        assert!(reply.is(200).json()["warnings"].to_string().contains("trash"));
     }
     assert_eq!(values_in_trash(&kv), 2);
 }

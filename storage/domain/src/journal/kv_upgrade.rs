@@ -31,21 +31,14 @@ pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effe
     };
     let has_values = |summary: &Summary| summary.trashed_secrets > 0;
     let entries = archive.changes_after(retention.trash_after, &has_values, &BTreeSet::new())?;
-    let mut paths = BTreeMap::<KvPath, (KvHistory, Vec<KvTrashedValue>)>::new();
-    // A history can refer to only one variable of each name, which is the newest.
-    let mut seen = BTreeSet::new();
+    let mut paths = BTreeMap::<KvPath, KvTrash>::new();
     for (entry, ..) in entries.into_iter().rev() {
         let Some(summary) = archive.summary(entry)? else { continue };
         for (id, records) in variables(archive.trash(entry)?) {
-            let Some((path, key)) = KvPath::of(&id) else { continue };
+            let Some((path, _)) = KvPath::of(&id) else { continue };
             let Some(stored) = state.kv_history(&path) else { continue };
-            let is_newest = seen.insert(id.clone()) && state.secret(&id).is_none();
             let Some(contents) = contents(stored, &records, summary.at) else { continue };
-            let (history, values) =
-                paths.entry(path).or_insert_with(|| (stored.clone(), Vec::new()));
-            if is_newest {
-                restore_references(history, key, &contents);
-            }
+            let KvTrash(values) = paths.entry(path).or_default();
             for (&version, _) in records.iter().filter(|(_, record)| record.is_stored()) {
                 let holders: BTreeSet<u32> = (stored.versions.iter().zip(&contents))
                     .filter_map(|(one, value)| (*value == Some(version)).then_some(one.number))
@@ -56,11 +49,8 @@ pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effe
             }
         }
     }
-    let linked = paths.into_iter().filter(|(_, (_, values))| !values.is_empty());
-    let rows = linked.flat_map(|(path, (history, values))| {
-        [Row::KvHistory(path.clone(), history), Row::KvTrash(path, KvTrash(values))]
-    });
-    Ok(rows.map(Effect::put).collect())
+    let linked = paths.into_iter().filter(|(_, trash)| !trash.0.is_empty());
+    Ok(linked.map(|(path, trash)| Effect::put(Row::KvTrash(path, trash))).collect())
 }
 
 fn variables(trash: Vec<Row>) -> BTreeMap<ResourceId, Records> {
@@ -100,17 +90,4 @@ fn contents(
         }
     }
     Some(contents)
-}
-
-/// Lets the life cycle of the versions apply to the values after an undo, too.
-fn restore_references(history: &mut KvHistory, key: &str, contents: &[Option<Version>]) {
-    if history.versions.iter().any(|one| one.replaced.contains_key(key)) {
-        return;
-    }
-    let steps = contents.iter().zip(contents.iter().skip(1));
-    for (one, (previous, own)) in history.versions.iter_mut().skip(1).zip(steps) {
-        if previous != own {
-            one.replaced.insert(key.to_owned(), *previous);
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! A log entry adds one version to each path whose keys it changes, whatever its command.
 #![expect(clippy::wildcard_enum_match_arm, reason = "most events and rows do not concern paths")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::lifecycle::{self, Step};
 use super::paths::{is_versioned, mount, own_settings, variables};
@@ -11,10 +11,12 @@ use crate::event::Event;
 use crate::feature_level::{FOLDERS, VAULT_MIGRATION};
 use crate::id::{ResourceId, ResourceKind};
 use crate::journal_types::JournalEvent;
-use crate::kv_types::{KvEvent, KvHistory, KvLifecycle, KvPath, KvSettings, KvVersion};
-use crate::records::{SECRET_VERSIONS_KEPT, Version};
+use crate::kv_types::{
+    KvEvent, KvHistory, KvLifecycle, KvPath, KvSettings, KvTrashedValue, KvVersion,
+};
+use crate::records::{SECRET_VERSIONS_KEPT, SecretVersion, Version};
 use crate::state::State;
-use crate::time::Timestamp;
+use crate::time::{LogIndex, Timestamp};
 
 /// Stands for a version of a variable whose name has since been reused. No variable has it.
 const LOST: Version = Version(0);
@@ -27,8 +29,8 @@ struct Change<'a> {
     replaced: BTreeMap<String, Option<Version>>,
     /// The keys whose variables were deleted with their values, each with its newest version.
     deleted: BTreeMap<&'a str, Version>,
-    /// The keys whose variables were restored from the trash.
-    restored: BTreeSet<&'a str>,
+    /// The keys whose variables were restored, each with the entry in whose trash it was.
+    restored: BTreeMap<&'a str, LogIndex>,
     custom_metadata: Option<&'a BTreeMap<String, String>>,
     step: Step<'a>,
 }
@@ -92,6 +94,7 @@ fn changes<'a>(
     effects: &'a [Effect],
 ) -> BTreeMap<KvPath, Change<'a>> {
     let mut changes: BTreeMap<KvPath, Change<'a>> = BTreeMap::new();
+    let mut undone = LogIndex::default();
     for event in events {
         let mut replace = |variable: &ResourceId, previous: Option<Version>| {
             if let Some((path, key)) = KvPath::of(variable) {
@@ -103,10 +106,11 @@ fn changes<'a>(
             | Event::SecretRotated { resource, version, .. } => {
                 replace(resource, value_before(state, resource, *version));
             }
+            Event::Journal(JournalEvent::Undone(_, entry)) => undone = *entry,
             Event::Journal(JournalEvent::Restored(variable, _)) => {
                 replace(variable, None);
                 if let Some((path, key)) = KvPath::of(variable) {
-                    changes.entry(path).or_default().restored.insert(key);
+                    changes.entry(path).or_default().restored.insert(key, undone);
                 }
             }
             Event::Kv(KvEvent::Written(path, number)) => {
@@ -227,12 +231,17 @@ impl<'a> Change<'a> {
     /// of that name reuses the version numbers, and must not be taken for it.
     fn forget_predecessors(&self, state: &State, path: &KvPath, history: &mut KvHistory) {
         for (key, _) in self.replaced.iter().filter(|(_, previous)| previous.is_none()) {
+            let restored = self.restored_values(state, path, key);
+            if !restored.is_empty() {
+                refer_to(state, history, key, &restored);
+                continue;
+            }
             let references =
                 history.versions.iter_mut().filter_map(|one| one.replaced.get_mut(key));
             let references: Vec<&mut Version> = references.filter_map(Option::as_mut).collect();
             let secret = path.variable(key).ok().and_then(|id| state.secret(&id));
             let Some(versions) = secret.map(|secret| &secret.versions) else { continue };
-            let is_same_variable = if self.restored.contains(key.as_str()) {
+            let is_same_variable = if self.restored.contains_key(key.as_str()) {
                 let newest = versions.last_key_value().map(|(version, _)| *version);
                 references.last().map(|last| **last) == newest
                     && references.iter().all(|one| **one != LOST)
@@ -243,6 +252,21 @@ impl<'a> Change<'a> {
                 *reference = LOST;
             }
         }
+    }
+
+    /// The values of a key that return from the trash, if the path has recorded which of its versions contain them.
+    fn restored_values<'s>(
+        &self,
+        state: &'s State,
+        path: &KvPath,
+        key: &str,
+    ) -> Vec<&'s KvTrashedValue> {
+        let values = state.kv_trash(path).into_iter().flat_map(|trash| &trash.0);
+        let is_restored = |value: &&KvTrashedValue| {
+            self.restored.get(key) == Some(&value.entry)
+                && KvPath::of(&value.variable).is_some_and(|(_, own)| own == key)
+        };
+        values.filter(is_restored).collect()
     }
 
     /// When a value of the path was last set before this entry; `None` if it had no values.
@@ -256,5 +280,32 @@ impl<'a> Change<'a> {
             record.has_value().then_some(record.created_at)
         });
         times.max().or((!self.deleted.is_empty()).then_some(at))
+    }
+}
+
+/// Makes the versions that contain a restored value refer to it, and no others. Their references cannot tell which these
+/// are if the name has been reused, or if the variable was deleted at a level that erased them.
+fn refer_to(state: &State, history: &mut KvHistory, key: &str, restored: &[&KvTrashedValue]) {
+    let secret = restored.first().and_then(|value| state.secret(&value.variable));
+    let is_removal = |version: &Version| {
+        secret
+            .and_then(|secret| secret.versions.get(version))
+            .is_some_and(SecretVersion::is_removed)
+    };
+    // What the version at `position` contained, according to the old references and to the new ones.
+    let (mut old, mut new) = (None, None);
+    for position in (1..history.versions.len()).rev() {
+        let previous = history.versions[position - 1].number;
+        let replaced = &mut history.versions[position].replaced;
+        old = replaced.get(key).copied().unwrap_or(old);
+        let value = restored.iter().find(|value| value.holders.contains(&previous));
+        let other = old.filter(|version| !is_removal(version)).and(Some(LOST));
+        let contained = value.map(|value| value.version).or(other);
+        if contained == new {
+            replaced.remove(key);
+        } else {
+            replaced.insert(key.to_owned(), contained);
+        }
+        new = contained;
     }
 }

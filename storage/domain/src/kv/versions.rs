@@ -60,6 +60,12 @@ pub fn deleted_keys_at<'a>(
     first.into_keys().collect()
 }
 
+/// Whether a version contains a value in the trash, even if another variable has taken its name since.
+pub(super) fn has_trashed_value(state: &State, path: &KvPath, number: u32) -> bool {
+    let mut values = state.kv_trash(path).into_iter().flat_map(|trash| &trash.0);
+    values.any(|value| value.holders.contains(&number))
+}
+
 fn versions_after(history: &KvHistory, number: u32) -> &[KvVersion] {
     &history.versions[history.versions.partition_point(|version| version.number <= number)..]
 }

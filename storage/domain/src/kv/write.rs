@@ -10,7 +10,7 @@ use super::place::{
     KEY_BYTES_MAX, Place, is_valid_key, may_change, may_configure, may_write_metadata, set_value,
     shown,
 };
-use super::versions::{deleted_keys_at, history, keys_at};
+use super::versions::{deleted_keys_at, has_trashed_value, history, keys_at};
 use crate::event::Event;
 use crate::feature_level::VAULT_MIGRATION;
 use crate::id::ResourceId;
@@ -289,7 +289,8 @@ impl Writer<'_> {
             self.require(contained.all(|(_, id, _)| self.may_change_key(id)))?;
             self.require(
                 self.place.allows_changing_deleted(self.actor, self.privilege)
-                    || deleted_keys_at(state, path, &history, *number).is_empty(),
+                    || deleted_keys_at(state, path, &history, *number).is_empty()
+                        && !has_trashed_value(state, path, *number),
             )?;
         }
         self.place.require_unmanaged()?;

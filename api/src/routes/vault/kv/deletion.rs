@@ -27,6 +27,7 @@ pub(super) async fn delete_current(
 ) -> Result<ApiResponse, ApiError> {
     record(call, path, VersionAction::Delete, None).await?;
     propose(call, request_id(call)?, KvCommand::Delete(path.clone())).await??;
+    refuse_deleted_path(call, path).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

@@ -127,6 +127,9 @@ pub(super) async fn purge(
         add_event(call, "destroy", ("destroyed all versions of", "destroy all versions of"), &id);
     }
     propose(call, request_id(call)?, KvCommand::Purge(path.clone())).await??;
-    destroy_deleted_keys(call, path).await?;
+    if !destroy_deleted_keys(call, path).await? {
+        // Vault's clients read warnings only from a body.
+        return Ok(response(call, &()));
+    }
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

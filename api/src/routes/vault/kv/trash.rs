@@ -22,10 +22,11 @@ use super::change::add_event;
 use crate::routes::journal::{require_journal, unreadable};
 use crate::routes::vault::body::refused;
 
+/// Returns whether none of them is left.
 pub(super) async fn destroy_deleted_keys(
     call: &mut RequestContext,
     path: &KvPath,
-) -> Result<(), ApiError> {
+) -> Result<bool, ApiError> {
     let mut is_complete = true;
     for (id, entries) in keys_in_trash(call, path).await? {
         let request = call.command_id(&sha256(id.to_text().as_bytes()))?;
@@ -49,7 +50,7 @@ pub(super) async fn destroy_deleted_keys(
              a role that can undo that change can destroy them with `conclave variable destroy --deleted`",
         );
     }
-    Ok(())
+    Ok(is_complete)
 }
 
 /// The versions of a path go to the trash with its last variable. A request for them has then changed nothing, and must
