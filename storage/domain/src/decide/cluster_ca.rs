@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::context::{Decision, DecisionContext, single_event};
 use crate::cluster_ca::key::CertificateKey;
 use crate::cluster_ca::{
     BALANCER_PREFIX, CLUSTER_CA, CSR_PREFIX, Certificate, CertificateOrigin, EDGE_PREFIX, ROOT_CA,
+    RenewalStatus,
 };
+use crate::event::Event;
 use crate::outcome::Rejection;
 use crate::outcome::reason::{self, Reason};
 use crate::state::State;
@@ -13,11 +16,38 @@ use crate::state::State;
 /// Most certificates in one install command.
 const INSTALL_CERTIFICATES_MAX: usize = 64;
 
+impl DecisionContext<'_> {
+    pub(super) fn install_certificates(&self, new: &[(CertificateKey, Certificate)]) -> Decision {
+        self.require_node("install certificates")?;
+        validate_install(self.state, new)?;
+        single_event(Event::CertificatesInstalled { certificates: new.to_vec() })
+    }
+
+    pub(super) fn mark_certificate(
+        &self,
+        key: &CertificateKey,
+        condition: &RenewalStatus,
+    ) -> Decision {
+        self.require_node("mark a certificate")?;
+        let newest = self.state.newest_certificate(&key.name).map(|(newest, _)| newest);
+        if newest != Some(key) {
+            return Err(Rejection::Invalid(reason::certificate_inactive(key)));
+        }
+        single_event(Event::CertificateMarked { key: key.clone(), status: condition.clone() })
+    }
+
+    pub(super) fn retire_certificate(&self, key: &CertificateKey) -> Decision {
+        self.require_node("retire a certificate")?;
+        validate_retire(self.state, key)?;
+        single_event(Event::CertificateRetired { key: key.clone() })
+    }
+}
+
 /// Checks that these certificates may be installed together, in this order.
 ///
 /// # Errors
 /// [`Rejection::Exists`] if another node was faster, [`Rejection::Invalid`] if they are malformed.
-pub(crate) fn validate_install(
+fn validate_install(
     state: &State,
     certificates: &[(CertificateKey, Certificate)],
 ) -> Result<(), Rejection> {
@@ -56,7 +86,7 @@ pub(crate) fn validate_install(
 ///
 /// # Errors
 /// [`Rejection::Invalid`] with the reason.
-pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(), Rejection> {
+fn validate_retire(state: &State, key: &CertificateKey) -> Result<(), Rejection> {
     let invalid = |reason: Reason| Err(Rejection::Invalid(reason));
     if state.certificate_by_key(key).is_none() {
         return invalid(reason::unknown_certificate(key));
