@@ -45,9 +45,13 @@ pub async fn open_replicas(
     engine: Engine,
     settings: &Settings<'_>,
 ) -> Result<Replicas, DatabaseError> {
-    let mut servers = Vec::new();
-    for url in replicas::split(settings.url)? {
-        servers.push(open(engine, &Settings { url, ..*settings }).await);
+    let (urls, mut servers) = (replicas::split(settings.url)?, Vec::new());
+    for (position, &url) in urls.iter().enumerate() {
+        servers.push(if urls[..position].contains(&url) {
+            Err(DatabaseError::settings("it repeats an earlier entry; list each server once"))
+        } else {
+            open(engine, &Settings { url, ..*settings }).await
+        });
     }
     Ok(Replicas(servers))
 }

@@ -63,12 +63,6 @@ pub(crate) fn split(urls: &str) -> Result<Vec<&str>, DatabaseError> {
              or line breaks and without commas"
         )));
     }
-    if let Some(index) = (0..entries.len()).find(|at| entries[..*at].contains(&entries[*at])) {
-        return Err(DatabaseError::settings(format_args!(
-            "invalid variable replica-urls: entry {} repeats an earlier one; list each server once",
-            index + 1
-        )));
-    }
     Ok(entries)
 }
 
@@ -105,7 +99,7 @@ mod tests {
         let list =
             |count| (0..count).map(|one: usize| one.to_string()).collect::<Vec<_>>().join(" ");
         assert_eq!(split(&list(REPLICAS_MAX)).unwrap().len(), REPLICAS_MAX);
-        for urls in ["a,b/shop", "a b a", &list(REPLICAS_MAX + 1)] {
+        for urls in ["a,b/shop", &list(REPLICAS_MAX + 1)] {
             assert_eq!(split(urls).unwrap_err().kind(), ErrorKind::Settings);
         }
     }

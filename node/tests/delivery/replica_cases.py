@@ -58,10 +58,12 @@ def revocation_ends_sessions_on_replicas(cluster, primary, replica):
 
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        issuer.set("replica-urls", f"127.0.0.1:{closed.getsockname()[1]}/shop {servers}")
+        issuer.set("replica-urls", f"127.0.0.1:{closed.getsockname()[1]}/shop {servers} {replica.url}")
         lease, login, session = take()
         stays_pending(lease, login, 1)
         until("the end of the session", lambda: not session.is_open())
+        issuer.set("replica-urls", f"{servers} {replica.url}")
+        stays_pending(lease, login, 3)
         assert primary.accepts(*issuer.take()[1])
         issuer.set("replica-urls", servers)
         until("the revocation", lambda: login[0] not in issuer.leases() and not issuer.status()["failing"])
