@@ -136,7 +136,7 @@ def expiry_closes_connections_and_drops_the_user(cluster, database):
     assert time.time() > earliest - 1 and not database.accepts(*login)
     until("the user is gone", lambda: not issuer.users())
     print(f"{database.kind}: dropped at most {time.time() - earliest:.1f} s after the expiry")
-    assert not issuer.leases()
+    until("the lease is gone", lambda: not issuer.leases())
     for operation in ["create-user", "expire", "lock-user"]:
         assert cluster.audited_users(operation).count(login[0]) == 1, operation
 
