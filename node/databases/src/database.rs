@@ -59,6 +59,8 @@ pub struct Passwords {
     pub abandoned: Vec<Zeroizing<String>>,
     /// The key of a lock that all attempts share. Any user can take any lock, so it must be unpredictable.
     pub lock: i64,
+    /// The locks of earlier rotations whose statements may still be on their way.
+    pub earlier_locks: Vec<i64>,
 }
 
 /// Confirms that the stored password is still the one of the [`Settings`].

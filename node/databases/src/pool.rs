@@ -189,7 +189,7 @@ impl<D: Driver> Database for Pool<D> {
         passwords: &'a Passwords,
         is_current: IsCurrent<'a>,
     ) -> BoxFuture<'a, Result<&'a str, DatabaseError>> {
-        let Passwords { next, kept, abandoned, lock } = passwords;
+        let Passwords { next, kept, abandoned, lock, earlier_locks } = passwords;
         // The likeliest come first, because failed logins can lock the account.
         let mut known = vec![self.password.as_str()];
         known.extend(next.iter().chain(kept).chain(abandoned).map(|password| password.as_str()));
@@ -197,9 +197,13 @@ impl<D: Driver> Database for Pool<D> {
             let mut rejection = DatabaseError::refused("there is no new password");
             for password in next {
                 let (mut connection, current) = self.connect_with_any(&known).await?;
-                // Even an attempt that has set its password may still restore the old one.
-                within(STEP_TIMEOUT, D::lock_password(&mut connection, *lock)).await?;
+                for key in earlier_locks.iter().chain([lock]) {
+                    within(STEP_TIMEOUT, D::lock_password(&mut connection, *key)).await?;
+                }
                 if next.iter().chain(kept).any(|one| one.as_str() == current) {
+                    // The attempt that set it may have restored the old one before it released the lock.
+                    drop(connection);
+                    within(STEP_TIMEOUT, self.driver.connect(current)).await?;
                     return Ok(current);
                 }
                 if !is_current().await {
@@ -239,6 +243,8 @@ mod tests {
         password: Mutex<String>,
         logins: AtomicUsize,
         offered: Mutex<Vec<String>>,
+        /// The password that another attempt restores right after the first login.
+        restored: Mutex<Option<String>>,
     }
 
     impl Driver for Fake {
@@ -247,7 +253,12 @@ mod tests {
         fn connect(&self, password: &str) -> impl Request<()> {
             self.logins.fetch_add(1, Relaxed);
             let rejected = DatabaseError::new(ErrorKind::Credentials, "rejected");
-            ready((*self.password.lock().unwrap() == password).then_some(()).ok_or(rejected))
+            let mut stored = self.password.lock().unwrap();
+            let is_accepted = *stored == password;
+            if let Some(old) = self.restored.lock().unwrap().take_if(|_| is_accepted) {
+                *stored = old;
+            }
+            ready(is_accepted.then_some(()).ok_or(rejected))
         }
 
         fn ping((): &mut ()) -> impl Request<()> {
@@ -332,6 +343,7 @@ mod tests {
             kept: vec![own("kept")],
             abandoned: vec![own("abandoned")],
             lock: 0,
+            earlier_locks: Vec::new(),
         }
     }
 
@@ -351,6 +363,14 @@ mod tests {
             assert_eq!(changed.map_err(|error| error.kind()), after);
             assert_eq!(*pool.driver.password.lock().unwrap(), after.unwrap_or(before));
         }
+    }
+
+    #[tokio::test]
+    async fn password_that_another_attempt_has_withdrawn_is_not_returned() {
+        let (pool, passwords) = (pool_of_login_with("first"), passwords(["first", "second"]));
+        *pool.driver.restored.lock().unwrap() = Some("current".to_owned());
+        let changed = pool.change_password(&passwords, &|| Box::pin(ready(true))).await;
+        assert_eq!(changed.unwrap_err().kind(), ErrorKind::Credentials);
     }
 
     #[tokio::test]

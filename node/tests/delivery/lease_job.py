@@ -231,6 +231,7 @@ def failovers(cluster, database):
         case(deposed_leader_spares_users_that_it_does_not_know, cluster, database),
         case(lease_cases.leader_is_killed_at_each_step, cluster, database),
         case(rotation_cases.next_leader_finishes_a_password_change, cluster, database, False),
+        case(rotation_cases.statement_of_a_former_leader_does_not_overwrite_a_later_version, cluster, database),
     ]
 
 

@@ -159,6 +159,8 @@ def main():
             with turn:
                 lease_cases.leader_is_killed_at_each_step(cluster, database)
                 rotation_cases.next_leader_finishes_a_password_change(cluster, database, database.kind == "mysql")
+                if database.kind == "mariadb":
+                    rotation_cases.statement_of_a_former_leader_does_not_overwrite_a_later_version(cluster, database)
 
         for position, database in enumerate(servers):
             own = cases_of(stable, database, postgresql)

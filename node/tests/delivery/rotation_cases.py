@@ -15,6 +15,7 @@ from toolbox import program
 
 PAGE = (Path(__file__).resolve().parent / "../../docs/rotation.md").read_text()
 FIRST, SPARE = "1st Päss\"word", "2nd Password!"
+PASSWORD_CHANGE = rb"WITH PASSWORD|SET PASSWORD"
 
 
 def examples(language):
@@ -44,6 +45,12 @@ class Rotation:
 
     def start(self):
         self.set("password", FIRST)
+
+    def reset(self, database):
+        """Sets the password to `SPARE` by hand, in the database and in the variable."""
+        user = f'"{self.name}" PASSWORD' if database.engine == "postgresql" else f"`{self.name}` IDENTIFIED BY"
+        database.sql(f"ALTER USER {user} '{SPARE}'")
+        self.set("password", SPARE)
 
     def stop(self):
         self.cluster.load(f"- !delete {{record: !variable {self.path}/password}}")
@@ -111,15 +118,33 @@ def next_leader_finishes_a_password_change(cluster, database, alternates):
 
 
 def delayed_attempt_does_not_overwrite_a_newer_password(cluster, database):
-    rotation, proxy = Rotation(cluster, database, "delayed"), Proxy(database)
+    # The first statement after the login, and the one that is sent under the lock.
+    for name, statement in [("delayed", rb"statement_timeout|@@version"), ("late", PASSWORD_CHANGE)]:
+        rotation, proxy = Rotation(cluster, database, name), Proxy(database)
+        rotation.set("url", proxy.url)
+        with proxy.holding(statement) as arrived:
+            rotation.start()
+            assert arrived.wait(PATIENCE_S)
+            rotation.reset(database)
+        assert database.accepts(*rotation.next_login(SPARE))
+        rotation.stop()
+
+
+def statement_of_a_former_leader_does_not_overwrite_a_later_version(cluster, database):
+    rotation, proxy = Rotation(cluster, database, "later"), Proxy(database)
     rotation.set("url", proxy.url)
-    # The first statement after the login.
-    with proxy.holding(rb"statement_timeout|@@version") as arrived:
+    with proxy.holding(PASSWORD_CHANGE) as arrived:
         rotation.start()
         assert arrived.wait(PATIENCE_S)
-        user = f'"{rotation.name}" PASSWORD' if database.engine == "postgresql" else f"`{rotation.name}` IDENTIFIED BY"
-        database.sql(f"ALTER USER {user} '{SPARE}'")
-        rotation.set("password", SPARE)
+        leader = cluster.leader()
+        leader.end(signal.SIGKILL)
+        try:
+            rotation.reset(database)
+            rotation.set("url", database.url)
+            rotation.fails_with("holds the lock")
+        finally:
+            leader.start()
+        assert rotation.login()[1] == SPARE
     assert database.accepts(*rotation.next_login(SPARE))
     rotation.stop()
 

@@ -6,6 +6,7 @@
 //!
 //! That password comes first at every level, so applications get symbols only if the server requires them.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_databases::Passwords;
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level::PARTNERS;
@@ -25,17 +26,36 @@ pub(super) struct Derivation<'a> {
     pub(super) engine: Engine,
     pub(super) length: usize,
     pub(super) variable: &'a ResourceId,
+    pub(super) seed: Seed,
+}
+
+/// The version of a variable that a rotation replaces.
+#[derive(Clone, Copy)]
+pub(super) struct Seed {
     pub(super) version: Version,
     pub(super) created_at: Timestamp,
     pub(super) fingerprint: Fingerprint,
 }
 
+impl Seed {
+    /// The fingerprint is keyed, and unlike the passwords it outlasts a rotation of the root key.
+    fn lock(&self) -> i64 {
+        i64::from_be_bytes(sha256(&self.bytes(&[])).first_chunk().copied().unwrap_or_default())
+    }
+
+    fn bytes(&self, suffix: &[u8]) -> Vec<u8> {
+        [self.created_at.0.to_be_bytes().as_slice(), &self.fingerprint.0, suffix].concat()
+    }
+}
+
 impl Derivation<'_> {
+    /// `earlier` has the versions that were replaced last, newest first, and `active` is the password that clients read.
     pub(super) fn passwords(
         &self,
         level: u32,
-        cipher: &Cipher,
-        retired: impl Iterator<Item = Cipher>,
+        (cipher, retired): (&Cipher, &[Cipher]),
+        earlier: &[Seed],
+        active: &str,
     ) -> Passwords {
         let mut next = vec![self.alphanumeric(cipher)];
         // A backup from a lower level may be restored after a password with symbols was set.
@@ -43,16 +63,27 @@ impl Derivation<'_> {
         if level >= PARTNERS {
             next.append(&mut kept);
         }
-        let mut abandoned = Vec::new();
-        for cipher in retired {
-            abandoned.push(self.alphanumeric(&cipher));
-            abandoned.extend(self.with_symbols(&cipher));
+        let mut abandoned: Vec<_> = retired.iter().flat_map(|cipher| self.all(cipher)).collect();
+        let mut earlier_locks = Vec::new();
+        // A value that was set by hand can overtake a rotation, whose statement then arrives after it.
+        for &seed in earlier {
+            let overtaken = Derivation { seed, ..*self };
+            let ciphers = std::iter::once(cipher).chain(retired);
+            let passwords: Vec<_> = ciphers.flat_map(|cipher| overtaken.all(cipher)).collect();
+            let is_active = |one: &Zeroizing<String>| {
+                verify_slices_are_equal(one.as_bytes(), active.as_bytes()).is_ok()
+            };
+            if passwords.iter().any(is_active) {
+                break;
+            }
+            abandoned.extend(passwords);
+            earlier_locks.push(seed.lock());
         }
-        // The fingerprint is keyed, and unlike the passwords it outlasts a rotation of the root key.
-        let digest =
-            sha256(&[self.created_at.0.to_be_bytes().as_slice(), &self.fingerprint.0].concat());
-        let lock = i64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default());
-        Passwords { next, kept, abandoned, lock }
+        Passwords { next, kept, abandoned, lock: self.seed.lock(), earlier_locks }
+    }
+
+    fn all(&self, cipher: &Cipher) -> Vec<Zeroizing<String>> {
+        [vec![self.alphanumeric(cipher)], self.with_symbols(cipher)].concat()
     }
 
     fn alphanumeric(&self, cipher: &Cipher) -> Zeroizing<String> {
@@ -84,9 +115,7 @@ impl Derivation<'_> {
     }
 
     fn bytes<'c>(&self, cipher: &'c Cipher, suffix: &[u8]) -> RotationBytes<'c> {
-        let seed =
-            [self.created_at.0.to_be_bytes().as_slice(), &self.fingerprint.0, suffix].concat();
-        cipher.rotation_bytes(self.variable, self.version, &seed)
+        cipher.rotation_bytes(self.variable, self.seed.version, &self.seed.bytes(suffix))
     }
 }
 
@@ -101,6 +130,9 @@ mod tests {
     const WITH_SYMBOLS: [&str; 3] =
         ["0Se_O8DDCF7X_EyvqDvW", "9--XlY9fqfKRBxfiE2kF", "sfi347WgJ7Xu__14NNzW"];
 
+    const SEED: Seed =
+        Seed { version: Version(3), created_at: Timestamp(5), fingerprint: Fingerprint([9; 16]) };
+
     fn cipher(byte: u8) -> Cipher {
         let root = RootKey::from_secret(&Secret::new(vec![byte; 32])).unwrap();
         Cipher::new(&root, &Keyring::generate().unwrap())
@@ -108,15 +140,9 @@ mod tests {
 
     fn derive(engine: Engine, level: u32, key: u8, retired: &[u8]) -> Passwords {
         let variable: ResourceId = "demo:variable:db/password".parse().unwrap();
-        let derivation = Derivation {
-            engine,
-            length: 20,
-            variable: &variable,
-            version: Version(3),
-            created_at: Timestamp(5),
-            fingerprint: Fingerprint([9; 16]),
-        };
-        derivation.passwords(level, &cipher(key), retired.iter().copied().map(cipher))
+        let derivation = Derivation { engine, length: 20, variable: &variable, seed: SEED };
+        let retired: Vec<_> = retired.iter().copied().map(cipher).collect();
+        derivation.passwords(level, (&cipher(key), &retired), &[], "")
     }
 
     fn texts(passwords: &[Zeroizing<String>]) -> Vec<&str> {
@@ -140,6 +166,19 @@ mod tests {
             assert_eq!(texts(&passwords.next), ALPHANUMERIC);
             assert!(passwords.kept.is_empty());
         }
+    }
+
+    #[test]
+    fn earlier_rotation_is_awaited_and_abandoned_only_if_it_was_overtaken() {
+        let variable: ResourceId = "demo:variable:db/password".parse().unwrap();
+        let seed = Seed { version: Version(4), created_at: Timestamp(6), ..SEED };
+        let later =
+            Derivation { engine: Engine::PostgreSql, length: 20, variable: &variable, seed };
+        let [overtaken, completed] = ["set by hand", ALPHANUMERIC[0]]
+            .map(|active| later.passwords(PARTNERS, (&cipher(7), &[]), &[SEED], active));
+        assert_eq!(texts(&overtaken.abandoned), ALPHANUMERIC);
+        assert_eq!(overtaken.earlier_locks, [derive(Engine::PostgreSql, PARTNERS, 7, &[]).lock]);
+        assert!(completed.abandoned.is_empty() && completed.earlier_locks.is_empty());
     }
 
     #[test]

@@ -1,20 +1,27 @@
 //! The variables that one rotation reads, and the values that it stores.
 
+use std::time::Duration;
+
 use conclave_databases::{DatabaseError, Passwords, Settings};
 use conclave_domain::command::Command;
 use conclave_domain::feature_level::{PARTNERS, SECRET_DELIVERY};
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
-use conclave_domain::records::{Fingerprint, NewValue, RotatedValue, Version};
+use conclave_domain::records::{NewValue, RotatedValue, SecretVersion, Version};
 use conclave_domain::state::{ROTATOR_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
 use conclave_storage::View;
 use conclave_storage::seal::{Cipher, Secret};
 use zeroize::Zeroizing;
 
-use super::passwords::Derivation;
+use super::passwords::{Derivation, Seed};
 use super::rotator::{ALTERNATE, Rotator};
 use crate::running_node::rotations::RotationError;
+
+/// A statement reaches the database within this time, or its connection has been closed as idle.
+const DELAY_MAX: Duration = Duration::from_mins(1);
+/// Each earlier version causes failed logins while the stored password is wrong.
+const EARLIER_MAX: usize = 3;
 
 /// Everything that a rotation needs, from one consistent view.
 pub(super) struct Plan {
@@ -26,6 +33,8 @@ pub(super) struct Plan {
     active: User,
     /// The user that takes its place, if two alternate.
     spare: Option<User>,
+    /// The versions of the password to be changed that were replaced last, newest first.
+    earlier: Vec<Seed>,
 }
 
 struct User {
@@ -60,7 +69,9 @@ impl Plan {
         } else {
             None
         };
-        Ok(Self { rotator, level: view.state.feature_level(), url, ca_cert, active, spare })
+        let earlier = recently_replaced(view.state, &spare.as_ref().unwrap_or(&active).password);
+        let level = view.state.feature_level();
+        Ok(Self { rotator, level, url, ca_cert, active, spare, earlier })
     }
 
     /// The user whose password changes.
@@ -74,7 +85,7 @@ impl Plan {
         users.flat_map(|user| [&user.name, &user.password]).all(|read| {
             let newest = state.secret(&read.id).and_then(|one| one.versions.last_key_value());
             newest.is_some_and(|(version, record)| {
-                (*version, record.created_at) == (read.version, read.created_at)
+                (*version, record.created_at) == (read.seed.version, read.seed.created_at)
             })
         })
     }
@@ -112,24 +123,19 @@ impl Plan {
 
     /// The earliest time at which this rotation can have been attempted.
     pub(super) fn possible_since(&self) -> Timestamp {
-        self.target().password.created_at
+        self.target().password.seed.created_at
     }
 
-    pub(super) fn passwords(
-        &self,
-        cipher: &Cipher,
-        retired: impl Iterator<Item = Cipher>,
-    ) -> Passwords {
+    pub(super) fn passwords(&self, cipher: &Cipher, retired: &[Cipher]) -> Passwords {
         let current = &self.target().password;
         let derivation = Derivation {
             engine: self.rotator.engine,
             length: self.rotator.length,
             variable: &current.id,
-            version: current.version,
-            created_at: current.created_at,
-            fingerprint: current.fingerprint,
+            seed: current.seed,
         };
-        derivation.passwords(self.level, cipher, retired)
+        let active = &self.active.password.value;
+        derivation.passwords(self.level, (cipher, retired), &self.earlier, active)
     }
 
     /// Stores the password that the database has accepted, and swaps the users if there are two.
@@ -183,12 +189,24 @@ fn check_swap(state: &State, active: &User, spare: &User) -> Result<(), Rotation
     Err(RotationError::new(format!("{ALTERNATE} {problem}")))
 }
 
+fn recently_replaced(state: &State, password: &Variable) -> Vec<Seed> {
+    let versions = state.secret(&password.id).into_iter().flat_map(|secret| secret.versions.iter());
+    // A destroyed version has lost its fingerprint, so its lock would be predictable.
+    let stored = versions.filter(|(_, record)| record.is_stored());
+    let seeds: Vec<Seed> = stored.map(|(version, record)| seed_of(*version, record)).collect();
+    let since = password.seed.created_at.before(DELAY_MAX);
+    let recent = seeds.windows(2).rev().take_while(|pair| pair[1].created_at >= since);
+    recent.map(|pair| pair[0]).take(EARLIER_MAX).collect()
+}
+
+fn seed_of(version: Version, record: &SecretVersion) -> Seed {
+    Seed { version, created_at: record.created_at, fingerprint: record.fingerprint }
+}
+
 /// The current version of a variable.
 struct Variable {
     id: ResourceId,
-    version: Version,
-    created_at: Timestamp,
-    fingerprint: Fingerprint,
+    seed: Seed,
     value: Zeroizing<String>,
 }
 
@@ -207,13 +225,7 @@ impl Variable {
         let text = std::str::from_utf8(secret.expose_secret())
             .map_err(|_| RotationError::new(format!("the value of {id} is not valid UTF-8")))?;
         let value = Zeroizing::new(text.to_owned());
-        Ok(Some(Self {
-            id,
-            version,
-            created_at: record.created_at,
-            fingerprint: record.fingerprint,
-            value,
-        }))
+        Ok(Some(Self { id, seed: seed_of(version, record), value }))
     }
 
     fn replace(
@@ -226,7 +238,7 @@ impl Variable {
         let value = NewValue { sealed, fingerprint: cipher.fingerprint(&self.id, &secret) };
         Ok((
             self.id.clone(),
-            RotatedValue { expected_version: self.version, value, expires_at: None },
+            RotatedValue { expected_version: self.seed.version, value, expires_at: None },
         ))
     }
 }
