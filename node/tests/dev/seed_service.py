@@ -33,6 +33,13 @@ def ask(url, path, token=None, form=None):
         return error.code, error.read()
 
 
+def is_ready(node):
+    try:
+        return ask(node["url"], "/health/ready")[0] == 200
+    except OSError:
+        return False
+
+
 def logged_in(url):
     try:
         return authenticate(url)
@@ -41,7 +48,8 @@ def logged_in(url):
 
 
 change(VOTERS, lambda text: text.replace("[api]\n", f'[api]\nseed_accounts = ["{ACCOUNT}"]\n'))
-until("no leader", lambda: any(node["part"] == "leader" for node in nodes()))
+# HAProxy closes the connections to a voter that it finds not ready.
+until("the voters are not ready", lambda: all(map(is_ready, nodes())))
 by_address = {node["name"].upper(): address(node) for node in nodes() if node["name"] in VOTERS}
 with balancer(DEPLOY / "voters.cfg", SCRATCH, **by_address) as port:
     url = f"https://localhost:{port}"
