@@ -89,7 +89,8 @@ pub fn render(policy: &ResourceId, edits: &[Edit]) -> Result<String, EditError> 
     edits.iter().map(|edit| edit.statement(policy)).collect()
 }
 
-/// The permits, grants, denials and revocations of a text for `policy`, one for each privilege or membership.
+/// The declarations, permits, grants, denials and revocations of a text for `policy`, one for each record, privilege or
+/// membership.
 ///
 /// # Errors
 /// When the text is not a valid policy.
@@ -102,6 +103,10 @@ pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, Policy
         resource: key.resource,
     };
     let member = |key: MembershipKey| Member { role: key.role, member: key.member };
+    let records = desired.records.into_iter().map(|record| {
+        let annotations = record.annotations.into_iter().collect();
+        Edit::Declare(Declaration { id: record.id, annotations, body: Vec::new() })
+    });
     let permits = desired.permits.into_iter().map(|row| Edit::Permit(privileges(row.key)));
     let grants = desired.grants.into_iter().map(|row| Edit::Grant(member(row.key)));
     let removals = desired.deletions.into_iter().filter_map(|deletion| match deletion {
@@ -109,7 +114,7 @@ pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, Policy
         Deletion::Membership(key) => Some(Edit::Revoke(member(key))),
         Deletion::Permission(key) => Some(Edit::Deny(privileges(key))),
     });
-    Ok(permits.chain(grants).chain(removals).collect())
+    Ok(records.chain(permits).chain(grants).chain(removals).collect())
 }
 
 /// The least privileged mode that applies `edits`.

@@ -4,6 +4,7 @@
 mod bounds;
 mod decision;
 mod document;
+mod former_roles;
 mod hcl;
 mod inventory;
 mod pattern;
@@ -60,19 +61,22 @@ pub(super) async fn write_policy(
         .await
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
 
-    let (document, found) = translate::translate(&inventory);
+    let (mut document, mut found) = translate::translate(&inventory);
     let bytes =
         read_earlier(file).context(Exit::Failed, format!("cannot read {}", file.display()))?;
     let earlier = input::decode_text(file, &bytes)?;
+    let invalid = |reason: String| {
+        let text = format!(
+            "cannot compare {} with the new policy to find the access to revoke: {reason}; correct \
+             the file, or restore the version that you last loaded",
+            file.display()
+        );
+        Failure::new(Exit::Configuration, text)
+    };
+    let statements = revocations::statements_of(&earlier).map_err(invalid)?;
+    let disabled = former_roles::disable(&statements, &mut document, &mut found);
     let (policy, revocations) =
-        revocations::append(render::render(&document), &earlier).map_err(|reason| {
-            let text = format!(
-                "cannot compare {} with the new policy to find the access to revoke: {reason}; \
-                 correct the file, or restore the version that you last loaded",
-                file.display()
-            );
-            Failure::new(Exit::Configuration, text)
-        })?;
+        revocations::append(render::render(&document), &earlier).map_err(invalid)?;
     let inexact = found.inexact.len();
     let is_refused = options.is_strict && inexact > 0;
     let is_written = !options.is_check && !is_refused;
@@ -80,20 +84,21 @@ pub(super) async fn write_policy(
         replace(file, &policy).context(Exit::Failed, format!("cannot write {}", file.display()))?;
     }
     let (mounts, groups, roles) =
-        (document.mounts.len(), document.groups.len(), document.roles.len());
+        (document.mounts.len(), document.groups.len(), document.roles.len() - disabled.len());
     let result = json!({
         "written": is_written,
         "mounts": mounts,
         "groups": groups,
         "roles": roles,
         "revocations": revocations,
+        "disabled_hosts": disabled,
         "general": report::GENERAL,
         "inexact": found.inexact,
         "commands": found.commands,
     });
     output.show(&result, || {
         let verb = if is_written { "Wrote" } else { "Did not write" };
-        let summary = found.to_text().then(format!(
+        let summary = found.to_text(&disabled).then(format!(
             "{verb} {}. Mounts: {mounts}. Groups: {groups}. Roles: {roles}. Revocations: \
              {revocations}. Inexact items: {inexact}.",
             file.display()

@@ -11,6 +11,18 @@ use super::render::escaped;
 
 /// How the IDs of generated groups and hosts begin.
 const GENERATED: [&str; 2] = ["vault/", "conjur/authn-"];
+/// A file does not name its account.
+const ACCOUNT: &str = "import";
+
+/// The error says why a file is not a valid policy.
+pub(super) fn statements_of(text: &str) -> Result<Vec<Edit>, String> {
+    let root =
+        Id::parse(&format!("{ACCOUNT}:policy:root"), None).map_err(|error| error.to_string())?;
+    access_edits(&root, text).map_err(|error| match error.location() {
+        Some(location) => format!("{error} (line {})", location.line),
+        None => error.to_string(),
+    })
+}
 
 /// Returns the new file with its revocations, and their number. Those of the earlier file are kept, because it may
 /// never have been loaded. The error says why a file is not a valid policy.
@@ -34,14 +46,9 @@ pub(super) fn append(text: String, earlier: &str) -> Result<(String, usize), Str
 
 /// A statement that removes each access that a file gives or removes, unless an import cannot have given it.
 fn revocations_of(text: &str) -> Result<BTreeSet<String>, String> {
-    // A file does not name its account.
-    let root = Id::parse("import:policy:root", None).map_err(|error| error.to_string())?;
-    let edits = access_edits(&root, text).map_err(|error| match error.location() {
-        Some(location) => format!("{error} (line {})", location.line),
-        None => error.to_string(),
-    })?;
+    let edits = statements_of(text)?;
     let is_generated = |role: &Id| {
-        role.account() == root.account()
+        role.account().as_str() == ACCOUNT
             && matches!(role.kind(), ResourceKind::Group | ResourceKind::Host)
             && GENERATED.iter().any(|start| role.identifier().starts_with(start))
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
-use conclave_domain::secret_id_types::AUTH_PATH_ANNOTATION;
+use conclave_domain::secret_id_types::{AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION};
 use serde_json::{Value, json};
 
 use super::document::{Document, Role, is_valid_id};
@@ -126,7 +126,7 @@ impl Login<'_> {
             host.annotations.insert(format!("{prefix}/{claim}"), json!(values).to_string());
         }
         if let Some(role_id) = role_id {
-            host.annotations.insert("vault/role-id".to_owned(), role_id.to_owned());
+            host.annotations.insert(ROLE_ID_ANNOTATION.to_owned(), role_id.to_owned());
         }
         if self.service.is_none() {
             host.annotations.insert(AUTH_PATH_ANNOTATION.to_owned(), self.method.path.clone());
@@ -221,6 +221,9 @@ fn report_host(host: &Role, settings: &Value, report: &mut Report) {
         0 => String::new(),
         seconds => format!(" --ttl {seconds}s"),
     };
-    let id = shell_word(&host.id);
-    report.commands.push(format!("conclave host secret-id add {id} --file SECRET_IDS_FILE{ttl}"));
+    report.commands.push(secret_id_command(&host.id) + &ttl);
+}
+
+pub(super) fn secret_id_command(host: &str) -> String {
+    format!("conclave host secret-id add {} --file SECRET_IDS_FILE", shell_word(host))
 }

@@ -17,7 +17,7 @@ use super::inventory::{Identity, Inventory, Method, Mount};
 use super::render::render;
 use super::report::Report;
 use super::translate::translate;
-use super::{revocations, rules};
+use super::{former_roles, revocations, rules};
 
 fn id(text: &str) -> Id {
     Id::parse(&format!("acme:{text}"), None).unwrap()
@@ -604,6 +604,34 @@ fn a_later_file_revokes_what_vault_no_longer_allows() {
             },
         );
         assert_eq!(found, expected, "{file}");
+    }
+}
+
+#[test]
+fn host_is_disabled_while_its_role_is_missing_or_has_another_role_id() {
+    let policy = ("p", r#"path "secret/data/a/*" { policy = "read" }"#);
+    let with = |roles: Value| vault(&["a/b"], &[policy], vec![method("approle", "approle", roles)]);
+    let role = |role_id: &str| json!({"app": {"token_policies": ["p"], "role_id": role_id}});
+    let (mut imported, host) = (Imported::new(&with(role("first"))), "host:vault/approle/app");
+    let mut file = imported.text.clone();
+    for (roles, is_enabled, is_reported) in [
+        (json!({}), false, false),
+        (role("second"), false, true),
+        (role("second"), false, true),
+        (role("first"), true, false),
+        (role("second"), false, true),
+    ] {
+        let (mut document, mut report) = translate(&with(roles));
+        let earlier = revocations::statements_of(&file).unwrap();
+        let disabled = former_roles::disable(&earlier, &mut document, &mut report);
+        file = revocations::append(render(&document), &file).unwrap().0;
+        imported.load(&file);
+        let networks = &imported.state.credential(&id(host)).unwrap().restricted_to;
+        let allows = imported.allows(host, "execute", "secret/a/b/k");
+        let found = [disabled.is_empty(), networks.is_empty(), allows, !report.commands.is_empty()];
+        assert_eq!(found, [is_enabled; 4], "{file}");
+        imported.report = report;
+        assert_eq!(imported.reports("auth/approle/role/app"), is_reported);
     }
 }
 
