@@ -138,8 +138,9 @@ pub(super) async fn value(
     // The server lists a deleted version, but withholds its value.
     if let Some(SecretVersion { version, .. }) = requested {
         let hint = format!(
-            "Version {version} exists, but may have been deleted with `vault kv delete`. To restore \
-             it, find the secret's version with `vault kv metadata get` and use `vault kv undelete`."
+            "Version {version} exists, but its value has been deleted or its key removed. If `vault kv \
+             metadata get` shows the secret's version as deleted but not destroyed, you can restore \
+             it with `vault kv undelete`."
         );
         return Err(with_hint(&failure, hint));
     }

@@ -149,6 +149,15 @@ fn reset(path: &str) -> String {
     )
 }
 
+/// The value may have leaked, so the first advice must not bring it back.
+fn withdrawn(state: &str, command: &str, number: u32, path: &str) -> String {
+    format!(
+        "it is {state} in Conclave, but readable in Vault; if that was intended, run `vault kv \
+         {command} -versions={number} {}` in Vault too, because a new copy would contain it",
+        shell_word(path)
+    )
+}
+
 impl Copies {
     /// The version written in Conclave because of which the secret is not imported.
     pub(super) fn kept_version(&self, mount: &KvMount, source: &KvSecret) -> Option<u32> {
@@ -260,13 +269,15 @@ impl Copies {
                 continue;
             }
             for (number, fields) in source.readable() {
-                let reason = match copy.versions.get(&number).map(KvVersion::fields) {
+                let reason = match copy.versions.get(&number) {
                     None if number > copy.current_number() => continue,
-                    None => "it is missing in Conclave",
-                    Some(None) => "it is deleted in Conclave",
-                    Some(Some(copied)) if includes(copied, fields) => continue,
-                    Some(Some(_)) => {
+                    None => "it is missing in Conclave".to_owned(),
+                    Some(KvVersion::Deleted) => withdrawn("deleted", "delete", number, &path),
+                    Some(KvVersion::Destroyed) => withdrawn("destroyed", "destroy", number, &path),
+                    Some(KvVersion::Readable(copied)) if includes(copied, fields) => continue,
+                    Some(KvVersion::Readable(_)) => {
                         "clients that request this version receive a different value from Conclave"
+                            .to_owned()
                     }
                 };
                 found.push(format!("version {number} of {path}: {reason}; {}", reset(&path)));
