@@ -134,6 +134,8 @@ def cases_of(cluster, database, other):
             mysql_hardened_cases.revocation_follows_a_switchover,
             mysql_hardened_cases.rotation_waits_until_the_address_leads_to_the_primary,
         ]
+        if database.kind == "mariadb":
+            functions.append(mysql_hardened_cases.refusal_of_a_password_hash_is_not_taken_for_an_outage)
     else:
         functions.append(revocation_waits_for_a_session_that_a_routine_hides)
     return [

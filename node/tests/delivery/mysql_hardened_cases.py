@@ -2,7 +2,9 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import hvac
 import replica_cases
+from lease_cases import refusal
 from lease_cluster import ACCOUNT, PATIENCE_S, Issuer, databases, until
 from rotation_cases import FIRST, Rotation
 
@@ -64,6 +66,17 @@ def lease_of_a_missing_user_is_revoked(cluster, database):
     database.sql(f"DROP USER {login[0]}")
     issuer.revoke(lease)
     assert not issuer.leases()
+
+
+def refusal_of_a_password_hash_is_not_taken_for_an_outage(cluster, database):
+    issuer = Issuer(cluster, database, "strict")
+    database.sql("SET GLOBAL strict_password_validation = ON")
+    try:
+        assert refusal(issuer.take) is hvac.exceptions.BadGateway
+        until("the error", lambda: "strict_password_validation" in (issuer.status()["last_error"] or ""))
+    finally:
+        database.sql("SET GLOBAL strict_password_validation = OFF")
+    assert database.accepts(*issuer.take()[1])
 
 
 def revocation_ends_sessions_on_replicas(cluster, database):

@@ -102,7 +102,7 @@ impl Driver for MySql {
         } else {
             format!("{create} {}", *literal(user.password))
         });
-        login.query(&create).await.map_err(with_hash_hint)?;
+        send_password(login, &create).await?;
         login.query(&format!("GRANT {role} TO {account}")).await.map_err(|error| {
             // MariaDB reports a missing admin option with the code of a failed login.
             error.in_step("cannot grant the role to the new user")
@@ -278,10 +278,19 @@ async fn set_password(login: &mut Login, old: &str, new: &str) -> Result<(), Dat
     } else {
         format!("SET PASSWORD = {} REPLACE {}", *literal(new), *literal(old))
     });
-    login.query(&statement).await.map(drop).map_err(with_hash_hint)
+    send_password(login, &statement).await
 }
 
-fn with_hash_hint(error: DatabaseError) -> DatabaseError {
-    let hint = "if MariaDB has a password validation plugin, disable strict_password_validation";
-    error.with_hint(PREVENTED_BY_OPTION, hint)
+/// MariaDB refuses a hash with the same code as a write to a replica, but only the latter is temporary.
+async fn send_password(login: &mut Login, statement: &str) -> Result<(), DatabaseError> {
+    match login.query(statement).await {
+        Err(error) if login.is_mariadb && error.code() == Some(PREVENTED_BY_OPTION) => {
+            login.require_primary().await?;
+            let meaning = "the server does not accept password hashes; if it has a password \
+                           validation plugin, disable strict_password_validation";
+            let code = PREVENTED_BY_OPTION.to_owned();
+            Err(DatabaseError::from_server(ErrorKind::Refused, code, meaning))
+        }
+        result => result.map(drop),
+    }
 }
