@@ -56,14 +56,19 @@ impl Replicas {
 /// The entries of the variable.
 pub(crate) fn split(urls: &str) -> Result<Vec<&str>, DatabaseError> {
     let entries: Vec<_> = urls.split_whitespace().collect();
-    // Of several hosts in one URL, only one would be visited.
-    if entries.len() > REPLICAS_MAX || urls.contains(',') {
+    if entries.len() > REPLICAS_MAX || entries.iter().copied().any(has_several_servers) {
         return Err(DatabaseError::settings(format_args!(
             "invalid variable replica-urls: list at most {REPLICAS_MAX} URLs, separated by spaces \
-             or line breaks and without commas"
+             or line breaks and without commas or other separators"
         )));
     }
     Ok(entries)
+}
+
+/// Only the first would be visited, because the others would be read as fallbacks or as part of the database's name.
+fn has_several_servers(entry: &str) -> bool {
+    let address = entry.split_once("://").map_or(entry, |(_, address)| address);
+    entry.contains([',', ';', '|']) || address.matches('/').count() > 1
 }
 
 async fn end_once_locked(
@@ -96,10 +101,11 @@ mod tests {
     #[test]
     fn list_is_bounded_and_has_one_server_in_each_entry() {
         assert_eq!(split(" a/shop\r\nb:1/shop ").unwrap(), ["a/shop", "b:1/shop"]);
+        assert_eq!(split("mysql://a/shop?sslmode=disable").unwrap().len(), 1);
         let list =
             |count| (0..count).map(|one: usize| one.to_string()).collect::<Vec<_>>().join(" ");
         assert_eq!(split(&list(REPLICAS_MAX)).unwrap().len(), REPLICAS_MAX);
-        for urls in ["a,b/shop", &list(REPLICAS_MAX + 1)] {
+        for urls in ["a,b/shop", "a/shop;b", "a/shop+b/shop", &list(REPLICAS_MAX + 1)] {
             assert_eq!(split(urls).unwrap_err().kind(), ErrorKind::Settings);
         }
     }
