@@ -178,8 +178,11 @@ def platform_values_are_optional() -> None:
     spec, _ = voters(DEPLOY / "helm", f'--set-json=podSecurityContext={{"fsGroup": {ASSIGNED_ID}}}')
     assert spec["securityContext"] == default["securityContext"] | {"fsGroup": ASSIGNED_ID}
     assert "name: crl" not in rendered
-    _, rendered = voters(DEPLOY / "helm", "--set=config.api.crl_listen=[::]:8080")
+    _, rendered = voters(DEPLOY / "helm", "--set=ipv6=true,config.api.crl_listen=[::]:8080")
     assert rendered.count("{name: crl, port: 80, targetPort: 8080}") == 2
+    for address in ["8080", "0.0.0.0:8443", "0.0.0.0:8080,ipv6=true"]:
+        values = f"--set=image.repository=conclave,config.api.crl_listen={address}"
+        assert "crl_listen" in refusal(1, "helm", "template", DEPLOY / "helm", values)
 
 
 def form_cluster() -> None:

@@ -10,6 +10,12 @@
   {{- fail "config.backup is set, but backupSecret is empty: set it to the name of the Secret that contains the backup key" }}
 {{- end }}
 {{- $any := .Values.ipv6 | default false | ternary "[::]" "0.0.0.0" }}
+{{- with dig "api" "crl_listen" "" $config | toString }}
+  {{- $port := trimPrefix (print $any ":") . }}
+  {{- if or (eq $port .) (not (regexMatch "^[0-9]+$" $port)) (has $port (list "7443" "8443" "8444")) }}
+    {{- fail (printf "config.api.crl_listen is %q: set it to %s:PORT, with a port other than 7443, 8443 and 8444" . $any) }}
+  {{- end }}
+{{- end }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 ---

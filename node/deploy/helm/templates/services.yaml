@@ -13,7 +13,7 @@ spec:
   ports:
   - {name: https, port: 443, targetPort: https}
   {{- with dig "api" "crl_listen" "" $.Values.config }}
-  - {name: crl, port: 80, targetPort: {{ splitList ":" . | last | int }}}
+  - {name: crl, port: 80, targetPort: {{ toString . | splitList ":" | last | int }}}
   {{- end }}
 ---
 apiVersion: v1
