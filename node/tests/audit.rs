@@ -152,7 +152,7 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
     assert_eq!(core.state.read(|view| view.state.audit_head().last), 0);
 
     // The leader records the forgery with its source address.
-    wait_until("a record", || node.spool.status().last == 1).await;
+    wait_until("a record", || node.spool.status().written == 1).await;
     let record = SpoolReader::new(node.audit_dir.clone()).read(1, 1, usize::MAX).unwrap();
     assert!(record.records[0].contains("node 7 sent audit records on behalf of node 1"));
     assert!(record.records[0].contains("\"client_ip\":\"10.0.0.7\""), "{}", record.records[0]);

@@ -68,7 +68,8 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     issuer.sweep()
     until("the users are gone", lambda: issuer.users() == {kept[0]})
     assert not any(session.is_open() for session in sessions)
-    assert set(issuer.leases()) == {kept[0]} and database.accepts(*kept)
+    until("the leases are gone", lambda: set(issuer.leases()) == {kept[0]})
+    assert database.accepts(*kept)
     database.sql("GRANT promoted TO issuer WITH ADMIN OPTION")
     for role in roles:
         issuer.sweep()
