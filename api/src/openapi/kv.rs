@@ -42,6 +42,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(404, Json("VaultAnswer"), "The current version has been deleted or destroyed")
             .responds(415, json::<VaultErrors>(), "The media type is not supported"),
         change("vault.kv_delete", "Delete a key-value secret, or destroy all of its versions")
+            .responds(200, Json("VaultAnswer"), "Deleted, except for values in the trash")
             .responds(204, Empty, "Deleted"),
     ]
 }

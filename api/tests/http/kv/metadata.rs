@@ -96,7 +96,7 @@ async fn deleting_metadata_destroys_the_keys_in_the_trash_or_warns() {
         "- !delete {record: !variable a/deleted}\n- !delete {record: !variable a/below/deleted}";
     let deletion = kv.conjur("PATCH /policies/demo/policy/secret", policy).await;
     let reply = kv.call("writer", "DELETE secret/metadata/a", "").await;
-    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    assert!(reply.is(200).json()["warnings"].to_string().contains("trash"));
     kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
     kv.conjur(&format!("POST /undo/demo/{}", deletion.header("x-conclave-undo")), "").await.is(200);
     kv.variable("secret/a/deleted").await.is(404);
