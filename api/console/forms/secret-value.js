@@ -10,6 +10,9 @@ import { readText, readValue, valueBody, writeValue } from '../lib/secrets.js';
 import { h, html, useRef } from '../lib/ui.js';
 import { NO_VALUE, ValueField } from './secret-fields.js';
 
+/** @param {SecretVersion} version */
+const stateOf = ({ destroyed, deleted }) => (destroyed ? ' (destroyed)' : deleted ? ' (deleted)' : '');
+
 /**
  * @param {{name: string, version: number, versions: SecretVersion[], refresh: () => void, restore?: () => void}} props
  *   version 0 is whichever is current
@@ -21,7 +24,7 @@ export function Value({ name, version, versions, refresh, restore }) {
   const action = useAction();
   const newest = versions[versions.length - 1].version;
   const chosen = version || newest;
-  const earlier = versions.findLast((one) => one.version < chosen && !one.destroyed)?.version;
+  const earlier = versions.findLast((one) => one.version < chosen && !one.destroyed && !one.deleted)?.version;
 
   /** @param {number[]} wanted @param {(texts: string[]) => Promise<string> | void} use */
   const fetchValues = (wanted, use) =>
@@ -47,7 +50,7 @@ export function Value({ name, version, versions, refresh, restore }) {
 
   // The prefix keeps the order: an object would sort numeric keys.
   const options = Object.fromEntries(
-    versions.toReversed().map((one) => [`v${one.version}`, `Version ${one.version}${one.version === newest ? ' (current)' : ''}${one.destroyed ? ' (destroyed)' : ''}, ${local(one.created_at ?? '')}`]),
+    versions.toReversed().map((one) => [`v${one.version}`, `Version ${one.version}${one.version === newest ? ' (current)' : ''}${stateOf(one)}, ${local(one.created_at ?? '')}`]),
   );
   options[`v${chosen}`] ??= `Version ${chosen}`;
   const choose = (/** @type {string} */ key) => go(link('secret', name, { version: key === `v${newest}` ? undefined : key.slice(1) }));

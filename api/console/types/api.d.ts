@@ -38,6 +38,7 @@ interface Resource {
 }
 
 interface SecretVersion {
+  deleted?: boolean;
   destroyed?: boolean;
   version: number;
   expires_at: string | null;

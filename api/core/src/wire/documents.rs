@@ -174,6 +174,9 @@ struct SecretDocument {
     /// Present and true if the value has been destroyed.
     #[serde(skip_serializing_if = "Option::is_none")]
     destroyed: Option<bool>,
+    /// With `details=true`, present and true if the version was deleted through Vault's API and has no readable value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<bool>,
 }
 
 /// A host factory token. The token value is returned only to callers who can create or revoke
@@ -262,6 +265,7 @@ fn secrets(state: &State, id: &ResourceId) -> Vec<SecretDocument> {
             expires_at: record.expires_at.map(time::with_offset),
             created_at: None,
             destroyed: record.is_destroyed().then_some(true),
+            deleted: None,
         })
         .collect()
 }
@@ -296,11 +300,12 @@ fn tokens(state: &State, id: &ResourceId, at: Timestamp) -> Vec<TokenDocument> {
 }
 
 impl ResourceDocument {
-    /// Adds what Conjur's documents lack: the time of each version, and the caller's privileges.
+    /// Adds what Conjur's documents lack: the time and state of each version, and the caller's privileges.
     pub fn add_details(&mut self, state: &State, privileges: Vec<&'static str>) {
         let versions = state.secret(&self.id).into_iter().flat_map(|secret| secret.versions.iter());
         for (document, (_, record)) in self.secrets.iter_mut().flatten().zip(versions) {
             document.created_at = Some(time::with_offset(record.created_at));
+            document.deleted = (!record.is_readable() && !record.is_destroyed()).then_some(true);
         }
         self.privileges = Some(privileges);
     }

@@ -104,8 +104,11 @@ async fn no_route_returns_a_deleted_version_until_it_is_undeleted() {
     kv.refuses("writer", "PATCH secret/data/a", r#"{"data":{"x":1}}"#, 404).await;
     kv.refuses("writer", "PUT secret/data/a", r#"{"data":{},"options":{"cas":0}}"#, 400).await;
     kv.refuses("reader", "PUT secret/undelete/a", r#"{"versions":[1]}"#, 403).await;
+    let details = "GET /resources/demo/variable/secret/a/k?details=true";
+    assert_eq!(kv.conjur(details, "").await.json()["secrets"][0]["deleted"], true);
 
     change(&kv, "undelete", &[1]).await;
+    assert_eq!(kv.conjur(details, "").await.json()["secrets"][0]["deleted"], Value::Null);
     assert_eq!(revealing(&kv).await, READS);
     assert_eq!(kv.get("a").await, data);
     change(&kv, "destroy", &[1]).await;
