@@ -390,6 +390,22 @@ async fn versions_regain_the_values_of_whichever_variable_of_a_reused_name_is_re
 }
 
 #[tokio::test]
+async fn restored_value_whose_versions_were_dropped_is_not_taken_for_its_successor() {
+    let kv = Kv::start().await;
+    kv.put("a", json!({"k": "canary", "kept": 0})).await;
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    for kept in 1..=20 {
+        kv.put("a", json!({ "kept": kept })).await;
+    }
+    let successor = kv.put("a", json!({"k": "other", "kept": 0})).await;
+    move_to_trash(&kv, "secret", "a/k").await;
+    kv.load_policy("demo", "- !variable {id: secret/a/k, owner: !policy secret}").await;
+    kv.conjur(&undo, "").await.is(200);
+    assert_eq!(kv.get("a").await["k"], "canary");
+    assert_eq!(kv.get(&format!("a?version={successor}")).await, json!({"kept": 0}));
+}
+
+#[tokio::test]
 async fn upgrade_keeps_the_versions_of_a_key_that_was_removed_before_its_deletion() {
     let kv = Kv::at_level(feature_level::AUDIT_SEGMENTS).await;
     for data in [json!({"k": "canary", "kept": 1}), json!({"kept": 1})] {

@@ -14,7 +14,7 @@ use crate::journal_types::JournalEvent;
 use crate::kv_types::{
     KvEvent, KvHistory, KvLifecycle, KvPath, KvSettings, KvTrashedValue, KvVersion,
 };
-use crate::records::{SECRET_VERSIONS_KEPT, SecretVersion, Version};
+use crate::records::{SECRET_VERSIONS_KEPT, Secret, SecretVersion, Version};
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
 
@@ -231,16 +231,20 @@ impl<'a> Change<'a> {
     /// of that name reuses the version numbers, and must not be taken for it.
     fn forget_predecessors(&self, state: &State, path: &KvPath, history: &mut KvHistory) {
         for (key, _) in self.replaced.iter().filter(|(_, previous)| previous.is_none()) {
-            let restored = self.restored_values(state, path, key);
-            if !restored.is_empty() {
-                refer_to(state, history, key, &restored);
+            let Ok(id) = path.variable(key) else { continue };
+            let Some(secret) = state.secret(&id) else { continue };
+            if let Some(entry) = self.restored.get(key.as_str())
+                && state.feature_level() >= VAULT_MIGRATION
+            {
+                let trash = state.kv_trash(path).into_iter().flat_map(|trash| &trash.0);
+                let values = trash.filter(|value| value.entry == *entry && value.variable == id);
+                refer_to(history, key, secret, &values.collect::<Vec<_>>());
                 continue;
             }
             let references =
                 history.versions.iter_mut().filter_map(|one| one.replaced.get_mut(key));
             let references: Vec<&mut Version> = references.filter_map(Option::as_mut).collect();
-            let secret = path.variable(key).ok().and_then(|id| state.secret(&id));
-            let Some(versions) = secret.map(|secret| &secret.versions) else { continue };
+            let versions = &secret.versions;
             let is_same_variable = if self.restored.contains_key(key.as_str()) {
                 let newest = versions.last_key_value().map(|(version, _)| *version);
                 references.last().map(|last| **last) == newest
@@ -252,21 +256,6 @@ impl<'a> Change<'a> {
                 *reference = LOST;
             }
         }
-    }
-
-    /// The values of a key that return from the trash, if the path has recorded which of its versions contain them.
-    fn restored_values<'s>(
-        &self,
-        state: &'s State,
-        path: &KvPath,
-        key: &str,
-    ) -> Vec<&'s KvTrashedValue> {
-        let values = state.kv_trash(path).into_iter().flat_map(|trash| &trash.0);
-        let is_restored = |value: &&KvTrashedValue| {
-            self.restored.get(key) == Some(&value.entry)
-                && KvPath::of(&value.variable).is_some_and(|(_, own)| own == key)
-        };
-        values.filter(is_restored).collect()
     }
 
     /// When a value of the path was last set before this entry; `None` if it had no values.
@@ -285,13 +274,9 @@ impl<'a> Change<'a> {
 
 /// Makes the versions that contain a restored value refer to it, and no others. Their references cannot tell which these
 /// are if the name has been reused, or if the variable was deleted at a level that erased them.
-fn refer_to(state: &State, history: &mut KvHistory, key: &str, restored: &[&KvTrashedValue]) {
-    let secret = restored.first().and_then(|value| state.secret(&value.variable));
-    let is_removal = |version: &Version| {
-        secret
-            .and_then(|secret| secret.versions.get(version))
-            .is_some_and(SecretVersion::is_removed)
-    };
+fn refer_to(history: &mut KvHistory, key: &str, secret: &Secret, restored: &[&KvTrashedValue]) {
+    let is_removal =
+        |version: &Version| secret.versions.get(version).is_some_and(SecretVersion::is_removed);
     // What the version at `position` contained, according to the old references and to the new ones.
     let (mut old, mut new) = (None, None);
     for position in (1..history.versions.len()).rev() {
