@@ -11,6 +11,8 @@ use super::roles::secret_id_command;
 
 /// No client has this address.
 const NO_ADDRESS: &str = "0.0.0.0/32";
+/// Precedes the role ID of a disabled host, which would otherwise receive the logins of a renamed role.
+const FORMER: &str = "former:";
 
 /// `earlier` has the statements of the file that is replaced. Returns the IDs of the disabled hosts.
 pub(super) fn disable(
@@ -37,7 +39,7 @@ pub(super) fn disable(
         document.roles.push(Role {
             source: "Disabled, because no imported AppRole has this name and role ID".to_owned(),
             id: id.to_owned(),
-            annotations: [(ROLE_ID_ANNOTATION.to_owned(), role_id.to_owned())].into(),
+            annotations: [(ROLE_ID_ANNOTATION.to_owned(), format!("{FORMER}{role_id}"))].into(),
             restricted_to: vec![NO_ADDRESS.to_owned()],
             ..Role::default()
         });
@@ -50,5 +52,6 @@ pub(super) fn disable(
 fn app_role(edit: &Edit) -> Option<(&str, &str)> {
     let Edit::Declare(record) = edit else { return None };
     let (id, role_id) = (record.id.identifier(), record.annotations.get(ROLE_ID_ANNOTATION)?);
+    let role_id = role_id.strip_prefix(FORMER).unwrap_or(role_id);
     (record.id.kind() == ResourceKind::Host && id.starts_with("vault/")).then_some((id, role_id))
 }

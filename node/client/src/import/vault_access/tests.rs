@@ -630,6 +630,8 @@ fn host_is_disabled_while_its_role_is_missing_or_has_another_role_id() {
         let allows = imported.allows(host, "execute", "secret/a/b/k");
         let found = [disabled.is_empty(), networks.is_empty(), allows, !report.commands.is_empty()];
         assert_eq!(found, [is_enabled; 4], "{file}");
+        let role_id = &imported.state.annotation(&id(host), "vault/role-id").unwrap().value;
+        assert_eq!(role_id == "first", is_enabled);
         imported.report = report;
         assert_eq!(imported.reports("auth/approle/role/app"), is_reported);
     }
