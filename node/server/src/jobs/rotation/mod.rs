@@ -230,7 +230,7 @@ async fn rotate(
     let plan = node.core.state.read(|view| Plan::read(view, &cipher, resource))?;
     // An interrupted attempt may have set a password that was derived from an earlier root key.
     let retired = keys.retired_ciphers(plan.possible_since().before(CLOCK_TOLERANCE));
-    let passwords = plan.passwords(&cipher, &retired.collect::<Vec<_>>());
+    let passwords = plan.passwords(&cipher, &retired.collect::<Vec<_>>(), control.now());
     let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
     let is_current = || {
         async {

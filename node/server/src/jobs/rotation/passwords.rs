@@ -6,6 +6,8 @@
 //!
 //! That password comes first at every level, so applications get symbols only if the server requires them.
 
+use std::time::Duration;
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_databases::Passwords;
 use conclave_domain::digest::sha256;
@@ -19,6 +21,8 @@ use zeroize::Zeroizing;
 
 /// A policy with a dictionary rejects a few random passwords. Lowering this number would lose those that are in use.
 const PASSWORDS_WITH_SYMBOLS: u8 = 3;
+/// An overtaken rotation has ended long before this. Whoever still holds its lock has seen the key in the database.
+const OVERTAKEN_LOCK_AGE_MAX: Duration = Duration::from_mins(10);
 const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
 /// Everything besides the root key that determines the passwords that can replace a version.
@@ -56,6 +60,7 @@ impl Derivation<'_> {
         (cipher, retired): (&Cipher, &[Cipher]),
         earlier: &[Seed],
         active: &str,
+        now: Timestamp,
     ) -> Passwords {
         let mut next = vec![self.alphanumeric(cipher)];
         // A backup from a lower level may be restored after a password with symbols was set.
@@ -77,7 +82,9 @@ impl Derivation<'_> {
                 break;
             }
             abandoned.extend(passwords);
-            earlier_locks.push(seed.lock());
+            if now <= self.seed.created_at.after(OVERTAKEN_LOCK_AGE_MAX) {
+                earlier_locks.push(seed.lock());
+            }
         }
         Passwords { next, kept, abandoned, lock: self.seed.lock(), earlier_locks }
     }
@@ -142,7 +149,7 @@ mod tests {
         let variable: ResourceId = "demo:variable:db/password".parse().unwrap();
         let derivation = Derivation { engine, length: 20, variable: &variable, seed: SEED };
         let retired: Vec<_> = retired.iter().copied().map(cipher).collect();
-        derivation.passwords(level, (&cipher(key), &retired), &[], "")
+        derivation.passwords(level, (&cipher(key), &retired), &[], "", SEED.created_at)
     }
 
     fn texts(passwords: &[Zeroizing<String>]) -> Vec<&str> {
@@ -174,11 +181,15 @@ mod tests {
         let seed = Seed { version: Version(4), created_at: Timestamp(6), ..SEED };
         let later =
             Derivation { engine: Engine::PostgreSql, length: 20, variable: &variable, seed };
-        let [overtaken, completed] = ["set by hand", ALPHANUMERIC[0]]
-            .map(|active| later.passwords(PARTNERS, (&cipher(7), &[]), &[SEED], active));
+        let [overtaken, completed] = ["set by hand", ALPHANUMERIC[0]].map(|active| {
+            later.passwords(PARTNERS, (&cipher(7), &[]), &[SEED], active, seed.created_at)
+        });
         assert_eq!(texts(&overtaken.abandoned), ALPHANUMERIC);
         assert_eq!(overtaken.earlier_locks, [derive(Engine::PostgreSql, PARTNERS, 7, &[]).lock]);
         assert!(completed.abandoned.is_empty() && completed.earlier_locks.is_empty());
+        let now = seed.created_at.after(OVERTAKEN_LOCK_AGE_MAX * 2);
+        let old = later.passwords(PARTNERS, (&cipher(7), &[]), &[SEED], "set by hand", now);
+        assert!(old.earlier_locks.is_empty() && texts(&old.abandoned) == ALPHANUMERIC);
     }
 
     #[test]

@@ -126,7 +126,12 @@ impl Plan {
         self.target().password.seed.created_at
     }
 
-    pub(super) fn passwords(&self, cipher: &Cipher, retired: &[Cipher]) -> Passwords {
+    pub(super) fn passwords(
+        &self,
+        cipher: &Cipher,
+        retired: &[Cipher],
+        now: Timestamp,
+    ) -> Passwords {
         let current = &self.target().password;
         let derivation = Derivation {
             engine: self.rotator.engine,
@@ -135,7 +140,7 @@ impl Plan {
             seed: current.seed,
         };
         let active = &self.active.password.value;
-        derivation.passwords(self.level, (cipher, retired), &self.earlier, active)
+        derivation.passwords(self.level, (cipher, retired), &self.earlier, active, now)
     }
 
     /// Stores the password that the database has accepted, and swaps the users if there are two.
