@@ -101,6 +101,9 @@ def results(program, env):
     """Runs the tests of a program; returns their results by name, and the output."""
     package = {path.name: path for path in (folder / "source").rglob("*") if path.is_dir()}
     where = package[program.stem]
+    if program.stem == "authn":
+        # One of its tests reads a file that a goroutine writes, and can find it empty if both run in parallel.
+        env = {**env, "GOMAXPROCS": "1"}
     names = subprocess.run([program, "-test.list", "."], cwd=where, env=env, check=True,
                            capture_output=True, text=True).stdout.split()
     done = subprocess.run([program, "-test.v", "-test.timeout", "10m"], cwd=where, env=env,
