@@ -123,11 +123,13 @@ impl Verifier {
     /// its leases can extend it, and they end.
     pub fn is_login_allowed(&self, state: &State, token: &VerifiedToken) -> bool {
         let Some(source) = &token.source else { return true };
-        let is_permitted = match source {
-            LoginSource::Key | LoginSource::Password(_) => true,
-            LoginSource::Authenticator(service, _) => self.may_use(state, &token.role, service),
-        };
-        is_permitted && source.is_current(state, &token.role)
+        match source {
+            LoginSource::Key => true,
+            LoginSource::Password(_) => LoginSource::password(state, &token.role) == *source,
+            LoginSource::Authenticator { webservice, .. } => {
+                self.may_use(state, &token.role, webservice)
+            }
+        }
     }
 
     /// Whether an authenticator is enabled, and the role may log in through it.

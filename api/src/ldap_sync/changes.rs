@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
-use conclave_domain::records::MembershipKey;
+use conclave_domain::records::{MembershipKey, NO_ADDRESS};
 use conclave_domain::state::State;
 use ipnet::IpNet;
 
@@ -22,8 +22,6 @@ const DISABLED: &str = "ldap-sync/disabled";
 /// The value of `restricted_to` before the user was disabled; `any` if there was none.
 const RESTRICTED_TO: &str = "ldap-sync/restricted-to";
 const ANY_ADDRESS: &str = "any";
-/// No client has this address.
-const NO_ADDRESS: &str = "0.0.0.0/32";
 /// How many names the guard lists.
 const GUARD_NAMES_MAX: usize = 20;
 /// The default guard allows this percentage of removals, or [`GUARD_FEW`] if that is more.

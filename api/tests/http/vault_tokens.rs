@@ -69,13 +69,16 @@ impl Fixture {
 
     /// Lets the host log in through `authn-jwt/ci`.
     async fn with_jwt_service() -> Self {
-        let fixture = Self::new().await;
-        assert_eq!(fixture.update_policy(JWT_VARIABLES.into()).await, 201);
+        Self::new().await.with_jwt().await
+    }
+
+    async fn with_jwt(self) -> Self {
+        assert_eq!(self.update_policy(JWT_VARIABLES.into()).await, 201);
         let public_keys = json!({"type": "jwks", "value": {"keys": [keys()[0].jwk()]}});
-        fixture.0.set_variable("conjur/authn-jwt/ci/public-keys", &public_keys.to_string()).await;
-        fixture.0.set_variable("conjur/authn-jwt/ci/issuer", "https://idp.example").await;
-        fixture.create_webservice().await;
-        fixture
+        self.0.set_variable("conjur/authn-jwt/ci/public-keys", &public_keys.to_string()).await;
+        self.0.set_variable("conjur/authn-jwt/ci/issuer", "https://idp.example").await;
+        self.create_webservice().await;
+        self
     }
 
     async fn create_webservice(&self) {
@@ -135,6 +138,13 @@ impl Fixture {
             .send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", text)
             .await
             .status
+    }
+
+    async fn undo_last_change(&self) {
+        let listed = self.0.send_as("demo/admin", &Method::GET, "/undo/demo", "").await.json();
+        let uri = format!("/undo/demo/{}", listed["entries"][0]["index"]);
+        let reply = self.0.send_as("demo/admin", &Method::POST, &uri, "").await;
+        assert_eq!(reply.status, StatusCode::OK, "{}", reply.text());
     }
 
     async fn set_period(&self, value: &str) -> StatusCode {
@@ -464,8 +474,7 @@ async fn periodic_token_and_its_children_end_when_the_authenticator_no_longer_ad
         }
         assert_eq!(fixture.renew_after(0, &extended).await, None, "{change}");
         assert_eq!(fixture.ttl(&child).await, None, "{change}");
-        let left = fixture.ttl(&fresh).await.unwrap();
-        assert_eq!(fixture.renew_after(20, &fresh).await, Some(left - 20), "{change}");
+        assert_eq!(fixture.ttl(&fresh).await, None, "{change}");
         assert_eq!(fixture.renew_after(0, &by_key).await, Some(100), "{change}");
     }
 }
@@ -485,7 +494,8 @@ async fn long_first_period_ends_when_the_login_is_no_longer_allowed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_does_not_sustain_a_token_whose_login_is_no_longer_allowed() {
-    let fixture = Fixture::with_jwt_service().await;
+    // From that level, the other token would be refused at once.
+    let fixture = Fixture::at_level(feature_level::LOGIN_EPOCHS - 1).await.with_jwt().await;
     let (extended, other) = (fixture.log_in_with_jwt().await, fixture.log_in_with_jwt().await);
     fixture.lease(&extended).await;
     fixture.lease(&other).await;
@@ -510,4 +520,89 @@ async fn periodic_token_ends_with_the_password_of_its_login() {
     let changed = fixture.0.send(&Method::PUT, path, &headers, "Another-Horse-77-Battery").await;
     assert_eq!(changed.status, 204);
     assert_eq!(fixture.renew_after(0, &token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_stays_invalid_when_its_login_is_allowed_again() {
+    let permit =
+        |role| format!("{{role: {role}, privilege: authenticate, resource: {WEBSERVICE}}}");
+    let (own, of_group) = (permit("!host web"), permit("!group outer"));
+    let grant = "{role: !group outer, member: !group inner}";
+    let owner = |role| format!("- !webservice {{id: conjur/authn-jwt/ci, owner: {role}}}");
+    let groups = format!(
+        "- !group outer\n- !group inner\n- !grant {grant}\n- !grant {{role: !group inner, member: !host web}}"
+    );
+    let by_group = format!("- !permit {of_group}\n- !deny {own}");
+    let by_owner = format!("{}\n- !deny {own}", owner("!group outer"));
+    let bound = |value| format!("- !host {{id: web, annotations: {{authn-jwt/ci/ns: {value}}}}}");
+    for (setup, revocation) in [
+        (&groups, format!("- !deny {own}")),
+        (&groups, format!("- !delete {{record: {WEBSERVICE}}}")),
+        (&groups, bound("test")),
+        (&by_group, format!("- !deny {of_group}")),
+        (&by_group, format!("- !revoke {grant}")),
+        (&by_group, "- !delete {record: !group inner}".to_owned()),
+        (&by_group, "- !delete {record: !group outer}".to_owned()),
+        (&by_owner, owner("!user admin")),
+    ] {
+        let fixture = Fixture::with_jwt_service().await;
+        let token = fixture.log_in_with_jwt().await;
+        for text in [&groups, setup] {
+            assert_eq!(fixture.update_policy(text.clone()).await, 201);
+        }
+        assert_eq!(fixture.ttl(&token).await, Some(600), "{setup}");
+        assert_eq!(fixture.update_policy(revocation.clone()).await, 201);
+        assert_eq!(fixture.ttl(&token).await, None, "{revocation}");
+        fixture.undo_last_change().await;
+        let new = fixture.log_in_with_jwt().await;
+        assert_eq!(fixture.ttl(&token).await, None, "{revocation}");
+        assert_eq!(fixture.ttl(&new).await, Some(600), "{revocation}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_disabling_of_an_authenticator_ends_its_tokens() {
+    let fixture = Fixture::with_jwt_service().await;
+    for _ in 0..2 {
+        let token = fixture.log_in_with_jwt().await;
+        fixture.set_enabled(true).await;
+        assert_eq!(fixture.ttl(&token).await, Some(600));
+        fixture.set_enabled(false).await;
+        fixture.set_enabled(true).await;
+        assert_eq!(fixture.ttl(&token).await, None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changed_bound_ends_tokens_unless_it_only_allows_more() {
+    let fixture = Fixture::with_jwt_service().await;
+    for (name, value, survives) in [
+        ("authn-jwt-match/ci/ns", r#"["prod"]"#, false),
+        ("authn-jwt-match/ci/ns", r#"["test", "prod"]"#, true),
+        ("authn-jwt-match/ci/ns", r#"["prod","test"]"#, true),
+        ("authn-jwt-match/other/ns", r#"["test"]"#, true),
+        ("description", "Web server", true),
+        ("authn-jwt-match/ci/ns", r#"["prod", "dev"]"#, false),
+        ("authn-jwt-match/ci/ns", "none", false),
+    ] {
+        let token = fixture.log_in_with_jwt().await;
+        let text = format!("- !host {{id: web, annotations: {{{name}: '{value}'}}}}");
+        assert_eq!(fixture.update_policy(text).await, 201);
+        assert_eq!(fixture.ttl(&token).await.is_some(), survives, "{name}: {value}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocations_of_logins_are_deleted_with_their_role_or_authenticator() {
+    for (record, left) in [("!host web", 1), (WEBSERVICE, 0)] {
+        let fixture = Fixture::with_jwt_service().await;
+        let count = || {
+            let rows = fixture.0.state.read(|view| view.state.rows());
+            rows.iter().filter(|row| matches!(row, Row::LoginRevocation(..))).count()
+        };
+        fixture.change_privilege("deny").await;
+        assert_eq!(count(), 2);
+        assert_eq!(fixture.update_policy(format!("- !delete {{record: {record}}}")).await, 201);
+        assert_eq!(count(), left, "{record}");
+    }
 }

@@ -14,7 +14,7 @@ use crate::lease_types::{Lease, LeaseId, TokenId};
 use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
-    Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
+    Issuer, IssuerKey, JoinToken, LoginKey, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply, Version,
     WrappedKeyring,
 };
@@ -73,6 +73,8 @@ pub enum Row {
     SecretIdRevocation(SecretIdDigest, LogIndex),
     /// The role against whose limit an extended periodic token counts.
     PeriodicToken(TokenId, RoleId),
+    /// When logins were last revoked. Each revocation has a later time than the one before it.
+    LoginRevocation(LoginKey, Timestamp),
 }
 
 /// Key of a row.
@@ -117,6 +119,7 @@ pub enum RowKey {
     SecretId(SecretIdKey),
     SecretIdRevocation(SecretIdDigest),
     PeriodicToken(TokenId),
+    LoginRevocation(LoginKey),
 }
 
 impl Row {
@@ -163,6 +166,7 @@ impl Row {
             Self::KvTrash(path, _) => RowKey::KvTrash(path.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
+            Self::LoginRevocation(key, _) => RowKey::LoginRevocation(key.clone()),
             Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),
             Self::SecretId(key, _) => RowKey::SecretId(key.clone()),
             Self::SecretIdRevocation(digest, _) => RowKey::SecretIdRevocation(*digest),

@@ -21,7 +21,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 21;
+pub const NEWEST: u32 = 22;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -106,6 +106,9 @@ pub const PARTNERS: u32 = 20;
 
 /// The state has the certificates of load balancers.
 pub const BALANCER_CERTIFICATES: u32 = 21;
+
+/// The state records the revocation of logins, and the credentials from a login contain its epoch.
+pub const LOGIN_EPOCHS: u32 = 22;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.

@@ -239,12 +239,24 @@ impl Credential {
     }
 }
 
+/// The value of `restricted_to` that disables a role, because no client has this address.
+pub const NO_ADDRESS: &str = "0.0.0.0/32";
+
 /// Whether this value of `restricted_to` disables a role.
 pub fn allows_no_address(ranges: &[IpNet]) -> bool {
     let is_nowhere = |range: &IpNet| {
         range.addr().is_unspecified() && range.prefix_len() == range.max_prefix_len()
     };
     !ranges.is_empty() && ranges.iter().all(is_nowhere)
+}
+
+/// Key of the latest revocation of logins through an authenticator.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LoginKey {
+    /// The role whose logins were revoked, or the webservice itself for those of all roles.
+    pub subject: ResourceId,
+    /// The webservice of the authenticator.
+    pub webservice: ResourceId,
 }
 
 /// A new API key, sealed for storage and hashed for comparison.

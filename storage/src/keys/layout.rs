@@ -73,9 +73,11 @@ use conclave_domain::time::LogIndex;
 /// | 48 | cluster settings | | `ClusterSettings` |
 /// | 4c | life cycle of a KV path | path, as the id of a variable | `KvLifecycle` |
 /// | 4d | settings of a KV mount | id of its policy | `KvSettings` |
+/// | 4e | values of a KV path in the trash | path, as the id of a variable | `KvTrash` |
 /// | 50 | secret ID | id of the host NUL accessor (16) | `SecretId` |
 /// | 51 | revocation of one | digest (32) | `LogIndex` |
 /// | 58 | role of a periodic token | token (16) | `RoleId` |
+/// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `Timestamp` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -146,11 +148,12 @@ pub enum Table {
     SecretId = 0x50,
     SecretIdRevocation = 0x51,
     PeriodicToken = 0x58,
+    LoginRevocation = 0x59,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 51] = [
+    pub const ROWS: [Self; 52] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -202,6 +205,7 @@ impl Table {
         Self::SecretId,
         Self::SecretIdRevocation,
         Self::PeriodicToken,
+        Self::LoginRevocation,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -260,6 +264,11 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
         RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
         RowKey::PeriodicToken(id) => out.extend([Table::PeriodicToken as u8].iter().chain(&id.0)),
+        RowKey::LoginRevocation(key) => {
+            id_key(out, Table::LoginRevocation, &key.subject);
+            out.push(0);
+            put_id(out, &key.webservice);
+        }
         RowKey::SecretId(key) => {
             id_key(out, Table::SecretId, &key.host);
             out.push(0);

@@ -14,9 +14,9 @@ use conclave_domain::kv_types::KvPath;
 use conclave_domain::lease_types::{LeaseId, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
-    HostFactoryToken, Issuer, IssuerKey, JoinToken, MemberRole, Membership, MembershipKey,
-    Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
-    SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
+    HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
+    MembershipKey, Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role,
+    Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
 use conclave_domain::secret_id_types::{Accessor, SecretIdDigest, SecretIdKey};
 use conclave_domain::time::{LogIndex, Timestamp};
@@ -343,6 +343,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::KvTrash(_, trash) => put(out, trash),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
+        Row::LoginRevocation(_, at) => put(out, at),
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
         Row::SecretIdRevocation(_, entry) => put(out, entry),
@@ -646,6 +647,11 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
         Table::TokenExtension => {
             Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)
+        }
+        Table::LoginRevocation => {
+            let (subject, webservice) = parser.split(key)?;
+            let key = LoginKey { subject: parser.id(subject)?, webservice: parser.id(webservice)? };
+            Row::LoginRevocation(key, parser.body(body)?)
         }
         Table::PeriodicToken => Row::PeriodicToken(TokenId(parser.array(key)?), parser.body(body)?),
         Table::SecretId => {

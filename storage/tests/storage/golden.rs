@@ -20,9 +20,9 @@ use conclave_domain::kv_types::{
 use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
-    HostFactoryToken, Issuer, IssuerKey, JoinToken, MemberRole, Membership, MembershipKey,
-    Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
-    SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
+    HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
+    MembershipKey, Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role,
+    Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
 use conclave_domain::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
@@ -362,6 +362,9 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows.extend(kv_lifecycle_rows());
     rows.push(kv_trash_row());
+    let webservice = "demo:webservice:conjur/authn-jwt/ci".parse().unwrap();
+    let login = LoginKey { subject: "demo:host:app".parse().unwrap(), webservice };
+    rows.push((Row::LoginRevocation(login.clone(), Timestamp(5)), RowKey::LoginRevocation(login)));
     rows.extend(secret_id_rows());
     rows.push((
         Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),

@@ -14,7 +14,9 @@ use http::header::{COOKIE, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::ways::webservice;
 use crate::credentials::access_token::VerifiedToken;
+use crate::credentials::login_source::LoginSource;
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
 use crate::ports::Cipher;
@@ -49,6 +51,8 @@ pub struct Session {
     /// A digest of the role's credentials: another key or password ends the session.
     credentials: String,
     incarnation: Option<Timestamp>,
+    /// The [`LoginSource`] of a login through an authenticator.
+    source: Option<String>,
     began: i64,
     used: i64,
 }
@@ -123,6 +127,8 @@ impl Session {
         now: Timestamp,
     ) -> Result<Self, ApiError> {
         let credential = state.credential(role).ok_or(ApiError::UNAUTHENTICATED)?;
+        let source = webservice(role.account(), &way)
+            .and_then(|webservice| LoginSource::authenticator(state, role, &webservice));
         let mut id = [0; 16];
         fill_random(&mut id)?;
         Ok(Self {
@@ -132,6 +138,7 @@ impl Session {
             way,
             credentials: credentials_digest(cipher, credential),
             incarnation: state.incarnation(role),
+            source: source.map(|source| source.to_string()),
             began: now.seconds(),
             used: now.seconds(),
         })
@@ -175,6 +182,7 @@ impl Session {
     pub fn caller(&self, state: &State, role: &RoleId) -> Option<VerifiedToken> {
         Some(VerifiedToken {
             incarnation: self.incarnation,
+            source: self.source.as_ref().and_then(|text| LoginSource::parse(role.account(), text)),
             issued_at: self.began,
             expires_at: self.end().seconds(),
             groups: self.groups.iter().filter_map(|group| group.parse().ok()).collect(),

@@ -117,7 +117,7 @@ pub struct VerifiedToken {
     pub parents: Option<Vec<SpentId>>,
     /// The secret ID of the login, whose revocation invalidates the token.
     pub secret_id: Option<Accessor>,
-    /// What the login through Vault's API was made with.
+    /// What the login through Vault's API or the console was made with.
     pub source: Option<LoginSource>,
 }
 

@@ -1,4 +1,4 @@
-//! What a Vault token was obtained with. The token can be extended only while that source exists.
+//! What a Vault token or a console session was obtained with, and whether that still applies.
 
 use std::fmt;
 
@@ -17,8 +17,15 @@ pub enum LoginSource {
     Key,
     /// A password that Conclave stores. The value is a digest of its hash, and is useless without the hash's salt.
     Password([u8; 16]),
-    /// The webservice of an authenticator, and when that was created.
-    Authenticator(ResourceId, Timestamp),
+    /// An authenticator.
+    Authenticator {
+        /// Its webservice.
+        webservice: ResourceId,
+        /// When that was created.
+        created_at: Timestamp,
+        /// See [`State::login_epoch`].
+        epoch: i64,
+    },
 }
 
 impl LoginSource {
@@ -30,30 +37,33 @@ impl LoginSource {
         Self::Password(digest)
     }
 
-    /// The authenticator with this webservice; `None` if that does not exist.
-    pub fn authenticator(state: &State, webservice: &ResourceId) -> Option<Self> {
-        Some(Self::Authenticator(webservice.clone(), state.resource(webservice)?.created_at))
+    /// A login of the role through the authenticator with this webservice; `None` if that does not exist.
+    pub fn authenticator(state: &State, role: &RoleId, webservice: &ResourceId) -> Option<Self> {
+        Some(Self::Authenticator {
+            webservice: webservice.clone(),
+            created_at: state.resource(webservice)?.created_at,
+            epoch: state.login_epoch(role, webservice),
+        })
     }
 
-    /// Whether it has been neither deleted nor replaced since the login.
-    pub fn is_current(&self, state: &State, role: &RoleId) -> bool {
-        match self {
-            Self::Key => true,
-            Self::Password(_) => Self::password(state, role) == *self,
-            Self::Authenticator(webservice, created_at) => {
-                state.resource(webservice).is_some_and(|found| found.created_at == *created_at)
-            }
-        }
+    /// Whether a login through an authenticator has been revoked since, even if it is allowed again.
+    pub fn is_revoked(&self, state: &State, role: &RoleId) -> bool {
+        let Self::Authenticator { webservice, created_at, epoch } = self else { return false };
+        state.resource(webservice).is_none_or(|found| found.created_at != *created_at)
+            || state.login_epoch(role, webservice) != *epoch
     }
 
     /// Parses the claim of a token of this account.
-    pub(super) fn parse(account: &AccountName, claim: &str) -> Option<Self> {
+    pub(crate) fn parse(account: &AccountName, claim: &str) -> Option<Self> {
         match claim.rsplit_once('@') {
             None => (claim == KEY).then_some(Self::Key),
             Some((PASSWORD, digest)) => unhex(digest).map(Self::Password),
-            Some((name, created_at)) => {
+            Some((name, numbers)) => {
+                let (created_at, epoch) = numbers.split_once('.').unwrap_or((numbers, "0"));
+                let (created_at, epoch) =
+                    (Timestamp(created_at.parse().ok()?), epoch.parse().ok()?);
                 let webservice = Id::new(account.clone(), ResourceKind::Webservice, name).ok()?;
-                Some(Self::Authenticator(webservice, Timestamp(created_at.parse().ok()?)))
+                Some(Self::Authenticator { webservice, created_at, epoch })
             }
         }
     }
@@ -64,8 +74,10 @@ impl fmt::Display for LoginSource {
         match self {
             Self::Key => formatter.write_str(KEY),
             Self::Password(digest) => write!(formatter, "{PASSWORD}@{}", hex(digest)),
-            Self::Authenticator(webservice, created_at) => {
-                write!(formatter, "{}@{}", webservice.identifier(), created_at.0)
+            Self::Authenticator { webservice, created_at, epoch } => {
+                write!(formatter, "{}@{}", webservice.identifier(), created_at.0)?;
+                // Members below the feature level of epochs cannot parse one.
+                if *epoch == 0 { Ok(()) } else { write!(formatter, ".{epoch}") }
             }
         }
     }

@@ -187,6 +187,9 @@ impl Conditions {
         if caller.is_of_revoked_secret_id(state) {
             return refused("the secret ID of the login has been revoked");
         }
+        if caller.source.as_ref().is_some_and(|source| source.is_revoked(state, &caller.role)) {
+            return refused("the login through the authenticator has been revoked");
+        }
         let stored = state.credential(&caller.role);
         let is_current = match &self.basis {
             Basis::None => true,

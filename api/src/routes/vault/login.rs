@@ -69,7 +69,7 @@ pub(crate) async fn create(
         call.audit_reason = Some("the role does not match the host identified by the token".into());
         return Err(refused("invalid role or secret ID"));
     }
-    let source = source_of(call, &attempt)?;
+    let source = source_of(call, &attempt, &found)?;
     issue_token(call, &found, &source).await
 }
 
@@ -100,7 +100,8 @@ pub(crate) async fn create_with_password(
         let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login };
         let found = authenticate_attempt(call, logins, &attempt).await;
         let role = found.map_err(explain_directory_error).map_err(refusal)?;
-        (role, source_of(call, &attempt)?)
+        let source = source_of(call, &attempt, &role)?;
+        (role, source)
     };
     issue_token(call, &role, &source).await
 }
@@ -130,11 +131,12 @@ fn is_directory(
 pub(super) fn source_of(
     call: &mut RequestContext,
     attempt: &Attempt,
+    role: &RoleId,
 ) -> Result<LoginSource, ApiError> {
     let (name, service) = (attempt.authenticator.as_str(), attempt.service.as_deref());
     let id = attempt.account.as_ref().and_then(|account| webservice(account, name, service));
     call.with_unauthenticated_view(|view| {
-        let source = id.and_then(|id| LoginSource::authenticator(view.state, &id));
+        let source = id.and_then(|id| LoginSource::authenticator(view.state, role, &id));
         source.ok_or(ApiError::UNAUTHENTICATED)
     })
 }

@@ -71,6 +71,6 @@ pub(crate) async fn callback(
             refused("the OIDC login failed; the audit trail records the reason")
         }
     })?;
-    let source = source_of(call, &attempt)?;
+    let source = source_of(call, &attempt, &role)?;
     issue_token(call, &role, &source).await
 }

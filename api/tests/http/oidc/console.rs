@@ -1,5 +1,7 @@
 //! A service that the console shares with the command line.
 
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -61,4 +63,25 @@ async fn service_for_the_console_alone_always_returns_to_its_redirect_uri() {
         let reply = finish(&fixture, &start(&fixture, url).await, "alice").await;
         assert_eq!(reply.status, StatusCode::OK, "{url}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn session_stays_invalid_when_its_login_is_allowed_again() {
+    let fixture = OidcCodeFixture::new().await;
+    let server = &fixture.server;
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    fixture.set_variable("idp", "allowed-redirect-uris", CONSOLE).await;
+    let log_in = async || cookie(&finish(&fixture, &start(&fixture, CONSOLE).await, "alice").await);
+    let status = async |cookie: &str| ask(server, cookie, "/whoami").await.status;
+    let earlier = log_in().await;
+    assert_eq!(status(&earlier).await, StatusCode::OK);
+    for statement in ["deny", "permit"] {
+        let text = format!(
+            "- !{statement} {{role: !user alice, privilege: authenticate, resource: !webservice conjur/authn-oidc/idp}}"
+        );
+        let path = "/policies/demo/policy/root";
+        assert_eq!(server.send_as("demo/admin", &Method::PATCH, path, text).await.status, 201);
+    }
+    assert_eq!(status(&earlier).await, StatusCode::UNAUTHORIZED);
+    assert_eq!(status(&log_in().await).await, StatusCode::OK);
 }

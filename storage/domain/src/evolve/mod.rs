@@ -780,6 +780,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::Lease(..)
         | Row::TokenExtension(..)
         | Row::PeriodicToken(..)
+        | Row::LoginRevocation(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
         | Row::Level(_)
@@ -823,6 +824,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)
         | RowKey::PeriodicToken(_)
+        | RowKey::LoginRevocation(_)
         | RowKey::SecretId(_)
         | RowKey::SecretIdRevocation(_)
         | RowKey::Level

@@ -16,7 +16,6 @@ use crate::journal_types::{
 };
 use crate::keys::KeyCommand;
 use crate::kv_types::{KvEvent, VersionAction};
-use crate::lease;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::pki::command::CaCommand;
@@ -24,6 +23,7 @@ use crate::rbac::Subject;
 use crate::records::Fingerprint;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
+use crate::{lease, login_revocation};
 
 /// As [`evolve::execute`], and also returns the writes to the archive.
 ///
@@ -39,8 +39,9 @@ pub fn execute<A: Archive>(
     let is_active = |state: &State| {
         state.retention().is_some() && state.stored_reply(&envelope.request_id).is_none()
     };
-    let recorded =
-        origin(command).filter(|_| is_active(state)).map(|origin| (origin, state.clone()));
+    let origin = origin(command);
+    let changes_access = origin.is_some() || matches!(command, Command::ToggleAuthenticator { .. });
+    let before = (changes_access && is_active(state)).then(|| state.clone());
     let may_read = reads_archive(state, envelope);
     let is_upgrade = kv_upgrade::is_due(state, command);
     let (mut writes, mut trashed) = (Vec::new(), kv_trash::Added::new());
@@ -59,28 +60,29 @@ pub fn execute<A: Archive>(
         }
         _ => evolve::execute(state, index, envelope),
     };
-    if let Some((origin, before)) = recorded {
+    if let Some((origin, before)) = origin.zip(before.as_ref()) {
         if origin != Origin::System {
-            trashed = kv_trash::added(&before, state, index, &execution.effects);
+            trashed = kv_trash::added(before, state, index, &execution.effects);
         }
-        let applied = Applied {
-            before: &before,
-            after: state,
-            effects: &execution.effects,
-            index,
-            envelope,
-            origin,
-        };
-        match lease::check_deletions(&before, state).and(applied.record(archive)?) {
+        let applied =
+            Applied { before, after: state, effects: &execution.effects, index, envelope, origin };
+        match lease::check_deletions(before, state).and(applied.record(archive)?) {
             Ok(recorded) => writes.extend(recorded),
             Err(rejection) => {
-                *state = before;
+                state.clone_from(before);
                 return Ok((
                     evolve::execute_planned(state, index, envelope, Err(rejection)),
                     Vec::new(),
                 ));
             }
         }
+    }
+    if let Some(before) = before.filter(|_| state.feature_level() >= feature_level::LOGIN_EPOCHS) {
+        let ended = login_revocation::consequences(&before, state, envelope.at, &execution.effects);
+        for effect in &ended {
+            state.apply(effect);
+        }
+        execution.effects.extend(ended);
     }
     if may_read {
         let mut changes = kv_trash::follow(state, archive, &execution, &writes, trashed)?;

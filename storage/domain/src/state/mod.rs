@@ -13,6 +13,7 @@ mod folders;
 mod handle;
 mod kv;
 mod leases;
+mod logins;
 mod replies;
 mod secret_ids;
 mod slots;
@@ -119,6 +120,8 @@ pub struct State {
     kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
+    /// By subject and webservice.
+    login_revocations: Map<ResourceId, BTreeMap<ResourceId, Timestamp>>,
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
     cluster_settings: Option<Arc<ClusterSettings>>,
@@ -659,6 +662,7 @@ impl State {
         );
         rows.extend(self.leases.rows());
         rows.extend(self.secret_ids.rows());
+        rows.extend(self.login_revocations().map(|(key, at)| Row::LoginRevocation(key, at)));
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
         rows.extend(

@@ -99,6 +99,7 @@ impl State {
                 self.secret_ids.put_revocation(*digest, *entry);
             }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
+            Row::LoginRevocation(key, at) => self.put_login_revocation(key, *at),
             Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
         }
     }
@@ -160,6 +161,7 @@ impl State {
             RowKey::SecretId(key) => self.secret_ids.delete(key),
             RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
+            RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
             RowKey::PeriodicToken(token) => self.leases.delete_periodic(*token),
         }
     }

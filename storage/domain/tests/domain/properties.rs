@@ -289,6 +289,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Lease(..)
             | Row::TokenExtension(..)
             | Row::PeriodicToken(..)
+            | Row::LoginRevocation(..)
             | Row::SecretIdRevocation(..)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),

@@ -2,6 +2,7 @@
 //! the access of a new role with the same name. Deleting it would lose secret IDs that only its applications know.
 
 use conclave_domain::id::ResourceKind;
+use conclave_domain::records::NO_ADDRESS;
 use conclave_domain::secret_id_types::ROLE_ID_ANNOTATION;
 use conclave_policy::edit::Edit;
 
@@ -9,8 +10,6 @@ use super::document::{Document, Role};
 use super::report::Report;
 use super::roles::secret_id_command;
 
-/// No client has this address.
-const NO_ADDRESS: &str = "0.0.0.0/32";
 /// Precedes the role ID of a disabled host, which would otherwise receive the logins of a renamed role.
 const FORMER: &str = "former:";
 

@@ -1,0 +1,48 @@
+//! The queries of [`crate::login_revocation`].
+
+use super::State;
+use crate::id::{ResourceId, RoleId};
+use crate::records::LoginKey;
+use crate::time::Timestamp;
+
+impl State {
+    /// A number that changes whenever the logins of a role through an authenticator are revoked. It is 0 below
+    /// [`crate::feature_level::LOGIN_EPOCHS`].
+    pub fn login_epoch(&self, role: &RoleId, webservice: &ResourceId) -> i64 {
+        let of = |subject| Some(self.login_revocations.get(subject)?.get(webservice)?.0);
+        // Both only increase, so their sum never repeats.
+        of(webservice).unwrap_or(0).wrapping_add(of(role).unwrap_or(0))
+    }
+
+    pub(crate) fn login_revocation(&self, key: &LoginKey) -> Option<Timestamp> {
+        self.login_revocations.get(&key.subject)?.get(&key.webservice).copied()
+    }
+
+    pub(crate) fn login_revocations(&self) -> impl Iterator<Item = (LoginKey, Timestamp)> {
+        self.login_revocations.iter().flat_map(|(subject, services)| {
+            services.iter().map(|(webservice, at)| (key(subject, webservice), *at))
+        })
+    }
+
+    pub(crate) fn login_revocations_of(&self, subject: &ResourceId) -> Vec<LoginKey> {
+        let services = self.login_revocations.get(subject).into_iter().flatten();
+        services.map(|(webservice, _)| key(subject, webservice)).collect()
+    }
+
+    pub(super) fn put_login_revocation(&mut self, key: &LoginKey, at: Timestamp) {
+        let services = self.login_revocations.get_or_default(key.subject.clone());
+        services.insert(key.webservice.clone(), at);
+    }
+
+    pub(super) fn delete_login_revocation(&mut self, key: &LoginKey) {
+        let services = self.login_revocations.get_or_default(key.subject.clone());
+        services.remove(&key.webservice);
+        if services.is_empty() {
+            self.login_revocations.remove(&key.subject);
+        }
+    }
+}
+
+fn key(subject: &ResourceId, webservice: &ResourceId) -> LoginKey {
+    LoginKey { subject: subject.clone(), webservice: webservice.clone() }
+}
