@@ -163,6 +163,8 @@ def main():
                 rotation_cases.next_leader_finishes_a_password_change(cluster, database, database.kind == "mysql")
                 if database.kind == "mariadb":
                     rotation_cases.statement_of_a_former_leader_does_not_overwrite_a_later_version(cluster, database)
+                if database.label == "mysql-hardened":
+                    mysql_hardened_cases.next_leader_does_not_offer_rejected_passwords(cluster, database)
 
         for position, database in enumerate(servers):
             own = cases_of(stable, database, postgresql)

@@ -1,11 +1,12 @@
 """The cases that need the hardened profile of MySQL or MariaDB. Each takes a `Cluster` and a `Pair`."""
 
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import hvac
 import replica_cases
 from lease_cases import refusal
-from lease_cluster import ACCOUNT, PATIENCE_S, Issuer, databases, until
+from lease_cluster import ACCOUNT, PATIENCE_S, Issuer, Proxy, databases, until
 from rotation_cases import FIRST, Rotation
 
 
@@ -118,3 +119,22 @@ def rotation_waits_until_the_address_leads_to_the_primary(cluster, database):
     login = rotation.next_login()
     database.replica.catch_up(database.primary)
     assert database.accepts(*login) and database.replica.accepts(*login) and database.replica.position() == before
+
+
+def next_leader_does_not_offer_rejected_passwords(cluster, database):
+    rotation, proxy = Rotation(cluster, database, "rejected"), Proxy(database)
+    rotation.set("url", proxy.url)
+    database.sql("SET GLOBAL validate_password.length = 64")
+    try:
+        rotation.start()
+        rotation.fails_with("relax the policy")
+        connections, leader = proxy.connections, cluster.leader()
+        leader.end(signal.SIGKILL)
+        leader.start()
+        rotation.fails_with("relax the policy")
+        assert proxy.connections == connections
+    finally:
+        database.sql("SET GLOBAL validate_password.length = DEFAULT")
+    cluster.request("POST", f"/secrets/{ACCOUNT}/variable/{rotation.path}/password?expirations")
+    assert database.accepts(*rotation.next_login())
+    rotation.stop()

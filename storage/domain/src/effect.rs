@@ -15,8 +15,8 @@ use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
     Issuer, IssuerKey, JoinToken, LoginKey, Membership, MembershipKey, Permission, PermissionKey,
-    PolicyVersion, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply, Version,
-    WrappedKeyring,
+    PolicyVersion, RejectedRotation, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply,
+    Version, WrappedKeyring,
 };
 use crate::retention_time::RetentionTime;
 use crate::secret_id_types::{SecretId, SecretIdDigest, SecretIdKey};
@@ -75,6 +75,7 @@ pub enum Row {
     PeriodicToken(TokenId, RoleId),
     /// When logins were last revoked. Each revocation has a later time than the one before it.
     LoginRevocation(LoginKey, Timestamp),
+    RejectedRotation(ResourceId, RejectedRotation),
 }
 
 /// Key of a row.
@@ -120,6 +121,7 @@ pub enum RowKey {
     SecretIdRevocation(SecretIdDigest),
     PeriodicToken(TokenId),
     LoginRevocation(LoginKey),
+    RejectedRotation(ResourceId),
 }
 
 impl Row {
@@ -167,6 +169,7 @@ impl Row {
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
             Self::LoginRevocation(key, _) => RowKey::LoginRevocation(key.clone()),
+            Self::RejectedRotation(id, _) => RowKey::RejectedRotation(id.clone()),
             Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),
             Self::SecretId(key, _) => RowKey::SecretId(key.clone()),
             Self::SecretIdRevocation(digest, _) => RowKey::SecretIdRevocation(*digest),

@@ -110,6 +110,9 @@ pub const BALANCER_CERTIFICATES: u32 = 21;
 /// The state records the revocation of logins, and the credentials from a login contain its epoch.
 pub const LOGIN_EPOCHS: u32 = 22;
 
+/// The state records the rotations whose passwords were rejected, so that a new leader does not repeat them.
+pub const REJECTED_ROTATIONS: u32 = 22;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -167,6 +170,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
+        (Command::RecordRejectedRotation(..), _) => REJECTED_ROTATIONS,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,
     })

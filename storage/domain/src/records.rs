@@ -103,6 +103,15 @@ pub struct RotatedValue {
     pub expires_at: Option<Timestamp>,
 }
 
+/// A rotation whose passwords the database has all rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RejectedRotation {
+    /// A digest of everything that the attempt depended on. It is not repeated while that is unchanged.
+    pub inputs: [u8; 32],
+    /// The error, for operators.
+    pub error: String,
+}
+
 /// Version number of a secret, counted from 1 and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u32);

@@ -498,6 +498,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::Lease(..)
         | Row::TokenExtension(..)
         | Row::PeriodicToken(..)
+        | Row::RejectedRotation(..)
         | Row::LoginRevocation(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)

@@ -78,6 +78,7 @@ use conclave_domain::time::LogIndex;
 /// | 51 | revocation of one | digest (32) | `LogIndex` |
 /// | 58 | role of a periodic token | token (16) | `RoleId` |
 /// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `Timestamp` |
+/// | 5a | rejected rotation | id of the variable | `RejectedRotation` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -149,11 +150,12 @@ pub enum Table {
     SecretIdRevocation = 0x51,
     PeriodicToken = 0x58,
     LoginRevocation = 0x59,
+    RejectedRotation = 0x5a,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 52] = [
+    pub const ROWS: [Self; 53] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -206,6 +208,7 @@ impl Table {
         Self::SecretIdRevocation,
         Self::PeriodicToken,
         Self::LoginRevocation,
+        Self::RejectedRotation,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -269,6 +272,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
             out.push(0);
             put_id(out, &key.webservice);
         }
+        RowKey::RejectedRotation(id) => id_key(out, Table::RejectedRotation, id),
         RowKey::SecretId(key) => {
             id_key(out, Table::SecretId, &key.host);
             out.push(0);

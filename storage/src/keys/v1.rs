@@ -344,6 +344,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
         Row::LoginRevocation(_, at) => put(out, at),
+        Row::RejectedRotation(_, rejection) => put(out, rejection),
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
         Row::SecretIdRevocation(_, entry) => put(out, entry),
@@ -653,6 +654,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             let key = LoginKey { subject: parser.id(subject)?, webservice: parser.id(webservice)? };
             Row::LoginRevocation(key, parser.body(body)?)
         }
+        Table::RejectedRotation => Row::RejectedRotation(parser.id(key)?, parser.body(body)?),
         Table::PeriodicToken => Row::PeriodicToken(TokenId(parser.array(key)?), parser.body(body)?),
         Table::SecretId => {
             let (host, accessor) = parser.split(key)?;

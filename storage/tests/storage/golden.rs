@@ -21,8 +21,8 @@ use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason,
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
-    MembershipKey, Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role,
-    Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
+    MembershipKey, Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource,
+    Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
 use conclave_domain::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
@@ -365,6 +365,9 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let webservice = "demo:webservice:conjur/authn-jwt/ci".parse().unwrap();
     let login = LoginKey { subject: "demo:host:app".parse().unwrap(), webservice };
     rows.push((Row::LoginRevocation(login.clone(), Timestamp(5)), RowKey::LoginRevocation(login)));
+    let variable = || "demo:variable:db/password".parse().unwrap();
+    let rejection = RejectedRotation { inputs: [6; 32], error: "too short".into() };
+    rows.push((Row::RejectedRotation(variable(), rejection), RowKey::RejectedRotation(variable())));
     rows.extend(secret_id_rows());
     rows.push((
         Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),

@@ -6,8 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_databases::{DatabaseError, ErrorKind};
+use conclave_domain::digest::sha256;
 use conclave_domain::id::ResourceId;
-use conclave_domain::records::Version;
+use conclave_domain::records::{RejectedRotation, Version};
 use conclave_domain::time::Timestamp;
 use metrics::gauge;
 
@@ -26,6 +27,11 @@ pub struct RotationError {
 impl RotationError {
     pub(crate) fn new(text: impl std::fmt::Display) -> Self {
         Self { text: text.to_string(), kind: None }
+    }
+
+    /// Whether the database has rejected every password that the attempt could derive.
+    pub(crate) fn is_rejection(&self) -> bool {
+        self.kind == Some(ErrorKind::PasswordRejected)
     }
 }
 
@@ -65,13 +71,45 @@ struct RotationState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotationTrigger {
     pub(crate) version: Version,
+    /// The feature level, up to the last one that changes what an attempt does.
     pub(crate) level: u32,
     pub(crate) expires_at: Option<Timestamp>,
     pub(crate) annotations: Vec<String>,
     pub(crate) siblings: [Option<Version>; SIBLINGS.len()],
 }
 
+impl RotationTrigger {
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        let Self { version, level, expires_at, annotations, siblings } = self;
+        let fields = (version, level, expires_at, annotations, siblings);
+        sha256(&serde_json::to_vec(&fields).unwrap_or_default())
+    }
+}
+
 impl Rotations {
+    /// Adopts the failure of an earlier leader, unless this one has made an attempt or the inputs have changed.
+    pub(crate) fn inherit(
+        &self,
+        resource: &ResourceId,
+        trigger: &RotationTrigger,
+        rejection: &RejectedRotation,
+    ) {
+        let mut states = self.lock();
+        let is_known = |one: &RotationState| one.in_progress || one.failures > 0;
+        if states.get(resource).is_some_and(is_known) || rejection.inputs != trigger.digest() {
+            return;
+        }
+        let state = RotationState {
+            failures: 1,
+            error: Some(rejection.error.clone()),
+            retry_at: Duration::MAX,
+            last_trigger: Some(trigger.clone()),
+            in_progress: false,
+        };
+        states.insert(resource.clone(), state);
+        count_failing(&states);
+    }
+
     /// All variables that this node has tried to rotate since it became the leader.
     pub fn status(&self) -> Vec<RotationStatus> {
         let states = self.lock();
@@ -118,7 +156,7 @@ impl Rotations {
         one.in_progress = false;
         one.error = failed.map(ToString::to_string);
         if let Some(error) = failed {
-            let pause = if error.kind == Some(ErrorKind::PasswordRejected) {
+            let pause = if error.is_rejection() {
                 // The same trigger would give the same passwords.
                 Duration::MAX
             } else if error.kind == Some(ErrorKind::Undone) {
@@ -220,6 +258,23 @@ mod tests {
             assert!(!rotations.start(&resource, trigger, at(1 << 40)));
         }
         assert_eq!(rotations.status()[0].failures, 3);
+    }
+
+    #[test]
+    fn rejection_of_an_earlier_leader_holds_until_a_change_or_a_request() {
+        let rejection = RejectedRotation { inputs: trigger(1).digest(), error: "weak".into() };
+        let attempts = |version, is_requested| {
+            let (rotations, resource) = (Rotations::default(), variable());
+            rotations.inherit(&resource, &trigger(version), &rejection);
+            if is_requested {
+                rotations.resume(&resource);
+                rotations.inherit(&resource, &trigger(version), &rejection);
+            }
+            (rotations.is_any_failing(), rotations.start(&resource, trigger(version), at(1 << 40)))
+        };
+        assert_eq!(attempts(1, false), (true, false));
+        assert_eq!(attempts(1, true), (true, true));
+        assert_eq!(attempts(2, false), (false, true));
     }
 
     #[test]

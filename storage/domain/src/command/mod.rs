@@ -23,8 +23,8 @@ use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
 use crate::rbac::Subject;
 use crate::records::{
-    ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RequestId, ResealedValue, Revision,
-    RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
+    ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RejectedRotation, RequestId,
+    ResealedValue, Revision, RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
 use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
@@ -398,6 +398,8 @@ pub enum Command {
     AddSecretIds(NewSecretIds),
     /// Revokes a secret ID, and the tokens that were obtained with it.
     RevokeSecretId(SecretIdKey),
+    /// Records that the database has rejected all new passwords for a variable.
+    RecordRejectedRotation(ResourceId, RejectedRotation),
 }
 
 impl Command {

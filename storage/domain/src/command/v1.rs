@@ -19,7 +19,9 @@ use crate::keys::KeyCommand;
 use crate::kv_types::{FolderWrite, KvCommand};
 use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
-use crate::records::{Digest, Fingerprint, RequestId, Revision, RotatedValue, Sealed, Version};
+use crate::records::{
+    Digest, Fingerprint, RejectedRotation, RequestId, Revision, RotatedValue, Sealed, Version,
+};
 use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
@@ -237,6 +239,7 @@ enum CommandV1 {
     WriteFolder(FolderWrite),
     AddSecretIds(NewSecretIds),
     RevokeSecretId(SecretIdKey),
+    RecordRejectedRotation(ResourceId, RejectedRotation),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -428,6 +431,9 @@ impl From<&Command> for CommandV1 {
             },
             Command::Kv(command) => Self::Kv(command.clone()),
             Command::AddSecretIds(new) => Self::AddSecretIds(new.clone()),
+            Command::RecordRejectedRotation(id, rejection) => {
+                Self::RecordRejectedRotation(id.clone(), rejection.clone())
+            }
             Command::RevokeSecretId(key) => Self::RevokeSecretId(key.clone()),
             Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
@@ -596,6 +602,9 @@ impl TryFrom<CommandV1> for Command {
             }
             CommandV1::Kv(command) => Self::Kv(command),
             CommandV1::AddSecretIds(new) => Self::AddSecretIds(new),
+            CommandV1::RecordRejectedRotation(id, rejection) => {
+                Self::RecordRejectedRotation(id, rejection)
+            }
             CommandV1::RevokeSecretId(key) => Self::RevokeSecretId(key),
             CommandV1::WriteFolder(write) => Self::WriteFolder(write),
             CommandV1::Lease(now, command) => Self::Lease { now, command },

@@ -77,6 +77,7 @@ impl DecisionContext<'_> {
                 self.set_secret(resource, Some(*version), value, *fingerprint)
             }
             Command::ExpireSecret { resource } => self.expire_secret(resource),
+            Command::RecordRejectedRotation(variable, _) => self.record_rejected_rotation(variable),
             Command::RotateApiKey { role, key, proof } => self.rotate_api_key(role, key, proof),
             Command::ChangePassword { role, password_hash, proof } => {
                 self.change_password(role, password_hash, proof)

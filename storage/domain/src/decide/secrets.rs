@@ -87,6 +87,13 @@ impl DecisionContext<'_> {
         Ok((events, Outcome::Done))
     }
 
+    /// It has no event, because the audit trail has the failure.
+    pub(super) fn record_rejected_rotation(&self, variable: &ResourceId) -> Decision {
+        self.require_node("rotate a secret")?;
+        self.state.secret(variable).ok_or_else(|| not_found(variable))?;
+        Ok((Vec::new(), Outcome::Done))
+    }
+
     pub(super) fn expire_secret(&self, resource: &ResourceId) -> Decision {
         self.authorize("update", resource)?;
         if resource.kind() != ResourceKind::Variable {

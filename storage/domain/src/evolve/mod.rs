@@ -84,9 +84,8 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
         apply(state, evolve(state, index, envelope.at, event), &mut effects);
     }
     apply_consequences(state, index, envelope.at, &mut events, &mut effects);
-    if let (Ok(_), (_, Command::RetentionTime(command))) = (&reply, envelope.unwrapped()) {
-        let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
-        apply(state, vec![Effect::put(Row::RetentionTime(Box::new(row)))], &mut effects);
+    if let Some(row) = row_without_event(state, envelope.unwrapped().1).filter(|_| reply.is_ok()) {
+        apply(state, vec![Effect::put(row)], &mut effects);
     }
     let is_batch =
         matches!(envelope.body, Command::AppendAudit { .. } | Command::ChainAudit { .. });
@@ -95,6 +94,18 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
         apply(state, store_reply(state, index, envelope.request_id, bytes), &mut effects);
     }
     Execution { reply, events, effects, replayed: false }
+}
+
+/// The row of a command that only keeps a job's notes, and is therefore not part of the history.
+fn row_without_event(state: &State, command: &Command) -> Option<Row> {
+    if let Command::RetentionTime(command) = command {
+        let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
+        Some(Row::RetentionTime(Box::new(row)))
+    } else if let Command::RecordRejectedRotation(variable, rejection) = command {
+        Some(Row::RejectedRotation(variable.clone(), rejection.clone()))
+    } else {
+        None
+    }
 }
 
 /// Executes a command that has been decided elsewhere, down to its effects.
@@ -302,6 +313,7 @@ impl EffectWriter<'_> {
                 self.secret_version_added(resource, *version, *fingerprint, value, due);
             }
             Event::SecretExpired { resource } => {
+                self.forget_rejected_rotation(resource);
                 let versions = self.state.secret(resource).into_iter();
                 for (version, record) in versions.flat_map(|secret| secret.versions.iter()) {
                     if record.expires_at.is_some() {
@@ -631,6 +643,12 @@ impl EffectWriter<'_> {
         self.put(Row::PolicyVersion(policy.clone(), version, record));
     }
 
+    fn forget_rejected_rotation(&mut self, variable: &ResourceId) {
+        if self.state.rejected_rotation(variable).is_some() {
+            self.delete(RowKey::RejectedRotation(variable.clone()));
+        }
+    }
+
     fn secret_version_added(
         &mut self,
         resource: &ResourceId,
@@ -639,6 +657,7 @@ impl EffectWriter<'_> {
         value: Option<&Sealed>,
         expires_at: Option<Timestamp>,
     ) {
+        self.forget_rejected_rotation(resource);
         if let Some(secret) = self.state.secret(resource) {
             // By number rather than by count: after a gap, two versions could share a slot on disk.
             for old in secret.versions.keys().take_while(|old| Some(**old) <= version.evicted()) {
@@ -781,6 +800,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::TokenExtension(..)
         | Row::PeriodicToken(..)
         | Row::LoginRevocation(..)
+        | Row::RejectedRotation(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
         | Row::Level(_)
@@ -825,6 +845,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::TokenExtension(_)
         | RowKey::PeriodicToken(_)
         | RowKey::LoginRevocation(_)
+        | RowKey::RejectedRotation(_)
         | RowKey::SecretId(_)
         | RowKey::SecretIdRevocation(_)
         | RowKey::Level

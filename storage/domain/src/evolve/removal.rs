@@ -112,6 +112,9 @@ impl<'a> CascadingRemoval<'a> {
         }
         let tokens = state.host_factory_tokens(id);
         self.keys.extend(tokens.map(|(digest, _)| RowKey::HostFactoryToken(*digest)));
+        if state.rejected_rotation(id).is_some() {
+            self.keys.insert(RowKey::RejectedRotation(id.clone()));
+        }
         if state.authenticator_config(id).is_some() {
             self.keys.insert(RowKey::AuthenticatorConfig(id.clone()));
         }

@@ -37,8 +37,8 @@ use crate::pki::state::CaState;
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, Availability, ClusterMember, Credential, Digest,
     Fingerprint, HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey,
-    Permission, PermissionKey, PolicyVersion, RequestId, Resource, Role, Secret, StoredReply,
-    Version, WrappedKeyring,
+    Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource, Role, Secret,
+    StoredReply, Version, WrappedKeyring,
 };
 use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
@@ -120,6 +120,7 @@ pub struct State {
     kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
+    rejected_rotations: Map<ResourceId, RejectedRotation>,
     /// By subject and webservice.
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, Timestamp>>,
     sites: Option<Arc<Sites>>,
@@ -200,6 +201,11 @@ impl State {
     /// The secret IDs of all hosts.
     pub fn secret_ids(&self) -> &SecretIds {
         &self.secret_ids
+    }
+
+    /// The rejected attempt to rotate the current version of a variable, unless another has been requested since.
+    pub fn rejected_rotation(&self, variable: &ResourceId) -> Option<&RejectedRotation> {
+        self.rejected_rotations.get(variable)
     }
 
     /// The versions of a secret; `None` if it has never had a value.
@@ -662,6 +668,8 @@ impl State {
         );
         rows.extend(self.leases.rows());
         rows.extend(self.secret_ids.rows());
+        let rejected = self.rejected_rotations.iter();
+        rows.extend(rejected.map(|(id, one)| Row::RejectedRotation(id.clone(), one.clone())));
         rows.extend(self.login_revocations().map(|(key, at)| Row::LoginRevocation(key, at)));
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));

@@ -100,6 +100,9 @@ impl State {
             }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
             Row::LoginRevocation(key, at) => self.put_login_revocation(key, *at),
+            Row::RejectedRotation(id, rejection) => {
+                self.rejected_rotations.insert(id.clone(), rejection.clone());
+            }
             Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
         }
     }
@@ -162,6 +165,9 @@ impl State {
             RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
+            RowKey::RejectedRotation(id) => {
+                self.rejected_rotations.remove(id);
+            }
             RowKey::PeriodicToken(token) => self.leases.delete_periodic(*token),
         }
     }

@@ -294,7 +294,9 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
             Row::SecretId(key, _) => assert!(state.credential(&key.host).is_some()),
-            Row::AuthenticatorConfig(id, _) => assert!(state.resource(&id).is_some()),
+            Row::AuthenticatorConfig(id, _) | Row::RejectedRotation(id, _) => {
+                assert!(state.resource(&id).is_some())
+            }
         }
     }
 }

@@ -22,8 +22,8 @@ use conclave_domain::pki::records::{GenerationId, LeafId};
 use conclave_domain::pki::rows::CaSecret;
 use conclave_domain::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MemberRole,
-    MembershipKey, NewApiKey, PermissionKey, RequestId, ResealedValue, Revision, Sealed,
-    SealedLocation, SigningKey, Version, WrappedKeyring,
+    MembershipKey, NewApiKey, PermissionKey, RejectedRotation, RequestId, ResealedValue, Revision,
+    Sealed, SealedLocation, SigningKey, Version, WrappedKeyring,
 };
 use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
 use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest, SecretIdKey};
@@ -67,7 +67,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder, AddSecretIds, RevokeSecretId,
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -433,6 +433,10 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             .with_claims(vec![id("group:eng")], Some(Timestamp(1_700_000_000_123)))])
         .chain([delivery::folder_write()])
         .chain([Command::AddSecretIds(new_secret_ids()), Command::RevokeSecretId(secret_id_key())])
+        .chain([Command::RecordRejectedRotation(
+            id("variable:app/pw"),
+            RejectedRotation { inputs: [6; 32], error: "too short".into() },
+        )])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

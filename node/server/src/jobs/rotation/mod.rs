@@ -30,8 +30,11 @@ use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_api_core::blocking::off_runtime;
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control, Job, Next, Scope, Spec};
+use conclave_domain::command::Command;
 use conclave_domain::event::Event;
+use conclave_domain::feature_level::{PARTNERS, REJECTED_ROTATIONS};
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::records::RejectedRotation;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::View;
 use futures::FutureExt as _;
@@ -96,7 +99,16 @@ impl Rotation {
         let rotated: BTreeMap<ResourceId, Option<RotationTrigger>> = control.state().read(|view| {
             self.resume_requested(view);
             let rotated = view.state.resources_with_rotator();
-            rotated.map(|resource| (resource.clone(), trigger_for(view, resource, now))).collect()
+            let with_trigger = |resource: &ResourceId| {
+                let trigger = trigger_for(view, resource, now);
+                if let Some((due, rejection)) =
+                    trigger.as_ref().zip(view.state.rejected_rotation(resource))
+                {
+                    self.node.rotations.inherit(resource, due, rejection);
+                }
+                (resource.clone(), trigger)
+            };
+            rotated.map(with_trigger).collect()
         });
         let node = &self.node;
         node.rotations.retain(&rotated);
@@ -111,13 +123,16 @@ impl Rotation {
             // An earlier attempt may have been committed during the barrier. A second rotation
             // would invalidate what clients have just read.
             let trigger = || control.state().read(|view| trigger_for(view, &resource, now));
-            if trigger().is_some_and(|due| node.rotations.start(&resource, due, control.uptime())) {
+            let Some(due) = trigger() else { continue };
+            let inputs = due.digest();
+            if node.rotations.start(&resource, due, control.uptime()) {
                 if trigger().is_none() {
                     node.rotations.finish(&resource, None, control.uptime());
                     continue;
                 }
                 let (node, control) = (node.clone(), control.clone());
-                self.running.spawn(async move { run_rotation(&node, &control, &resource).await });
+                self.running
+                    .spawn(async move { run_rotation(&node, &control, &resource, inputs).await });
             }
         }
         Ok(())
@@ -165,7 +180,7 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     let annotations = view.state.annotations(resource);
     Some(RotationTrigger {
         version: *version,
-        level: view.state.feature_level(),
+        level: view.state.feature_level().min(PARTNERS),
         expires_at: record.expires_at,
         annotations: annotations.map(|(name, one)| format!("{name}={}", one.value)).collect(),
         siblings: SIBLINGS.map(|name| {
@@ -175,7 +190,12 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     })
 }
 
-async fn run_rotation(node: &RunningNode, control: &Control, resource: &ResourceId) {
+async fn run_rotation(
+    node: &RunningNode,
+    control: &Control,
+    resource: &ResourceId,
+    inputs: [u8; 32],
+) {
     // A panic counts as a failure, because a database's response must not be able to stop each leader in turn.
     let trial = AssertUnwindSafe(rotate(node, control, resource)).catch_unwind();
     let result = match timeout(DEADLINE, trial).await {
@@ -185,6 +205,10 @@ async fn run_rotation(node: &RunningNode, control: &Control, resource: &Resource
     };
     let outcome = if result.is_ok() { "success" } else { "failure" };
     counter!(ROTATIONS, "outcome" => outcome).increment(1);
+    if let Some(error) = result.as_ref().err().filter(|error| error.is_rejection()) {
+        let rejection = RejectedRotation { inputs, error: error.to_string() };
+        record_rejection(control, resource, rejection).await;
+    }
     node.rotations.finish(resource, result.as_ref().err(), control.uptime());
     match &result {
         Ok(()) => tracing::info!(%resource, "rotation.done"),
@@ -192,6 +216,17 @@ async fn run_rotation(node: &RunningNode, control: &Control, resource: &Resource
             tracing::warn!(%resource, %error, "rotation.failed; will retry");
             control.audit(&[record(resource, Some(error), control.now())]).await;
         }
+    }
+}
+
+/// If this fails, the next leader makes one more attempt.
+async fn record_rejection(control: &Control, resource: &ResourceId, rejection: RejectedRotation) {
+    if control.state().read(|view| view.state.feature_level()) < REJECTED_ROTATIONS {
+        return;
+    }
+    let command = Command::RecordRejectedRotation(resource.clone(), rejection);
+    if let Err(error) = control.commit(Change::from(command)).await {
+        tracing::warn!(%resource, %error, "rotation.rejection_not_recorded");
     }
 }
 
