@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_domain::cluster_types::ClusterCommand;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
@@ -571,6 +572,24 @@ async fn every_disabling_of_an_authenticator_ends_its_tokens() {
         fixture.set_enabled(true).await;
         assert_eq!(fixture.ttl(&token).await, None);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_end_once_no_setting_enables_their_authenticator() {
+    let fixture = Fixture::with_jwt_service().await;
+    let token = fixture.log_in_with_jwt().await;
+    let store = |names: &str| {
+        let changes = [("api.authenticators".to_owned(), Some(names.to_owned()))].into();
+        let command = ClusterCommand::ChangeSettings { changes, by: None };
+        fixture.0.propose(Actor::Node, Command::Cluster(command));
+    };
+    store(r#"["authn-jwt/ci","authn-jwt/other"]"#);
+    fixture.set_enabled(false).await;
+    store(r#"["authn-jwt/ci"]"#);
+    assert_eq!(fixture.ttl(&token).await, Some(600));
+    store("[]");
+    fixture.set_enabled(true).await;
+    assert_eq!(fixture.ttl(&token).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,5 @@
 //! The cluster's settings and the addresses of its members, and the commands that change them. The domain does not
-//! interpret a setting: a node validates its value before it proposes it.
+//! validate a setting: a node does that before it proposes the value.
 //!
 //! These types are stored as they are, so variants are only ever appended.
 

@@ -42,7 +42,7 @@ pub mod kv;
 pub mod kv_types;
 pub mod lease;
 pub mod lease_types;
-mod login_revocation;
+pub mod login_revocation;
 pub mod nesting;
 pub mod outcome;
 mod persistent;

@@ -3,22 +3,25 @@
 //! The cluster does not store these credentials. Each contains the [epoch](State::login_epoch) of its login instead,
 //! and an entry that revokes the login starts a new epoch. Allowing the login again therefore restores none of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::Value;
 
 use crate::effect::{Effect, Row, RowKey};
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::rbac::{is_allowed, members_of};
+use crate::id::{ResourceId, ResourceKind, RoleId};
+use crate::rbac::members_of;
 use crate::records::LoginKey;
-use crate::state::State;
+use crate::state::{Handle, State};
 use crate::time::Timestamp;
 
+/// How the names of authenticators begin, and those of the annotations that bound a role's logins.
+pub const AUTHENTICATOR_PREFIX: &str = "authn-";
 const AUTHENTICATE: &str = "authenticate";
 const SERVICE_PREFIX: &str = "conjur/authn-";
-const BOUND_PREFIX: &str = "authn-";
 /// Follows the type of an authenticator in the annotations whose value is a JSON array of allowed values.
 const LIST_SUFFIX: &str = "-match";
+const ENABLED_SETTING: &str = "api.authenticators";
 
 /// The writes that follow from an entry, whose `effects` have changed `before` into `after`.
 pub(crate) fn consequences(
@@ -27,27 +30,11 @@ pub(crate) fn consequences(
     at: Timestamp,
     effects: &[Effect],
 ) -> Vec<Effect> {
-    let (revoked, obsolete) = (BTreeSet::new(), BTreeSet::new());
-    let mut entry = Entry { before, after, revoked, obsolete, deletes_authenticator: false };
-    let mut former_members = BTreeMap::<&RoleId, Vec<&RoleId>>::new();
+    let mut entry = Entry::new(before, after);
     for effect in effects {
-        if let Effect::Delete(RowKey::Membership(key)) = effect {
-            // The members of a deleted role lose their own memberships.
-            if after.role(&key.member).is_some() {
-                former_members.entry(&key.role).or_default().push(&key.member);
-            }
-        } else {
-            entry.follow(effect);
-        }
+        entry.follow(effect);
     }
-    if !former_members.is_empty() {
-        for webservice in before.accounts().flat_map(|(name, _)| authenticators(before, name)) {
-            let admitted = former_members
-                .iter()
-                .filter(|(role, _)| is_allowed(before, **role, AUTHENTICATE, webservice));
-            entry.revoke_if_refused(admitted.flat_map(|(_, members)| members).copied(), webservice);
-        }
-    }
+    entry.revoke_refused();
     if entry.deletes_authenticator {
         let all = after.login_revocations().map(|(key, _)| key);
         entry.obsolete.extend(all.filter(|key| after.resource(&key.webservice).is_none()));
@@ -63,24 +50,47 @@ pub(crate) fn consequences(
 struct Entry<'a> {
     before: &'a State,
     after: &'a State,
+    /// The authenticators that each role was itself permitted to use, or owned.
+    permitted: OnceCell<HashMap<Handle, Vec<&'a ResourceId>>>,
+    /// For each authenticator, the roles that may have lost it together with their members. Handles are of `before`.
+    suspects: BTreeMap<ResourceId, HashSet<Handle>>,
     revoked: BTreeSet<LoginKey>,
     obsolete: BTreeSet<LoginKey>,
     deletes_authenticator: bool,
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "most rows have no bearing on logins")]
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    fn new(before: &'a State, after: &'a State) -> Self {
+        Self {
+            before,
+            after,
+            permitted: OnceCell::new(),
+            suspects: BTreeMap::new(),
+            revoked: BTreeSet::new(),
+            obsolete: BTreeSet::new(),
+            deletes_authenticator: false,
+        }
+    }
+
     fn follow(&mut self, effect: &Effect) {
         match effect {
             Effect::Put(row) => match &**row {
                 Row::Resource(id, _) | Row::AuthenticatorConfig(id, _) => self.follow_service(id),
                 Row::Annotation(role, name, _) => self.follow_bound(role, name),
+                Row::ClusterSettings(_) => self.follow_settings(),
                 _ => {}
             },
             Effect::Delete(RowKey::AuthenticatorConfig(id)) => self.follow_service(id),
             Effect::Delete(RowKey::Annotation(role, name)) => self.follow_bound(role, name),
             Effect::Delete(RowKey::Permission(key)) if key.privilege == AUTHENTICATE => {
-                self.revoke_if_refused([&key.role].into_iter(), &key.resource);
+                self.suspect(&key.role, &key.resource);
+            }
+            // The members of a deleted role lose their own memberships.
+            Effect::Delete(RowKey::Membership(key)) if self.after.role(&key.member).is_some() => {
+                for webservice in self.usable_by(&key.role) {
+                    self.suspect(&key.member, webservice);
+                }
             }
             Effect::Delete(RowKey::Resource(id)) if self.after.resource(id).is_none() => {
                 self.obsolete.extend(self.after.login_revocations_of(id));
@@ -95,12 +105,10 @@ impl Entry<'_> {
             return;
         }
         let Some(current) = self.after.resource(id) else { return };
-        let is_enabled =
-            |state: &State| state.authenticator_config(id).is_some_and(|one| one.enabled);
         match self.before.resource(id) {
-            Some(former) if is_enabled(self.after) || !is_enabled(self.before) => {
+            Some(former) if is_enabled(self.after, id) || !is_enabled(self.before, id) => {
                 if former.owner != current.owner {
-                    self.revoke_if_refused([&former.owner].into_iter(), id);
+                    self.suspect(&former.owner, id);
                 }
             }
             // A new one starts an epoch too, because an undo restores the time of its creation.
@@ -108,12 +116,19 @@ impl Entry<'_> {
         }
     }
 
+    fn follow_settings(&mut self) {
+        let (kept, listed) = (enabled_by_settings(self.after), enabled_by_settings(self.before));
+        if !listed.is_subset(&kept) {
+            for id in authenticators(self.after) {
+                self.follow_service(id);
+            }
+        }
+    }
+
     /// Whoever met the earlier bound may not meet the new one.
     fn follow_bound(&mut self, role: &RoleId, name: &str) {
-        let Some((kind, rest)) = name.split_once('/').filter(|_| name.starts_with(BOUND_PREFIX))
-        else {
-            return;
-        };
+        let parts = name.split_once('/').filter(|_| name.starts_with(AUTHENTICATOR_PREFIX));
+        let Some((kind, rest)) = parts else { return };
         let states = [self.before, self.after];
         let [old, new] = states.map(|state| state.annotation(role, name).map(|one| &*one.value));
         let list_kind = kind.strip_suffix(LIST_SUFFIX);
@@ -125,37 +140,58 @@ impl Entry<'_> {
         }
         let prefix = format!("conjur/{}/", list_kind.unwrap_or(kind));
         let service = rest.split_once('/').map(|(service, _)| service);
-        for webservice in authenticators(self.before, role.account()) {
+        for webservice in self.usable_by(role) {
             let own = webservice.identifier().strip_prefix(&prefix);
-            if own.is_some_and(|own| service.is_none_or(|service| service == own))
-                && is_allowed(self.before, role, AUTHENTICATE, webservice)
-            {
+            if own.is_some_and(|own| service.is_none_or(|service| service == own)) {
                 self.revoke(role, webservice);
             }
         }
     }
 
-    /// Revokes the logins of those among the roles and their former members that can no longer authenticate.
-    fn revoke_if_refused<'r>(
-        &mut self,
-        roles: impl Iterator<Item = &'r RoleId>,
-        webservice: &ResourceId,
-    ) {
-        let (before, after) = (self.before, self.after);
-        if !is_authenticator(webservice) || after.resource(webservice).is_none() {
-            return;
+    /// The authenticators on which a role had `authenticate` before the entry.
+    fn usable_by(&self, role: &RoleId) -> BTreeSet<&'a ResourceId> {
+        let permitted = self.permitted.get_or_init(|| {
+            let mut permitted = HashMap::<_, Vec<_>>::new();
+            for webservice in authenticators(self.before) {
+                for grantee in grantees(self.before, webservice) {
+                    permitted.entry(grantee).or_default().push(webservice);
+                }
+            }
+            permitted
+        });
+        let role = self.before.find(role).filter(|_| !permitted.is_empty());
+        let Some(held) = role.map(|role| self.before.closure_of(role)) else {
+            return BTreeSet::new();
+        };
+        held.iter().filter_map(|role| permitted.get(&role)).flatten().copied().collect()
+    }
+
+    fn suspect(&mut self, role: &RoleId, webservice: &ResourceId) {
+        if is_authenticator(webservice) && self.after.resource(webservice).is_some() {
+            self.suspects.entry(webservice.clone()).or_default().extend(self.before.find(role));
         }
-        for role in members_of(before, roles.filter_map(|role| before.find(role)).collect()) {
-            if after.credential(role).is_some()
-                && !is_allowed(after, role, AUTHENTICATE, webservice)
-            {
-                self.revoke(role, webservice);
+    }
+
+    fn revoke_refused(&mut self) {
+        let (before, after) = (self.before, self.after);
+        for (webservice, roles) in std::mem::take(&mut self.suspects) {
+            // A webservice can have thousands of permits, which a permission check would read for each role.
+            let grantees: HashSet<Handle> = grantees(after, &webservice).collect();
+            let is_admitted =
+                |role| after.closure_of(role).iter().any(|one| grantees.contains(&one));
+            for role in members_of(before, roles.into_iter().collect()) {
+                if after.credential(role).is_some() && !after.find(role).is_some_and(is_admitted) {
+                    self.revoke(role, &webservice);
+                }
             }
         }
     }
 
     fn revoke(&mut self, subject: &ResourceId, webservice: &ResourceId) {
-        self.revoked.insert(LoginKey { subject: subject.clone(), webservice: webservice.clone() });
+        if self.after.resource(webservice).is_some() {
+            let (subject, webservice) = (subject.clone(), webservice.clone());
+            self.revoked.insert(LoginKey { subject, webservice });
+        }
     }
 }
 
@@ -163,12 +199,33 @@ fn is_authenticator(id: &ResourceId) -> bool {
     id.kind() == ResourceKind::Webservice && id.identifier().starts_with(SERVICE_PREFIX)
 }
 
-fn authenticators<'a>(
-    state: &'a State,
-    account: &AccountName,
-) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
-    let ids = state.ids_from(account, ResourceKind::Webservice, SERVICE_PREFIX);
-    ids.take_while(|id| is_authenticator(id))
+fn authenticators(state: &State) -> impl Iterator<Item = &ResourceId> {
+    state.accounts().flat_map(|(account, _)| {
+        let ids = state.ids_from(account, ResourceKind::Webservice, SERVICE_PREFIX);
+        ids.take_while(|id| is_authenticator(id))
+    })
+}
+
+/// The owner of a webservice, and the roles with a permit to authenticate.
+fn grantees<'a>(state: &'a State, id: &ResourceId) -> impl Iterator<Item = Handle> + use<'a> {
+    state.find(id).map(|handle| state.slot(handle)).into_iter().flat_map(|slot| {
+        let permits = slot.permissions.iter().filter(|grant| *grant.privilege == *AUTHENTICATE);
+        permits.map(|grant| grant.role).chain(slot.owner)
+    })
+}
+
+fn is_enabled(state: &State, webservice: &ResourceId) -> bool {
+    let name = webservice.identifier().trim_start_matches("conjur/");
+    state.authenticator_config(webservice).is_some_and(|config| config.enabled)
+        || enabled_by_settings(state).contains(name)
+}
+
+/// The authenticators that the stored setting enables, or else the file of any member.
+fn enabled_by_settings(state: &State) -> BTreeSet<String> {
+    let Some(settings) = state.cluster_settings() else { return BTreeSet::new() };
+    let names = |text: &String| serde_json::from_str::<BTreeSet<String>>(text).unwrap_or_default();
+    let files = settings.files.values().filter_map(|file| file.get(ENABLED_SETTING));
+    settings.stored.get(ENABLED_SETTING).map_or_else(|| files.flat_map(names).collect(), names)
 }
 
 /// Whether both are JSON arrays, and the second has every item of the first.

@@ -51,8 +51,9 @@ pub struct Session {
     /// A digest of the role's credentials: another key or password ends the session.
     credentials: String,
     incarnation: Option<Timestamp>,
-    /// The [`LoginSource`] of a login through an authenticator.
-    source: Option<String>,
+    /// See [`State::login_epoch`]. It is 0 for a password, and in the cookies of earlier releases.
+    #[serde(default)]
+    epoch: i64,
     began: i64,
     used: i64,
 }
@@ -127,8 +128,7 @@ impl Session {
         now: Timestamp,
     ) -> Result<Self, ApiError> {
         let credential = state.credential(role).ok_or(ApiError::UNAUTHENTICATED)?;
-        let source = webservice(role.account(), &way)
-            .and_then(|webservice| LoginSource::authenticator(state, role, &webservice));
+        let epoch = webservice(role.account(), &way).map_or(0, |id| state.login_epoch(role, &id));
         let mut id = [0; 16];
         fill_random(&mut id)?;
         Ok(Self {
@@ -138,7 +138,7 @@ impl Session {
             way,
             credentials: credentials_digest(cipher, credential),
             incarnation: state.incarnation(role),
-            source: source.map(|source| source.to_string()),
+            epoch,
             began: now.seconds(),
             used: now.seconds(),
         })
@@ -180,9 +180,13 @@ impl Session {
 
     /// The caller that the session stands for.
     pub fn caller(&self, state: &State, role: &RoleId) -> Option<VerifiedToken> {
+        let source = webservice(role.account(), &self.way).and_then(|webservice| {
+            let created_at = state.resource(&webservice)?.created_at;
+            Some(LoginSource::Authenticator { webservice, created_at, epoch: self.epoch })
+        });
         Some(VerifiedToken {
             incarnation: self.incarnation,
-            source: self.source.as_ref().and_then(|text| LoginSource::parse(role.account(), text)),
+            source,
             issued_at: self.began,
             expires_at: self.end().seconds(),
             groups: self.groups.iter().filter_map(|group| group.parse().ok()).collect(),

@@ -54,7 +54,7 @@ impl LoginSource {
     }
 
     /// Parses the claim of a token of this account.
-    pub(crate) fn parse(account: &AccountName, claim: &str) -> Option<Self> {
+    pub(super) fn parse(account: &AccountName, claim: &str) -> Option<Self> {
         match claim.rsplit_once('@') {
             None => (claim == KEY).then_some(Self::Key),
             Some((PASSWORD, digest)) => unhex(digest).map(Self::Password),

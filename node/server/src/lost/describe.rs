@@ -13,6 +13,7 @@ use conclave_domain::journal_types::JournalEvent;
 use conclave_domain::keys::KeyEvent;
 use conclave_domain::kv_types::KvCommand;
 use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::login_revocation::AUTHENTICATOR_PREFIX;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
 use conclave_domain::records::Availability;
@@ -84,6 +85,9 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
 
 fn is_revocation(event: &Event) -> bool {
     match event {
+        Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. } => {
+            name.starts_with(AUTHENTICATOR_PREFIX)
+        }
         Event::AccountDeleted { .. }
         | Event::RoleRemoved { .. }
         | Event::ResourceRemoved { .. }

@@ -40,7 +40,8 @@ pub fn execute<A: Archive>(
         state.retention().is_some() && state.stored_reply(&envelope.request_id).is_none()
     };
     let origin = origin(command);
-    let changes_access = origin.is_some() || matches!(command, Command::ToggleAuthenticator { .. });
+    let changes_access = origin.is_some()
+        || matches!(command, Command::ToggleAuthenticator { .. } | Command::Cluster(_));
     let before = (changes_access && is_active(state)).then(|| state.clone());
     let may_read = reads_archive(state, envelope);
     let is_upgrade = kv_upgrade::is_due(state, command);
