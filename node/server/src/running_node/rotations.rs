@@ -73,6 +73,8 @@ pub struct RotationTrigger {
     pub(crate) version: Version,
     /// The feature level, up to the last one that changes what an attempt does.
     pub(crate) level: u32,
+    /// How often the root key, from which passwords are derived, has been replaced.
+    pub(crate) root_keys: usize,
     pub(crate) expires_at: Option<Timestamp>,
     pub(crate) annotations: Vec<String>,
     pub(crate) siblings: [Option<Version>; SIBLINGS.len()],
@@ -80,8 +82,8 @@ pub struct RotationTrigger {
 
 impl RotationTrigger {
     pub(crate) fn digest(&self) -> [u8; 32] {
-        let Self { version, level, expires_at, annotations, siblings } = self;
-        let fields = (version, level, expires_at, annotations, siblings);
+        let Self { version, level, root_keys, expires_at, annotations, siblings } = self;
+        let fields = (version, level, root_keys, expires_at, annotations, siblings);
         sha256(&serde_json::to_vec(&fields).unwrap_or_default())
     }
 }
@@ -123,6 +125,11 @@ impl Rotations {
 
     pub(crate) fn is_any_failing(&self) -> bool {
         self.lock().values().any(|one| one.failures > 0)
+    }
+
+    /// Whether another attempt has been requested since the last one began.
+    pub(crate) fn is_requested(&self, resource: &ResourceId) -> bool {
+        self.lock().get(resource).is_some_and(|one| one.last_trigger.is_none())
     }
 
     /// Allows one attempt without a pause.
@@ -211,6 +218,7 @@ mod tests {
     fn trigger(version: u32) -> RotationTrigger {
         RotationTrigger {
             version: Version(version),
+            root_keys: 0,
             level: 0,
             expires_at: None,
             annotations: Vec::new(),

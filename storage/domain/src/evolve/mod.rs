@@ -256,9 +256,11 @@ impl EffectWriter<'_> {
             }
             Event::PermissionRemoved { key } => self.delete(RowKey::Permission(key.clone())),
             Event::AnnotationSet { resource, name, annotation } => {
+                self.forget_rejected_rotation(resource);
                 self.put(Row::Annotation(resource.clone(), name.clone(), annotation.clone()));
             }
             Event::AnnotationRemoved { resource, name } => {
+                self.forget_rejected_rotation(resource);
                 self.delete(RowKey::Annotation(resource.clone(), name.clone()));
             }
             Event::CredentialCreated { role, key, restricted_to } => {

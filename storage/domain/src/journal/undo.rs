@@ -352,7 +352,12 @@ impl<'a> Planner<'a> {
         ) {
             let key = effect.key();
             let is_own = attachment(&key).is_some_and(|attachment| attached.contains(&attachment));
-            if is_own || matches!(key, RowKey::Credential(_) | RowKey::PolicyVersion(..)) {
+            if is_own
+                || matches!(
+                    key,
+                    RowKey::Credential(_) | RowKey::PolicyVersion(..) | RowKey::RejectedRotation(_)
+                )
+            {
                 self.write(effect);
             } else if !matches!(key, RowKey::SecretValue(..)) {
                 self.plan.conflicts.insert(Conflict::Dependent(key));

@@ -181,6 +181,7 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     Some(RotationTrigger {
         version: *version,
         level: view.state.feature_level().min(PARTNERS),
+        root_keys: view.state.retired_root_keys().len(),
         expires_at: record.expires_at,
         annotations: annotations.map(|(name, one)| format!("{name}={}", one.value)).collect(),
         siblings: SIBLINGS.map(|name| {
@@ -205,7 +206,9 @@ async fn run_rotation(
     };
     let outcome = if result.is_ok() { "success" } else { "failure" };
     counter!(ROTATIONS, "outcome" => outcome).increment(1);
-    if let Some(error) = result.as_ref().err().filter(|error| error.is_rejection()) {
+    if let Some(error) = result.as_ref().err().filter(|error| error.is_rejection())
+        && !node.rotations.is_requested(resource)
+    {
         let rejection = RejectedRotation { inputs, error: error.to_string() };
         record_rejection(control, resource, rejection).await;
     }
