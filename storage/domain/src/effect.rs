@@ -73,8 +73,8 @@ pub enum Row {
     SecretIdRevocation(SecretIdDigest, LogIndex),
     /// The role against whose limit an extended periodic token counts.
     PeriodicToken(TokenId, RoleId),
-    /// When logins were last revoked. Each revocation has a later time than the one before it.
-    LoginRevocation(LoginKey, Timestamp),
+    /// A number that increases with each revocation of these logins.
+    LoginRevocation(LoginKey, i64),
     RejectedRotation(ResourceId, RejectedRotation),
 }
 

@@ -13,7 +13,7 @@ use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::members_of;
 use crate::records::LoginKey;
 use crate::state::{Handle, State};
-use crate::time::Timestamp;
+use crate::time::{LogIndex, Timestamp};
 
 /// How the names of authenticators begin, and those of the annotations that bound a role's logins.
 pub const AUTHENTICATOR_PREFIX: &str = "authn-";
@@ -27,7 +27,7 @@ const ENABLED_SETTING: &str = "api.authenticators";
 pub(crate) fn consequences(
     before: &State,
     after: &State,
-    at: Timestamp,
+    (index, at): (LogIndex, Timestamp),
     effects: &[Effect],
 ) -> Vec<Effect> {
     let mut entry = Entry::new(before, after);
@@ -39,8 +39,11 @@ pub(crate) fn consequences(
         let all = after.login_revocations().map(|(key, _)| key);
         entry.obsolete.extend(all.filter(|key| after.resource(&key.webservice).is_none()));
     }
+    // A restored cluster can repeat an index, and a clock can repeat a time.
+    let stamp = at.0.saturating_add_unsigned(index.0);
     let started = entry.revoked.into_iter().map(|key| {
-        let next = after.login_revocation(&key).map_or(at, |last| at.max(Timestamp(last.0 + 1)));
+        let next =
+            after.login_revocation(&key).map_or(stamp, |last| stamp.max(last.saturating_add(1)));
         Effect::put(Row::LoginRevocation(key, next))
     });
     let obsolete = entry.obsolete.into_iter().map(RowKey::LoginRevocation);

@@ -77,7 +77,7 @@ use conclave_domain::time::LogIndex;
 /// | 50 | secret ID | id of the host NUL accessor (16) | `SecretId` |
 /// | 51 | revocation of one | digest (32) | `LogIndex` |
 /// | 58 | role of a periodic token | token (16) | `RoleId` |
-/// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `Timestamp` |
+/// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `i64` |
 /// | 5a | rejected rotation | id of the variable | `RejectedRotation` |
 ///
 /// Integers are big-endian, so that rows sort by them.

@@ -343,7 +343,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::KvTrash(_, trash) => put(out, trash),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
-        Row::LoginRevocation(_, at) => put(out, at),
+        Row::LoginRevocation(_, stamp) => put(out, stamp),
         Row::RejectedRotation(_, rejection) => put(out, rejection),
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),

@@ -362,18 +362,24 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows.extend(kv_lifecycle_rows());
     rows.push(kv_trash_row());
-    let webservice = "demo:webservice:conjur/authn-jwt/ci".parse().unwrap();
-    let login = LoginKey { subject: "demo:host:app".parse().unwrap(), webservice };
-    rows.push((Row::LoginRevocation(login.clone(), Timestamp(5)), RowKey::LoginRevocation(login)));
-    let variable = || "demo:variable:db/password".parse().unwrap();
-    let rejection = RejectedRotation { inputs: [6; 32], error: "too short".into() };
-    rows.push((Row::RejectedRotation(variable(), rejection), RowKey::RejectedRotation(variable())));
     rows.extend(secret_id_rows());
     rows.push((
         Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),
         RowKey::PeriodicToken(token),
     ));
+    rows.extend(revocation_and_rotation_rows());
     rows
+}
+
+fn revocation_and_rotation_rows() -> [(Row, RowKey); 2] {
+    let webservice = "demo:webservice:conjur/authn-jwt/ci".parse().unwrap();
+    let login = LoginKey { subject: "demo:host:app".parse().unwrap(), webservice };
+    let variable = || "demo:variable:db/password".parse().unwrap();
+    let rejection = RejectedRotation { inputs: [6; 32], error: "too short".into() };
+    [
+        (Row::LoginRevocation(login.clone(), 5), RowKey::LoginRevocation(login)),
+        (Row::RejectedRotation(variable(), rejection), RowKey::RejectedRotation(variable())),
+    ]
 }
 
 fn kv_trash_row() -> (Row, RowKey) {

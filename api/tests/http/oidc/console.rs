@@ -72,7 +72,7 @@ async fn session_stays_invalid_when_its_login_is_allowed_again() {
     server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     fixture.set_variable("idp", "allowed-redirect-uris", CONSOLE).await;
     let log_in = async || cookie(&finish(&fixture, &start(&fixture, CONSOLE).await, "alice").await);
-    let status = async |cookie: &str| ask(server, cookie, "/whoami").await.status;
+    let status = async |cookie: &str| ask(server, cookie, "/ui/api/whoami").await.status;
     let earlier = log_in().await;
     assert_eq!(status(&earlier).await, StatusCode::OK);
     for statement in ["deny", "permit"] {

@@ -79,7 +79,12 @@ pub fn execute<A: Archive>(
         }
     }
     if let Some(before) = before.filter(|_| state.feature_level() >= feature_level::LOGIN_EPOCHS) {
-        let ended = login_revocation::consequences(&before, state, envelope.at, &execution.effects);
+        let ended = login_revocation::consequences(
+            &before,
+            state,
+            (index, envelope.at),
+            &execution.effects,
+        );
         for effect in &ended {
             state.apply(effect);
         }

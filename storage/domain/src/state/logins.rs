@@ -3,24 +3,23 @@
 use super::State;
 use crate::id::{ResourceId, RoleId};
 use crate::records::LoginKey;
-use crate::time::Timestamp;
 
 impl State {
     /// A number that changes whenever the logins of a role through an authenticator are revoked. It is 0 below
     /// [`crate::feature_level::LOGIN_EPOCHS`].
     pub fn login_epoch(&self, role: &RoleId, webservice: &ResourceId) -> i64 {
-        let of = |subject| Some(self.login_revocations.get(subject)?.get(webservice)?.0);
+        let of = |subject| self.login_revocations.get(subject)?.get(webservice).copied();
         // Both only increase, so their sum never repeats.
         of(webservice).unwrap_or(0).wrapping_add(of(role).unwrap_or(0))
     }
 
-    pub(crate) fn login_revocation(&self, key: &LoginKey) -> Option<Timestamp> {
+    pub(crate) fn login_revocation(&self, key: &LoginKey) -> Option<i64> {
         self.login_revocations.get(&key.subject)?.get(&key.webservice).copied()
     }
 
-    pub(crate) fn login_revocations(&self) -> impl Iterator<Item = (LoginKey, Timestamp)> {
+    pub(crate) fn login_revocations(&self) -> impl Iterator<Item = (LoginKey, i64)> {
         self.login_revocations.iter().flat_map(|(subject, services)| {
-            services.iter().map(|(webservice, at)| (key(subject, webservice), *at))
+            services.iter().map(|(webservice, stamp)| (key(subject, webservice), *stamp))
         })
     }
 
@@ -29,9 +28,9 @@ impl State {
         services.map(|(webservice, _)| key(subject, webservice)).collect()
     }
 
-    pub(super) fn put_login_revocation(&mut self, key: &LoginKey, at: Timestamp) {
+    pub(super) fn put_login_revocation(&mut self, key: &LoginKey, stamp: i64) {
         let services = self.login_revocations.get_or_default(key.subject.clone());
-        services.insert(key.webservice.clone(), at);
+        services.insert(key.webservice.clone(), stamp);
     }
 
     pub(super) fn delete_login_revocation(&mut self, key: &LoginKey) {

@@ -122,7 +122,7 @@ pub struct State {
     secret_ids: SecretIds,
     rejected_rotations: Map<ResourceId, RejectedRotation>,
     /// By subject and webservice.
-    login_revocations: Map<ResourceId, BTreeMap<ResourceId, Timestamp>>,
+    login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
     cluster_settings: Option<Arc<ClusterSettings>>,
@@ -670,7 +670,7 @@ impl State {
         rows.extend(self.secret_ids.rows());
         let rejected = self.rejected_rotations.iter();
         rows.extend(rejected.map(|(id, one)| Row::RejectedRotation(id.clone(), one.clone())));
-        rows.extend(self.login_revocations().map(|(key, at)| Row::LoginRevocation(key, at)));
+        rows.extend(self.login_revocations().map(|(key, stamp)| Row::LoginRevocation(key, stamp)));
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
         rows.extend(

@@ -99,7 +99,7 @@ impl State {
                 self.secret_ids.put_revocation(*digest, *entry);
             }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
-            Row::LoginRevocation(key, at) => self.put_login_revocation(key, *at),
+            Row::LoginRevocation(key, stamp) => self.put_login_revocation(key, *stamp),
             Row::RejectedRotation(id, rejection) => {
                 self.rejected_rotations.insert(id.clone(), rejection.clone());
             }
