@@ -213,6 +213,8 @@ pub struct ClientResponse {
     pub body: Zeroizing<Vec<u8>>,
     /// Whether the values in it are base64.
     pub is_base64: bool,
+    /// Whether a part of the request was not carried out as asked.
+    pub(crate) has_warnings: bool,
     /// The index with which a policy load can be undone, if it deleted something.
     pub(crate) undo_index: Option<u64>,
     /// The newest log index that the response depends on.
@@ -250,11 +252,13 @@ impl ClientResponse {
         {
             print_note(format_args!("Warning: {warning}"));
         }
+        let has_warnings = response.headers().contains_key(WARNING);
         let body = response.bytes().await?;
         Ok(Self {
             status,
             body: Zeroizing::new(body.to_vec()),
             is_base64,
+            has_warnings,
             undo_index,
             index,
             stale_ms,

@@ -233,7 +233,11 @@ async fn set_enabled(
             ),
         ));
     }
+    let stays_enabled = !on && answer.has_warnings;
     answer.success().map(drop)?;
+    if stays_enabled {
+        return Err(Failure::new(Exit::Refused, format!("{} was not disabled", args.id())));
+    }
     let word = if on { "enabled" } else { "disabled" };
     output.show(&json!({ "authenticator": args.id(), "enabled": on }), || {
         format!("Authenticator {} is {word}", args.id())

@@ -74,6 +74,15 @@ async fn stored_setting_overrides_the_files_of_all_members_until_it_is_unset() {
     let plan = cli(voter, "config set history.retention_days 1 --dry-run").await;
     assert!(plan.stderr.contains("history.undo_days = 1"), "{}", plan.stderr);
     other_accounts_stay_hidden(&cluster).await;
+    listed_authenticator_is_not_reported_as_disabled(&cluster).await;
+}
+
+async fn listed_authenticator_is_not_reported_as_disabled(cluster: &DevCluster) {
+    cluster.admin().await.load_policy("- !webservice conjur/authn-jwt/ci").await;
+    let disable = ["authenticator", "disable", "authn-jwt/ci"];
+    cluster.admin_cli(&disable).await.assert_success();
+    cli(&cluster.nodes()[0], "config set api.authenticators authn-jwt/ci").await.assert_success();
+    cluster.admin_cli(&disable).await.assert_exit_code(Exit::Refused as i32);
 }
 
 async fn other_accounts_stay_hidden(cluster: &DevCluster) {

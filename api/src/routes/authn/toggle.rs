@@ -56,7 +56,14 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let id = call.command_id(&[u8::from(enabled); 32])?;
     let command = Command::ToggleAuthenticator { webservice, enabled };
     match call.propose(id, Actor::Role(caller), command).await? {
-        Ok(_done) => Ok(ApiResponse::empty(StatusCode::NO_CONTENT)),
+        Ok(_done) => {
+            if !enabled && call.services.settings().authenticators.contains(&name) {
+                call.warn(format!(
+                    "{name} remains enabled, because the setting api.authenticators lists it; remove it from that setting"
+                ));
+            }
+            Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+        }
         Err(Rejection::NotFound { .. }) => {
             call.audit_reason = Some(missing.into());
             Err(ApiError::UNAUTHENTICATED)
