@@ -295,7 +295,7 @@ fn assert_no_dangling_references(state: &State) {
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
             Row::SecretId(key, _) => assert!(state.credential(&key.host).is_some()),
             Row::AuthenticatorConfig(id, _) | Row::RejectedRotation(id, _) => {
-                assert!(state.resource(&id).is_some())
+                assert!(state.resource(&id).is_some());
             }
         }
     }
