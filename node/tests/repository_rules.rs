@@ -183,6 +183,7 @@ fn assert_is_pure(directory: &str) {
         "conclave-domain",
         "saphyr-parser",
         "serde",
+        "serde_json",
         "strsim",
         "thiserror",
         "triomphe",

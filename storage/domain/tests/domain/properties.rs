@@ -933,6 +933,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::SweepHostFactoryTokens
                 | Command::RotateSecret { .. }
                 | Command::RotateSecrets(_)
+                | Command::RecordRejectedRotation(..)
                 | Command::Sites(_)
                 | Command::RetentionTime(_)
                 | Command::Cluster(_)
