@@ -18,6 +18,7 @@ use crate::records::{
     PolicyVersion, RejectedRotation, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply,
     Version, WrappedKeyring,
 };
+use crate::recovery_set::RecoverySet;
 use crate::retention_time::RetentionTime;
 use crate::secret_id_types::{SecretId, SecretIdDigest, SecretIdKey};
 use crate::site_types::Sites;
@@ -76,6 +77,7 @@ pub enum Row {
     /// A number that increases with each revocation of these logins.
     LoginRevocation(LoginKey, i64),
     RejectedRotation(ResourceId, RejectedRotation),
+    RecoverySet(RecoverySet),
 }
 
 /// Key of a row.
@@ -122,6 +124,7 @@ pub enum RowKey {
     PeriodicToken(TokenId),
     LoginRevocation(LoginKey),
     RejectedRotation(ResourceId),
+    RecoverySet,
 }
 
 impl Row {
@@ -157,6 +160,7 @@ impl Row {
             Self::AuditHead(_) => RowKey::AuditHead,
             Self::AuditSource(node, _) => RowKey::AuditSource(*node),
             Self::Certificate(key, _) => RowKey::Certificate(key.clone()),
+            Self::RecoverySet(_) => RowKey::RecoverySet,
             Self::RootKeys(_) => RowKey::RootKeys,
             Self::Sites(_) => RowKey::Sites,
             Self::RetentionTime(_) => RowKey::RetentionTime,

@@ -16,12 +16,13 @@ use crate::command::{Actor, Command, Envelope};
 use crate::event::Event;
 use crate::folder_scope::Scope;
 use crate::id::{ResourceId, ResourceKind};
+use crate::keys::KeyCommand;
 use crate::kv_types::KvCommand;
 use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 22;
+pub const NEWEST: u32 = 23;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -113,6 +114,9 @@ pub const LOGIN_EPOCHS: u32 = 22;
 /// The state records the rotations whose passwords were rejected, so that a new leader does not repeat them.
 pub const REJECTED_ROTATIONS: u32 = 22;
 
+/// The state has a set of recovery shares, to which members encrypt their master keys and their backups.
+pub const RECOVERY_SHARES: u32 = 23;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -152,6 +156,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         {
             BALANCER_CERTIFICATES
         }
+        (Command::Keys(KeyCommand::ReplaceRecoverySet(_)), _) => RECOVERY_SHARES,
         (Command::Keys(_), _) => KEY_ROTATION,
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         (Command::Journal(_), _) => JOURNAL,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::sha256;
 use crate::id::{AccountName, RoleId};
 use crate::records::{Credential, SigningKey, WrappedKeyring};
+use crate::recovery_set::RecoverySet;
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
 
@@ -148,6 +149,8 @@ pub enum KeyCommand {
         /// A new token-signing key, because access tokens outlive the API key.
         signing_key: SigningKey,
     },
+    /// Replaces the set of recovery shares.
+    ReplaceRecoverySet(RecoverySet),
 }
 
 /// What a [`KeyCommand`] has changed.
@@ -165,6 +168,8 @@ pub enum KeyEvent {
     Dismissed(BTreeSet<Mark>),
     /// A user no longer has a password.
     PasswordRemoved(RoleId),
+    /// The cluster has a new set of recovery shares.
+    RecoverySetReplaced(RecoverySet),
 }
 
 impl KeyEvent {
@@ -180,7 +185,10 @@ impl KeyEvent {
             }
             Self::SigningKeyRotated(_, key) => key.private.0.clear(),
             Self::RecoveryStarted(exposed) => exposed.clear(),
-            Self::RecoveryCompleted | Self::Dismissed(_) | Self::PasswordRemoved(_) => {}
+            Self::RecoveryCompleted
+            | Self::Dismissed(_)
+            | Self::PasswordRemoved(_)
+            | Self::RecoverySetReplaced(_) => {}
         }
         event
     }

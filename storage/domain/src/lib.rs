@@ -49,6 +49,7 @@ mod persistent;
 pub mod pki;
 pub mod rbac;
 pub mod records;
+pub mod recovery_set;
 pub mod retention_time;
 mod sealed;
 pub mod secret_id;

@@ -487,6 +487,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::Certificate(..)
         | Row::ServiceCa(_)
         | Row::RootKeys(_)
+        | Row::RecoverySet(_)
         | Row::Retention(_)
         | Row::Sites(_)
         | Row::RetentionTime(_)

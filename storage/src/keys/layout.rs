@@ -79,6 +79,7 @@ use conclave_domain::time::LogIndex;
 /// | 58 | role of a periodic token | token (16) | `RoleId` |
 /// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `i64` |
 /// | 5a | rejected rotation | id of the variable | `RejectedRotation` |
+/// | 5b | set of recovery shares | | `RecoverySet` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -151,11 +152,12 @@ pub enum Table {
     PeriodicToken = 0x58,
     LoginRevocation = 0x59,
     RejectedRotation = 0x5a,
+    RecoverySet = 0x5b,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 53] = [
+    pub const ROWS: [Self; 54] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -209,6 +211,7 @@ impl Table {
         Self::PeriodicToken,
         Self::LoginRevocation,
         Self::RejectedRotation,
+        Self::RecoverySet,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -255,6 +258,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::AuditHead => out.push(Table::AuditHead as u8),
         RowKey::AuditSource(node) => u64_key(out, Table::AuditSource, *node),
         RowKey::Certificate(key) => certificate_key(out, key),
+        RowKey::RecoverySet => out.push(Table::RecoverySet as u8),
         RowKey::RootKeys => out.push(Table::RootKeys as u8),
         RowKey::RetentionTime => out.push(Table::RetentionTime as u8),
         RowKey::ClusterSettings => out.push(Table::ClusterSettings as u8),

@@ -348,6 +348,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
         Row::SecretIdRevocation(_, entry) => put(out, entry),
+        Row::RecoverySet(set) => put(out, set),
         Row::RootKeys(keys) => put(out, keys),
         Row::RetentionTime(row) => put(out, row),
         Row::ClusterSettings(row) => put(out, row),
@@ -664,6 +665,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::SecretIdRevocation => {
             Row::SecretIdRevocation(SecretIdDigest(parser.array(key)?), parser.body(body)?)
         }
+        Table::RecoverySet => Row::RecoverySet(parser.body(body)?),
         Table::RootKeys => Row::RootKeys(parser.body(body)?),
         Table::RetentionTime => Row::RetentionTime(parser.body(body)?),
         Table::ClusterSettings => Row::ClusterSettings(parser.body(body)?),

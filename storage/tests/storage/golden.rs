@@ -24,6 +24,7 @@ use conclave_domain::records::{
     MembershipKey, Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource,
     Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
+use conclave_domain::recovery_set::RecoverySet;
 use conclave_domain::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
 };
@@ -368,6 +369,8 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         RowKey::PeriodicToken(token),
     ));
     rows.extend(revocation_and_rotation_rows());
+    let set = RecoverySet { public_key: [1; 32], threshold: 2, digests: vec![[2; 16], [3; 16]] };
+    rows.push((Row::RecoverySet(set), RowKey::RecoverySet));
     rows
 }
 

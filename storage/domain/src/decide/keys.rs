@@ -32,6 +32,9 @@ pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<Event>, 
             ensure_latest(state, *compromise)?;
             Ok(vec![Event::Keys(KeyEvent::Dismissed(items.clone()))])
         }
+        KeyCommand::ReplaceRecoverySet(set) => {
+            Ok(vec![Event::Keys(KeyEvent::RecoverySetReplaced(set.clone()))])
+        }
         KeyCommand::RemovePassword(role) => Ok(vec![remove_password(state, role)?]),
         KeyCommand::ResetAdmin { account, api_key, api_key_digest, signing_key } => {
             let role = admin_role(account);

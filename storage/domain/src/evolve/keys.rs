@@ -51,6 +51,7 @@ pub(super) fn evolve(
             let credential = Credential { password_hash: None, ..credential.clone() };
             vec![Effect::put(Row::Credential(role.clone(), credential))]
         }
+        KeyEvent::RecoverySetReplaced(set) => vec![Effect::put(Row::RecoverySet(set.clone()))],
         KeyEvent::RecoveryCompleted => {
             update_compromise(state, |compromise| compromise.completed_at = Some(at))
         }

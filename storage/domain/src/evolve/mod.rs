@@ -790,6 +790,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::AuditSource(..)
         | Row::Certificate(..)
         | Row::RootKeys(_)
+        | Row::RecoverySet(_)
         | Row::Retention(_)
         | Row::Sites(_)
         | Row::RetentionTime(_)
@@ -835,6 +836,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::AuditSource(_)
         | RowKey::Certificate(_)
         | RowKey::RootKeys
+        | RowKey::RecoverySet
         | RowKey::Retention
         | RowKey::Sites
         | RowKey::RetentionTime

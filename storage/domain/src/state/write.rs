@@ -74,6 +74,7 @@ impl State {
             Row::Certificate(key, record) => {
                 self.certificates.insert(key.clone(), record.clone());
             }
+            Row::RecoverySet(set) => self.recovery_set = Some(Arc::new(set.clone())),
             Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
             Row::RetentionTime(row) => self.retention_time = Some(row.clone().into()),
             Row::ClusterSettings(row) => self.cluster_settings = Some(row.clone().into()),
@@ -141,6 +142,7 @@ impl State {
             RowKey::Certificate(key) => {
                 self.certificates.remove(key);
             }
+            RowKey::RecoverySet => self.recovery_set = None,
             RowKey::RootKeys => self.root_keys = None,
             RowKey::RetentionTime => self.retention_time = None,
             RowKey::ClusterSettings => self.cluster_settings = None,

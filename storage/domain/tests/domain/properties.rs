@@ -278,6 +278,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Certificate(..)
             | Row::ServiceCa(_)
             | Row::RootKeys(_)
+            | Row::RecoverySet(_)
             | Row::Retention(_)
             | Row::Sites(_)
             | Row::RetentionTime(_)

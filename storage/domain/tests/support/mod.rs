@@ -111,9 +111,11 @@ variants!(LEASE_EVENTS, lease_event_name, LeaseEvent, "Lease":
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
+    ReplaceRecoverySet,
 );
 variants!(KEY_EVENTS, key_event_name, KeyEvent, "Keys":
     RootRotated, SigningKeyRotated, RecoveryStarted, RecoveryCompleted, Dismissed, PasswordRemoved,
+    RecoverySetReplaced,
 );
 variants!(CA_COMMANDS, ca_command_name, CaCommand:
     PublishGeneration, Configure, ReplaceIntermediate, RemoveGeneration, Issue,
@@ -437,6 +439,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             id("variable:app/pw"),
             RejectedRotation { inputs: [6; 32], error: "too short".into() },
         )])
+        .chain([Command::Keys(KeyCommand::ReplaceRecoverySet(keys::recovery_set()))])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -567,6 +570,7 @@ pub(crate) fn events() -> Vec<Event> {
     events.extend(cluster::events().map(|event| Event::Cluster(Box::new(event))));
     events
         .extend([Event::SecretIdsAdded(new_secret_ids()), Event::SecretIdRevoked(secret_id_key())]);
+    events.push(Event::Keys(KeyEvent::RecoverySetReplaced(keys::recovery_set())));
     events
 }
 
