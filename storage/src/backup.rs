@@ -1,5 +1,5 @@
 //! Backups: one encrypted and authenticated file with a snapshot of the state and the cluster's root
-//! key. It is opened with the master key of the node that made it.
+//! key. It is opened with the master key of the node that made it, or with its own [`BackupKeys`].
 //!
 //! ```text
 //! file     = header | chunk | chunk | … | last chunk            chunks: see seal/stream.rs
@@ -32,6 +32,7 @@ const CONTENTS_VERSION: u8 = 1;
 const HEADER_BODY_BYTES_MAX: usize = 4096;
 /// Maximum length of the contents: the manifest and a little more.
 const CONTENTS_BYTES_MAX: usize = MANIFEST_BYTES_MAX + 4096;
+const KEY_BYTES: usize = 32;
 /// Label under which the master key seals the key of the chunks.
 const CHUNK_KEY_LABEL: &str = "backup key";
 
@@ -186,6 +187,37 @@ pub struct BackupOrigin {
     pub master_key_source: Option<String>,
 }
 
+/// What the master key protects in one backup. Unlike the master key, it opens no other backup.
+pub struct BackupKeys {
+    chunks: Secret,
+    root: RootKey,
+}
+
+impl BackupKeys {
+    /// The keys of a new backup.
+    ///
+    /// # Errors
+    /// [`StorageError::Key`].
+    pub fn generate(root: &RootKey) -> Result<Self, StorageError> {
+        Ok(Self {
+            chunks: Secret::random(KEY_BYTES)?,
+            root: RootKey::from_secret(&root.to_secret())?,
+        })
+    }
+
+    /// Both keys, to encrypt them with another key.
+    pub fn to_secret(&self) -> Secret {
+        Secret::new([self.chunks.expose_secret(), self.root.to_secret().expose_secret()].concat())
+    }
+
+    /// `None` unless the bytes are from [`Self::to_secret`].
+    pub fn from_secret(secret: &Secret) -> Option<Self> {
+        let (chunks, root) = secret.expose_secret().split_at_checked(KEY_BYTES)?;
+        let root = RootKey::from_secret(&Secret::new(root.to_vec())).ok()?;
+        Some(Self { chunks: Secret::new(chunks.to_vec()), root })
+    }
+}
+
 /// Writes a backup of a snapshot, block by block.
 pub struct BackupWriter {
     header: Option<Vec<u8>>,
@@ -208,15 +240,15 @@ impl BackupWriter {
     pub fn new(
         origin: BackupOrigin,
         snapshot: Arc<SnapshotFiles>,
-        root_key: &RootKey,
+        keys: &BackupKeys,
         master: &MasterKey,
     ) -> Result<Self, StorageError> {
-        let key = Secret::random(32)?;
+        let BackupKeys { chunks: key, root: root_key } = keys;
         let header = BackupHeader {
             cluster: origin.cluster,
             made_at: origin.made_at,
             node: origin.node,
-            sealed_key: master.seal(CHUNK_KEY_LABEL, &key)?,
+            sealed_key: master.seal(CHUNK_KEY_LABEL, key)?,
             master_key_source: origin.master_key_source,
         };
         let header = header.encode();
@@ -231,7 +263,7 @@ impl BackupWriter {
         let chunks = left.div_ceil(CHUNK_BYTES as u64);
         Ok(Self {
             bytes: header.len() as u64 + left + chunks * TAG_BYTES as u64,
-            key: ChunkCipher::new(&key, header.clone())?,
+            key: ChunkCipher::new(key, header.clone())?,
             header: Some(header),
             preamble,
             preamble_read: 0,
@@ -305,7 +337,28 @@ impl<R: Read> BackupReader<R> {
         }
         let key = master.open(CHUNK_KEY_LABEL, &header.sealed_key);
         let key = key.map_err(|_fault| damaged("the key in its header cannot be decrypted"))?;
-        let mut chunks = ChunkReader::new(input, &key, header.encode())?;
+        Self::decrypt(header, input, &key, |wrapped| RootKey::unwrap(wrapped, master))
+    }
+
+    /// As [`Self::open`], without the master key. `input` continues after `header`.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub fn open_with_keys(
+        header: BackupHeader,
+        input: R,
+        keys: BackupKeys,
+    ) -> Result<Self, BackupError> {
+        Self::decrypt(header, input, &keys.chunks, |_| Ok(keys.root))
+    }
+
+    fn decrypt(
+        header: BackupHeader,
+        input: R,
+        key: &Secret,
+        root_key: impl FnOnce(&[u8]) -> Result<RootKey, StorageError>,
+    ) -> Result<Self, BackupError> {
+        let mut chunks = ChunkReader::new(input, key, header.encode())?;
         let mut len = [0; 4];
         chunks.read_exact(&mut len)?;
         let len = u32::from_be_bytes(len) as usize;
@@ -314,7 +367,7 @@ impl<R: Read> BackupReader<R> {
         }
         let mut contents = vec![0; len];
         chunks.read_exact(&mut contents)?;
-        let contents = parse_contents(&contents, master)?;
+        let contents = parse_contents(&contents, root_key)?;
         Ok(Self { header, contents, chunks })
     }
 
@@ -477,13 +530,16 @@ impl<R: Read> ChunkReader<R> {
     }
 }
 
-fn parse_contents(bytes: &[u8], master: &MasterKey) -> Result<BackupContents, BackupError> {
+fn parse_contents(
+    bytes: &[u8],
+    root_key: impl FnOnce(&[u8]) -> Result<RootKey, StorageError>,
+) -> Result<BackupContents, BackupError> {
     const WHAT: &str = "a backup's contents";
     let mut reader = Reader::new(bytes, WHAT);
     reader.version(CONTENTS_VERSION)?;
     let node_id = reader.u64()?;
     let program = text(reader.bytes()?)?;
-    let root_key = RootKey::unwrap(reader.bytes()?, master)?;
+    let root_key = root_key(reader.bytes()?)?;
     let manifest = Manifest::decode(reader.bytes()?)?;
     reader.expect_end()?;
     Ok(BackupContents { node_id, program_version: program, root_key, manifest })

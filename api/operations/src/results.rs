@@ -224,6 +224,33 @@ pub struct KeysStatus {
     /// The progress of the latest `keys rotate-all`.
     #[serde(default)]
     pub recovery: Option<RecoveryStatus>,
+    /// The recovery shares, if the cluster has any.
+    #[serde(default)]
+    pub recovery_shares: Option<RecoveryShares>,
+}
+
+/// The current set of recovery shares. Nothing in it is secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryShares {
+    /// The ID of the set, which is also its fingerprint.
+    pub id: String,
+    /// The number of shares.
+    pub shares: usize,
+    /// The number of shares that unseal a node or open a backup.
+    pub threshold: u8,
+    /// The public key and the digests of the shares, in hexadecimal.
+    pub set: String,
+    /// The members that have not confirmed that these shares can unseal them.
+    pub uncovered: Vec<String>,
+}
+
+/// How far a sealed node has come with recovery shares.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ShareProgress {
+    /// The numbers of the shares that the node has accepted.
+    pub accepted: Vec<u8>,
+    /// The number of further shares that it needs. At 0, it is unsealed.
+    pub missing: usize,
 }
 
 /// The progress of the work that the leader does after `keys rotate-all`.
@@ -368,6 +395,9 @@ pub struct BackupInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "level")]
     pub is_current: Option<bool>,
+    /// The ID of the recovery shares that also open it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_set: Option<String>,
 }
 
 /// A part of the history.

@@ -16,7 +16,7 @@ use crate::private_text::PrivateText;
 use crate::results::{
     AccountNames, AdminStatus, BackupInfo, BackupList, BalancerCertificate, ClusterCertificates,
     ConfirmedTime, Count, CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader,
-    LiftedFence, NewBackup, Pem, Renewal, StateHash,
+    LiftedFence, NewBackup, Pem, Renewal, ShareProgress, StateHash,
 };
 use crate::seed::{Seed, SeedRole};
 use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
@@ -414,10 +414,31 @@ operations! {
         audit "unseal" => Description::new("unsealed the node"),
     }
 
+    /// Give one recovery share to a sealed node
+    UnsealWithShare {
+        /// The share.
+        share: PrivateText,
+    } -> ShareProgress {
+        Spec::new("unseal-with-share").answer("shares"),
+        audit "unseal-with-shares" => Description::new("unsealed the node with recovery shares"),
+    }
+
+    /// Replace the set of recovery shares
+    ReplaceRecoveryShares {
+        /// The public key and the digests of the shares, in hexadecimal.
+        set: String,
+    } -> KeysStatus {
+        Spec::new("replace-recovery-shares").answer("keys"),
+        audit "replace-recovery-shares" => Description::new("created a set of recovery shares"),
+    }
+
     /// Encrypt a node's own files with the master key that its configuration file names now
     Rewrap {
         /// A secret that only the client process can read: typed, or from a credential or file descriptor.
         secret: Option<PrivateText>,
+        /// For the method `shares`, enough of them to show that they will unseal the node.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        shares: Vec<PrivateText>,
     } -> KeysStatus {
         Spec::new("rewrap").answer("keys"),
         audit "rewrap-master-key" => Description::new("changed the node's master key"),

@@ -37,7 +37,7 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
 }
 
 /// The name of an input file in messages.
-pub(crate) fn name(path: &Path) -> String {
+pub fn name(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
@@ -101,6 +101,15 @@ pub fn read_secret_line(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<S
         None if std::io::stdin().is_terminal() => prompt_secret(prompt),
         None => first_line(&read_bytes(Path::new("-"))?),
     }
+}
+
+/// Reads a text that contains secrets from a file (`-` for standard input), or else one line from a prompt without
+/// echo.
+///
+/// # Errors
+/// When it cannot be read, or is not text.
+pub fn read_secret_text(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<String>, Failure> {
+    decode_secret_text(file.unwrap_or(Path::new("-")), &read_value(file, prompt)?)
 }
 
 /// As [`read_secret_line`], but a prompt asks twice, because a typing error would lock the user out.

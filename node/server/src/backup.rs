@@ -13,12 +13,13 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use conclave_domain::digest::{hex, unhex};
+use conclave_domain::recovery_set::RecoverySet;
 use conclave_domain::time::Timestamp;
 use conclave_operations::socket::{encode_refusal, encode_response};
 use conclave_operations::{Operation, StreamBackup};
 use conclave_storage::StorageError;
 use conclave_storage::backup::{
-    BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
+    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,
 };
 use conclave_storage::seal::MasterKey;
 use tempfile::NamedTempFile;
@@ -34,7 +35,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 
 use crate::audit::events::ClusterAuditEvent;
 use crate::running_node::RunningNode;
-use crate::unseal::SealConfig;
+use crate::unseal::{Contents, RecoveryKey, SealConfig};
 
 /// How long the snapshot may take; it reads the whole state.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_mins(30);
@@ -131,12 +132,19 @@ pub(crate) async fn prepare(
     let program = env!("CARGO_PKG_VERSION");
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();
+    let keys = BackupKeys::generate(&root_key).context(Exit::Fault, "backup")?;
+    // An outdated state may have a set that has been replaced.
+    let current_set = node.core.state.read(|view| view.state.recovery_set().cloned());
+    let current_set = current_set.filter(|_| is_current);
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
-        let (master, sealing) = match store_key {
-            Some(key) => (key, SealConfig::by_key()),
-            None => (master, node.dir.seal_config()?),
-        };
+        let own = node.dir.seal_config()?;
+        let set = current_set.or_else(|| own.recovery_set());
+        let (master, mut sealing) =
+            store_key.map_or((master, own), |key| (key, SealConfig::by_key()));
+        if let Some(set) = set {
+            sealing = sealing.with_recovery(&set, Contents::BackupKeys, &keys.to_secret())?;
+        }
         let text = serde_json::to_string(&sealing).context(Exit::Failed, "unseal.json")?;
         let origin = BackupOrigin {
             cluster,
@@ -146,7 +154,7 @@ pub(crate) async fn prepare(
             program_version: program.to_owned(),
             master_key_source: Some(text),
         };
-        let writer = BackupWriter::new(origin, snapshot, &root_key, master);
+        let writer = BackupWriter::new(origin, snapshot, &keys, master);
         Ok::<_, Failure>((master.id(), sealing, writer.context(Exit::Fault, "backup")?))
     })?;
     let description = BackupInfo {
@@ -163,6 +171,7 @@ pub(crate) async fn prepare(
         program: program.to_owned(),
         bytes: writer.total_bytes(),
         is_current: Some(is_current),
+        recovery_set: sealing.recovery_set().map(|set| set.id()),
     };
     Ok((made_at, description, writer))
 }
@@ -285,6 +294,17 @@ pub struct OpenBackup {
     pub info: BackupInfo,
     /// Reads its state.
     pub reader: BackupReader<BufReader<Box<dyn Read + Send>>>,
+    /// The key of the recovery shares that have opened it.
+    pub(crate) shares: Option<RecoveryKey>,
+}
+
+/// What opens a backup.
+#[derive(Clone, Copy)]
+pub enum BackupKey<'a> {
+    /// The backup key, or the master key of the node that created it.
+    Master(&'a MasterKey),
+    /// Recovery shares, which are requested once the backup has named their set.
+    Shares(&'a dyn Fn(RecoverySet) -> Result<RecoveryKey, Failure>),
 }
 
 /// How the node that created a backup got its master key.
@@ -294,7 +314,11 @@ pub struct OpenBackup {
 pub fn read_seal_config(path: &Path) -> Result<SealConfig, Failure> {
     let mut file = File::open(path).context(Exit::Configuration, path.display())?;
     let header = BackupHeader::read(&mut file).map_err(|error| backup_failure(path, &error))?;
-    seal_config_in(&header).map_err(|reason| {
+    readable_seal_config(path, &header)
+}
+
+fn readable_seal_config(path: &Path, header: &BackupHeader) -> Result<SealConfig, Failure> {
+    seal_config_in(header).map_err(|reason| {
         let text = format!(
             "{}: cannot determine how its master key is unsealed: {reason}",
             path.display()
@@ -327,17 +351,18 @@ fn describe(
         program: contents.program_version.clone(),
         bytes: 0,
         is_current: None,
+        recovery_set: seal_config_in(header).ok().and_then(|one| Some(one.recovery_set()?.id())),
     }
 }
 
-/// Opens a backup with the master key of the node that created it.
+/// Opens a backup file.
 ///
 /// # Errors
 /// [`Exit::Failed`] when it is damaged; [`Exit::Configuration`] when it is not a backup file, the
 /// key does not match, or the file cannot be read.
-pub fn open(path: &Path, master: &MasterKey) -> Result<OpenBackup, Failure> {
+pub fn open(path: &Path, key: BackupKey<'_>) -> Result<OpenBackup, Failure> {
     let file = File::open(path).context(Exit::Configuration, path.display())?;
-    OpenBackup::new(path.to_owned(), Box::new(file), master)
+    OpenBackup::new(path.to_owned(), Box::new(file), key)
 }
 
 impl OpenBackup {
@@ -345,11 +370,32 @@ impl OpenBackup {
     pub(crate) fn new(
         path: PathBuf,
         input: Box<dyn Read + Send>,
-        key: &MasterKey,
+        key: BackupKey<'_>,
     ) -> Result<Self, Failure> {
-        let reader = BackupReader::open(BufReader::with_capacity(1 << 20, input), key);
-        let reader = reader.map_err(|error| backup_failure(&path, &error))?;
-        Ok(Self { path, info: describe(reader.header(), &reader), reader })
+        let mut input = BufReader::with_capacity(1 << 20, input);
+        let failed = |error| backup_failure(&path, &error);
+        let (reader, shares) = match key {
+            BackupKey::Master(key) => (BackupReader::open(input, key), None),
+            BackupKey::Shares(request) => {
+                let header = BackupHeader::read(&mut input).map_err(failed)?;
+                let sealing = readable_seal_config(&path, &header)?;
+                let shares = request(sealing.recovery_set().ok_or_else(|| {
+                    let text = format!(
+                        "{} was created before its cluster had recovery shares; omit --share, and \
+                         provide the key that encrypted it",
+                        path.display()
+                    );
+                    Failure::new(Exit::Refused, text)
+                })?)?;
+                let keys =
+                    BackupKeys::from_secret(&sealing.recover(Contents::BackupKeys, &shares)?);
+                let keys = keys
+                    .ok_or_else(|| failed(BackupError::Damaged("its keys are invalid".into())))?;
+                (BackupReader::open_with_keys(header, input, keys), Some(shares))
+            }
+        };
+        let reader = reader.map_err(failed)?;
+        Ok(Self { path, info: describe(reader.header(), &reader), reader, shares })
     }
 
     /// Reads the whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.

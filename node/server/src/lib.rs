@@ -38,6 +38,7 @@ pub mod cluster_ca;
 pub mod config;
 pub mod data_dir;
 pub mod haproxy;
+mod hpke;
 pub mod jobs;
 pub mod keys;
 pub mod lost;

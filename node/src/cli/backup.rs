@@ -13,7 +13,7 @@ use conclave_client::progress::Progress;
 use conclave_client::time_arg::duration;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_server::backup::{self, BackupInfo};
+use conclave_server::backup::{self, BackupInfo, BackupKey, OpenBackup};
 use conclave_server::backup_store::{load_key, verify_deeply};
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
@@ -27,6 +27,7 @@ use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
 use super::connection::NodeArg;
 use super::rehearsal;
+use super::share_arg::ShareArg;
 use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
 
@@ -65,7 +66,8 @@ The exit code is 0 only if every step succeeds and the backup is not older than 
 
 Examples:
   conclave backup rehearse --config n1.toml --max-age 3h
-  conclave backup rehearse --config n1.toml conclave-2026-11-22.backup")]
+  conclave backup rehearse --config n1.toml conclave-2026-11-22.backup
+  conclave backup rehearse --config n1.toml --share      prompts for recovery shares")]
     Rehearse(RehearseArgs),
     /// Generate the key that encrypts scheduled backups.
     Key(KeyArgs),
@@ -96,8 +98,10 @@ pub struct VerifyArgs {
     config: ConfigArg,
     /// File that contains the backup key, or the master key or passphrase of the node that created the backup.
     /// Defaults to the key source in the configuration file.
-    #[arg(long, value_name = "FILE", visible_alias = "backup-key-file", conflicts_with = "config")]
+    #[arg(long, value_name = "FILE", visible_alias = "backup-key-file", conflicts_with_all = ["config", "share"])]
     master_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    share: ShareArg,
     /// Also unpack the backup into the temporary directory (TMPDIR), and decrypt every value.
     #[arg(long)]
     deep: bool,
@@ -112,8 +116,10 @@ pub struct RehearseArgs {
     config: ConfigArg,
     /// File that contains the backup key, or the master key or passphrase of the node that created the backup.
     /// Defaults to the key source in the configuration file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "share")]
     backup_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    share: ShareArg,
     /// Exit with code 1 if the backup is older than this, such as 3h or 2d.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     max_age: Option<Duration>,
@@ -136,10 +142,12 @@ pub struct RestoreArgs {
     config: ConfigArg,
     /// File that contains the backup key, or the master key, passphrase or HSM PIN of the node that created the
     /// backup. Defaults to the key source in the configuration file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "share")]
     backup_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    share: ShareArg,
     /// Configuration file of the node that created the backup. Its `[unseal]` section is used for decryption.
-    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "share"])]
     backup_config: Option<PathBuf>,
     /// Create a rehearsal: a cluster that serves clients, but changes nothing outside itself, such as databases and
     /// backup stores. It can never become a production cluster.
@@ -161,15 +169,7 @@ pub struct RestoreArgs {
 pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
     restore::ensure_not_set_up(&config)?;
-    let (backup, secret) = if let Some(file) = &args.file {
-        let (master, secret) = master_key_and_secret(&args, file, &config)?;
-        (backup::open(file, &master)?, secret)
-    } else {
-        (
-            args.selection.open(&config, args.backup_key_file.as_deref(), None)?,
-            args.passphrase.new_secret(&config)?,
-        )
-    };
+    let (backup, secret) = open_for_restore(&args, &config)?;
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
     let path = backup.path.clone();
@@ -190,6 +190,26 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })
+}
+
+/// The backup, and the unseal secret of the new node if it is known already.
+fn open_for_restore(
+    args: &RestoreArgs,
+    config: &Config,
+) -> Result<(OpenBackup, Option<Secret>), Failure> {
+    let open = |key: BackupKey<'_>| match &args.file {
+        Some(file) => backup::open(file, key),
+        None => args.selection.open(config, key, None),
+    };
+    let backup = if args.share.is_given() {
+        open(BackupKey::Shares(&args.share.on_demand()))?
+    } else if let Some(file) = &args.file {
+        let (master, secret) = master_key_and_secret(args, file, config)?;
+        return Ok((open(BackupKey::Master(&master))?, secret));
+    } else {
+        open(BackupKey::Master(&SelectionArgs::key(config, args.backup_key_file.as_deref())?))?
+    };
+    Ok((backup, args.passphrase.new_secret(config)?))
 }
 
 /// The master key that decrypts the backup, and the unseal secret of the new node if it is known already.
@@ -274,7 +294,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
 /// The configured backup key, if the file is a scheduled backup that it opens.
 fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
     let key = load_key(&config.backup.as_ref()?.key_file).ok()?;
-    backup::open(file, &key).is_ok().then_some(key)
+    backup::open(file, BackupKey::Master(&key)).is_ok().then_some(key)
 }
 
 /// The key of a backup file, from `key_file` or else from the configuration.
@@ -302,14 +322,7 @@ async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode,
         return Ok(ExitCode::SUCCESS);
     }
     let Some(directory) = &args.restore_in else { return rehearsal::supervise().await };
-    let key_file = args.backup_key_file.as_deref();
-    let backup = if let Some(file) = &args.file {
-        backup::open(file, &key_of_file(file, key_file, &args.config)?)?
-    } else {
-        let node = NodeDir::new(&config.node.data).read_node(&config.node.name).ok();
-        let node = node.filter(|node| !node.is_rehearsal());
-        args.selection.open(&config, key_file, node.map(|node| node.cluster_id))?
-    };
+    let backup = open_for_rehearsal(args, &config)?;
     let path = backup.path.clone();
     let restored = Box::pin(rehearsal::restore_in(directory, &config, backup)).await;
     restored.map_err(|failure| match args.file {
@@ -319,14 +332,40 @@ async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode,
     Ok(ExitCode::SUCCESS)
 }
 
+fn open_for_rehearsal(args: &RehearseArgs, config: &Config) -> Result<OpenBackup, Failure> {
+    let open = |key: BackupKey<'_>| {
+        if let Some(file) = &args.file {
+            return backup::open(file, key);
+        }
+        let node = NodeDir::new(&config.node.data).read_node(&config.node.name).ok();
+        let node = node.filter(|node| !node.is_rehearsal());
+        args.selection.open(config, key, node.map(|node| node.cluster_id))
+    };
+    if args.share.is_given() {
+        return open(BackupKey::Shares(&args.share.on_demand()));
+    }
+    let key_file = args.backup_key_file.as_deref();
+    open(BackupKey::Master(&match &args.file {
+        Some(file) => key_of_file(file, key_file, &args.config)?,
+        None => SelectionArgs::key(config, key_file)?,
+    }))
+}
+
 fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
-    let key = key_of_file(&args.file, args.master_key_file.as_deref(), &args.config)?;
+    let (shares, master);
+    let key = if args.share.is_given() {
+        shares = args.share.on_demand();
+        BackupKey::Shares(&shares)
+    } else {
+        master = key_of_file(&args.file, args.master_key_file.as_deref(), &args.config)?;
+        BackupKey::Master(&master)
+    };
     let mut bytes = Progress::in_mebibytes("MiB read");
-    let verified = backup::open(&args.file, &key)?
+    let verified = backup::open(&args.file, key)?
         .verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
     bytes.finish();
     if args.deep && verified.is_ok() {
-        verify_deeply(backup::open(&args.file, &key)?, &std::env::temp_dir())?;
+        verify_deeply(backup::open(&args.file, key)?, &std::env::temp_dir())?;
     }
     verified
 }
@@ -342,6 +381,7 @@ fn info_text(info: &BackupInfo) -> Text {
         format!("{requires:11} master key {} (by {})", info.master_key, info.unseal),
         format!("root key    {}", info.root_key),
     ])
+    .then(Text::lines(info.recovery_set.iter().map(|id| format!("shares      set {id}"))))
 }
 
 /// Runs `conclave backup …`.

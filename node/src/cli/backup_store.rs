@@ -10,7 +10,7 @@ use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
 use conclave_operations::results::{BackupList, NewBackup};
 use conclave_operations::{ListBackups, StoreBackup};
-use conclave_server::backup::OpenBackup;
+use conclave_server::backup::{BackupKey, OpenBackup};
 use conclave_server::backup_store::{Catalog, Selection, StoredBackup, load_key};
 use conclave_server::config::{Config, StoreConfig};
 use conclave_server::data_dir::owner::become_directory_owner;
@@ -61,20 +61,24 @@ pub(super) struct SelectionArgs {
 }
 
 impl SelectionArgs {
+    /// The key in `key_file`, or else the configured one.
+    pub(super) fn key(config: &Config, key_file: Option<&Path>) -> Result<MasterKey, Failure> {
+        let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
+        load_key(key_file.ok_or_else(|| {
+            Failure::new(
+                Exit::Usage,
+                "specify the backup key with --backup-key-file or backup.key_file, or use --share",
+            )
+        })?)
+    }
+
     /// `own_cluster` applies unless the arguments name a store, a cluster or a backup.
     pub(super) fn open(
         &self,
         config: &Config,
-        key_file: Option<&Path>,
+        key: BackupKey<'_>,
         own_cluster: Option<String>,
     ) -> Result<OpenBackup, Failure> {
-        let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
-        let key = load_key(key_file.ok_or_else(|| {
-            Failure::new(
-                Exit::Usage,
-                "specify the backup key with --backup-key-file or backup.key_file",
-            )
-        })?)?;
         let store = find_store(config, self.from.as_deref())?;
         let own_cluster = own_cluster.filter(|_| self.from.is_none() && self.name.is_none());
         let selection = Selection {
@@ -83,7 +87,7 @@ impl SelectionArgs {
             before: self.before,
             name: self.name.clone(),
         };
-        block_in_place(|| Catalog::open(&store)?.open_newest(&selection, &key))
+        block_in_place(|| Catalog::open(&store)?.open_newest(&selection, key))
     }
 
     /// Names the previous backup if the one that [`Self::open`] returned has turned out to be damaged.

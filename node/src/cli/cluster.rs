@@ -14,6 +14,8 @@ use conclave_operations::{
     ListAccounts, RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
 };
 use conclave_server::cluster::join;
+use conclave_server::config::UnsealConfig;
+use conclave_server::data_dir::NodeDir;
 use conclave_server::data_dir::owner::become_node_user;
 use conclave_server::membership::seed;
 use conclave_server::process::systemd::start_command;
@@ -30,6 +32,7 @@ use super::cluster_status::{self, ClusterStatusArgs, members_text};
 use super::config_arg::ConfigArg;
 use super::confirm::confirm_cluster_id;
 use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
+use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
 
 /// What the operator does with a cluster.
@@ -215,6 +218,8 @@ pub struct RecoverArgs {
     rehearsal: bool,
     #[command(flatten)]
     passphrase: PassphraseArg,
+    #[command(flatten)]
+    share: ShareArg,
 }
 
 /// Arguments of `cluster unfence`.
@@ -415,8 +420,18 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
 
 async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
-    let typed = become_node_user(&config, args.passphrase.existing_passphrase(&config)?)?;
-    let survivor = recover::inspect(&config, typed.as_ref(), args.rehearsal)?;
+    let survivor = if args.share.is_given() || config.unseal == UnsealConfig::Shares {
+        args.passphrase.refuse("recovery shares")?;
+        let key = args.share.collect(NodeDir::new(&config.node.data).recovery_set()?)?.key()?;
+        // The secret of the configured method may be what has been lost.
+        let mut with_shares = config.clone();
+        with_shares.unseal = UnsealConfig::Shares;
+        become_node_user(&with_shares, None)?;
+        recover::inspect(&config, None, Some(&key), args.rehearsal)?
+    } else {
+        let typed = become_node_user(&config, args.passphrase.existing_passphrase(&config)?)?;
+        recover::inspect(&config, typed.as_ref(), None, args.rehearsal)?
+    };
     let account = &survivor.status;
     if survivor.rehearsal {
         print_note(format_args!(

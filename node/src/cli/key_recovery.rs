@@ -41,8 +41,15 @@ pub struct RotateAllArgs {
 pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
     let (removed, kept) = split_members(&config, &args.remove).await?;
-    confirm(&removed, &kept, args.yes)?;
     let mut connection = Connection::Socket(config.node.data.clone());
+    if let Some(shares) = connection.send(&GetKeys {}).await?.recovery_shares {
+        print_note(format_args!(
+            "The recovery shares of the set {} will open later backups. If your shares have another ID, an \
+             intruder may have replaced them: run `conclave keys recovery create` first.",
+            shares.id
+        ));
+    }
+    confirm(&removed, &kept, args.yes)?;
     for member in removed {
         connection.send(&RemoveMember { member: member.name.clone() }).await?;
         print_note(format_args!("Removed {}.", member.name));

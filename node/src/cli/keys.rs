@@ -2,16 +2,22 @@
 
 use clap::{Args, Subcommand};
 use conclave_client::output::OutputFormat;
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::KeysStatus;
-use conclave_operations::{GetKeys, Rewrap, RotateDataKey, RotateRootKey, RotateTokenKeys};
+use conclave_operations::{
+    GetKeys, PrivateText, Rewrap, RotateDataKey, RotateRootKey, RotateTokenKeys,
+};
 use conclave_server::admin::client;
+use conclave_server::config::{Config, UnsealConfig};
+use conclave_server::data_dir::NodeDir;
 
 use super::config_arg::ConfigArg;
 use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
 use super::exposure::{self, DismissArgs, ExposedArgs, RevokeArgs};
 use super::key_recovery::{self, RotateAllArgs};
+use super::recovery_shares::{self, RecoveryCommand};
+use super::share_arg::ShareArg;
 use super::stdout::label;
 use super::unseal::PassphraseArg;
 
@@ -78,6 +84,9 @@ Examples:
 If the node crashes during the change, it requires either the old or the new master key. If you start it
 with the wrong one, the error message identifies the required key.")]
     Rewrap(RewrapArgs),
+    /// Create and verify recovery shares, which unseal nodes and open backups if their keys are lost.
+    #[command(subcommand)]
+    Recovery(RecoveryCommand),
 }
 
 /// Arguments of `keys rotate-tokens`.
@@ -107,6 +116,8 @@ pub struct RewrapArgs {
     config: ConfigArg,
     #[command(flatten)]
     passphrase: PassphraseArg,
+    #[command(flatten)]
+    share: ShareArg,
 }
 
 /// Runs `conclave keys …`.
@@ -138,10 +149,26 @@ pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Fail
         KeysCommand::Rewrap(args) => {
             let config = args.config.load()?;
             let secret = args.passphrase.rewrap_secret(&config)?;
-            client::send(&config.node.data, &Rewrap { secret }).await?
+            let shares = shares_for_rewrap(&config, &args.share)?;
+            client::send(&config.node.data, &Rewrap { secret, shares }).await?
         }
+        KeysCommand::Recovery(command) => return recovery_shares::run(command, output).await,
     };
     output.show(&status, || text(&status))
+}
+
+fn shares_for_rewrap(config: &Config, share: &ShareArg) -> Result<Vec<PrivateText>, Failure> {
+    if config.unseal == UnsealConfig::Shares {
+        let collected = share.collect(NodeDir::new(&config.node.data).recovery_set()?)?;
+        let texts =
+            collected.shares().iter().map(|one| PrivateText::new(one.to_text().to_string()));
+        return Ok(texts.collect());
+    }
+    if share.is_given() {
+        let text = "--share is needed only if unseal.by is \"shares\"; omit it";
+        return Err(Failure::new(Exit::Usage, text));
+    }
+    Ok(Vec::new())
 }
 
 fn text(status: &KeysStatus) -> Text {
@@ -171,6 +198,7 @@ fn text(status: &KeysStatus) -> Text {
         format!("{:10} data keys {}", label("available", "opens"), opens.join(", ")),
         format!("{:10} {resealing}", label("re-encrypt", "resealing")),
         format!("audit key  {}", status.audit_key),
+        format!("shares     {}", recovery_shares::summary(status.recovery_shares.as_ref())),
     ];
     let recovery = key_recovery::progress(status).map(|progress| format!("rotate-all {progress}"));
     Text::lines(lines.into_iter().chain(recovery))

@@ -24,8 +24,10 @@ pub mod key_recovery;
 pub mod keys;
 mod kubernetes;
 mod man_pages;
+mod recovery_shares;
 mod rehearsal;
 mod search;
+mod share_arg;
 mod site;
 mod site_lost;
 mod site_status;
@@ -93,14 +95,17 @@ To manage the service mesh CA, use `conclave mesh`."
     /// Create, list and delete accounts.
     #[command(subcommand)]
     Account(AccountCommand),
-    /// Unseal a node with its passphrase.
+    /// Unseal a node with its passphrase, or with recovery shares.
     ///
     /// If unseal.by is "passphrase" and no passphrase source is configured, the node starts sealed and returns
-    /// HTTP 503 until it is unsealed. Run this command on the node itself.
+    /// HTTP 503 until it is unsealed. Recovery shares unseal a node with any method. The node keeps the shares that
+    /// it has accepted for 10 minutes after the latest one, so their holders can enter them one after another. Run
+    /// this command on the node itself.
     #[command(after_help = "\
 Examples:
   conclave unseal --config n1.toml                      # prompt for the passphrase
-  conclave unseal --config n1.toml --passphrase-file -  # read it from standard input")]
+  conclave unseal --config n1.toml --passphrase-file -  # read it from standard input
+  conclave unseal --config n1.toml --share              # prompt for one recovery share")]
     Unseal(UnsealArgs),
     /// Validate or reload a node's configuration.
     #[command(

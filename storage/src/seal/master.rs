@@ -19,6 +19,7 @@ const KEY_ID_BYTES: usize = 8;
 
 /// A node's master key.
 pub struct MasterKey {
+    bytes: Zeroizing<[u8; 32]>,
     key: SealingKey,
     id: [u8; KEY_ID_BYTES],
 }
@@ -91,7 +92,12 @@ impl MasterKey {
         let key = secret.to_key("the master key")?;
         let mut id = [0; KEY_ID_BYTES];
         id.copy_from_slice(&subkey(&key, "conclave master key id")[..KEY_ID_BYTES]);
-        Ok(Self { key: SealingKey::new(&subkey(&key, "conclave master seal v1")), id })
+        Ok(Self { key: SealingKey::new(&subkey(&key, "conclave master seal v1")), id, bytes: key })
+    }
+
+    /// Its 32 bytes, to encrypt them with another key.
+    pub fn to_secret(&self) -> Secret {
+        Secret::new(self.bytes.to_vec())
     }
 
     /// A short public id of the key.

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use conclave_domain::time::Timestamp;
 use conclave_storage::StateStore;
 use conclave_storage::backup::{
-    BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
+    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,
 };
 use conclave_storage::seal::{MasterKey, RootKey, Secret};
 use conclave_storage::sim_disk::SimDisk;
@@ -46,7 +46,9 @@ fn make_backup(store: &StateStore) -> TestBackup {
 fn make_backup_as(store: &StateStore, origin: BackupOrigin) -> TestBackup {
     let snapshot = store.build_snapshot().unwrap();
     let root = RootKey::from_secret(&Secret::new(vec![9; 32])).unwrap();
-    let mut writer = BackupWriter::new(origin, snapshot, &root, &master(1)).unwrap();
+    let mut writer =
+        BackupWriter::new(origin, snapshot, &BackupKeys::generate(&root).unwrap(), &master(1))
+            .unwrap();
     let promised = writer.total_bytes();
     let mut bytes = writer.next_block().unwrap().unwrap();
     let header = bytes.len();

@@ -8,14 +8,13 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
 use conclave_operations::results::StoredBackup;
-use conclave_storage::seal::MasterKey;
 
 use super::bucket::BucketStore;
 use super::directory::DirectoryStore;
 use super::name::{BackupName, DATA, MANIFEST};
 use super::selection::{Selection, previous};
 use super::store::Store;
-use crate::backup::{BackupInfo, OpenBackup};
+use crate::backup::{BackupInfo, BackupKey, OpenBackup};
 use crate::config::StoreConfig;
 
 const MANIFEST_BYTES_MAX: u64 = 64 << 10;
@@ -65,7 +64,7 @@ impl Catalog {
     pub fn open_newest(
         &self,
         selection: &Selection,
-        key: &MasterKey,
+        key: BackupKey<'_>,
     ) -> Result<OpenBackup, Failure> {
         // A backup that has lost its data is damaged, and must not be passed over.
         let objects = self.objects()?;
@@ -85,8 +84,8 @@ impl Catalog {
                 return failure;
             }
             // A damaged header looks like a wrong key, or like a file that is not a backup.
-            match self.describe(newest).filter(|_| failure.exit == Exit::Configuration) {
-                Some(info) if info.master_key != key.id() => {
+            match (self.describe(newest).filter(|_| failure.exit == Exit::Configuration), key) {
+                (Some(info), BackupKey::Master(key)) if info.master_key != key.id() => {
                     let text = format!(
                         "{object} was encrypted with the backup key {}, but the given key is {}; \
                          specify the right one with --backup-key-file",
@@ -95,7 +94,7 @@ impl Catalog {
                     );
                     Failure::new(Exit::Configuration, text)
                 }
-                Some(_) | None => self.suggest_previous(Path::new(&object), failure),
+                _ => self.suggest_previous(Path::new(&object), failure),
             }
         })
     }
@@ -117,7 +116,7 @@ impl Catalog {
     pub(super) fn open_backup(
         &self,
         name: &BackupName,
-        key: &MasterKey,
+        key: BackupKey<'_>,
     ) -> Result<OpenBackup, Failure> {
         let object = name.object(DATA);
         let input = self.store.get(&object).map_err(|error| self.failure("read", &error))?;
@@ -183,6 +182,8 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
+    use conclave_storage::seal::MasterKey;
+
     use super::*;
 
     #[test]
@@ -199,7 +200,8 @@ mod tests {
         }
         let catalog = Catalog::open(&StoreConfig::Directory(dir.path().to_owned())).unwrap();
         let key = MasterKey::create(&dir.path().join("key")).unwrap();
-        let opened = catalog.open_newest(&Selection::default(), &key);
+        let key = BackupKey::Master(&key);
+        let opened = catalog.open_newest(&Selection::default(), key);
         let failure = opened.err().unwrap();
         assert_eq!(failure.exit, Exit::Failed);
         assert!([older, newest].iter().all(|name| failure.message.contains(&name.object(DATA))));

@@ -19,7 +19,7 @@ use super::name::{BackupName, DATA, day_of, timeline_of};
 use super::retention::{expired, prune};
 use super::verify::verify_deeply;
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::backup::{self, BackupInfo, Blocks};
+use crate::backup::{self, BackupInfo, BackupKey, Blocks};
 use crate::config::{BackupConfig, NodeConfig};
 use crate::running_node::RunningNode;
 use crate::running_node::settings::SettingsView;
@@ -180,7 +180,7 @@ impl Upload {
     /// Returns a warning if there was no space to unpack the backup, which is no reason to discard it.
     fn verify(&self) -> Result<Option<String>, Failure> {
         let (catalog, name, data) = (&self.catalog, &self.name, &self.node.data);
-        catalog.open_backup(name, &self.key)?.verify(|_, _| ())?;
+        catalog.open_backup(name, BackupKey::Master(&self.key))?.verify(|_, _| ())?;
         let previous = catalog.verified_of(&name.cluster, &name.timeline, name.at)?.pop();
         if previous.is_some_and(|previous| day_of(previous.at) == day_of(name.at)) {
             return Ok(None);
@@ -194,6 +194,7 @@ impl Upload {
             return Ok(Some(format!("deep verification was skipped: {error}")));
         }
         fs::create_dir_all(&scratch).context(Exit::Fault, scratch.display())?;
-        verify_deeply(catalog.open_backup(name, &self.key)?, &scratch).map(|()| None)
+        verify_deeply(catalog.open_backup(name, BackupKey::Master(&self.key))?, &scratch)
+            .map(|()| None)
     }
 }

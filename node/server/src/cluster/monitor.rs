@@ -51,6 +51,9 @@ pub struct Observation {
     /// The problems of its jobs, and on the leader's own entry those that no other member can know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
+    /// The ID of the recovery shares that can unseal it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_set: Option<String>,
 }
 
 impl Observation {

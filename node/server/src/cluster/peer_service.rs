@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use conclave_api::App;
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::ports::SERVICE_HEALTH;
@@ -106,6 +107,9 @@ pub struct PeerStatus {
     /// The cluster settings in its file; older versions do not send them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<SettingValues>,
+    /// The ID of the recovery shares that can unseal it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_set: Option<String>,
 }
 
 /// Handles calls of other nodes.
@@ -125,6 +129,8 @@ pub struct PeerService {
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
     pub(crate) backups: BackupSchedule,
+    /// Becomes [`PeerStatus::recovery_set`].
+    pub(crate) recovery_set: ArcSwapOption<String>,
     pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
 }
@@ -157,6 +163,7 @@ impl PeerService {
             certificate_reports: reports,
             disk_space: disks,
             backups: BackupSchedule::default(),
+            recovery_set: ArcSwapOption::empty(),
             scrubber,
         })
     }
@@ -300,6 +307,7 @@ impl PeerService {
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
             backup: self.backups.status(self.control.now()),
+            recovery_set: self.recovery_set.load().as_deref().cloned(),
         })
     }
 

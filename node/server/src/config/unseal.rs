@@ -16,8 +16,8 @@ section! {
     /// must run `conclave unseal` after every start. To apply a new method to an existing node, run
     /// `conclave keys rewrap`.
     UnsealSection = "unseal", Optional {
-        /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase, or
-        /// `"pkcs11"` for a hardware security module (HSM).
+        /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase,
+        /// `"pkcs11"` for a hardware security module (HSM), or `"shares"` for recovery shares alone.
         by: String = "by".example("passphrase"), string;
 
         /// A file that contains the key, the passphrase or the HSM PIN. It must be readable only by its owner.
@@ -52,6 +52,8 @@ pub enum UnsealConfig {
     Passphrase(SecretSource),
     /// The secret is the PIN of an HSM that opens the key.
     Pkcs11(Pkcs11Config),
+    /// People enter recovery shares.
+    Shares,
 }
 
 /// The source of a secret.
@@ -87,15 +89,22 @@ impl UnsealConfig {
             Self::Key(_) => "key",
             Self::Passphrase(_) => "passphrase",
             Self::Pkcs11(_) => "pkcs11",
+            Self::Shares => "shares",
         }
     }
 
-    /// Where its secret comes from.
-    pub const fn source(&self) -> &SecretSource {
+    /// Where its secret comes from, if it has one.
+    pub const fn source(&self) -> Option<&SecretSource> {
         match self {
-            Self::Key(source) | Self::Passphrase(source) => source,
-            Self::Pkcs11(config) => &config.pin,
+            Self::Key(source) | Self::Passphrase(source) => Some(source),
+            Self::Pkcs11(config) => Some(&config.pin),
+            Self::Shares => None,
         }
+    }
+
+    /// Whether a person types a passphrase.
+    pub fn is_typed(&self) -> bool {
+        self.source() == Some(&SecretSource::Prompt)
     }
 }
 
@@ -104,6 +113,7 @@ impl fmt::Display for UnsealConfig {
         match self {
             Self::Key(source) => write!(f, "key: {source}"),
             Self::Passphrase(source) => write!(f, "passphrase: {source}"),
+            Self::Shares => f.write_str("shares: typed"),
             Self::Pkcs11(config) => {
                 let Pkcs11Config { token, key, pin, .. } = config;
                 write!(f, "pkcs11: token {token:?}, key {key:?}, PIN: {pin}")
@@ -117,6 +127,13 @@ const KEY_LABEL: &str = "conclave";
 
 /// A data directory with this file belongs to a cluster, so its master key exists.
 const NODE_FILE: &str = "node.json";
+
+/// Such a node starts without its secret, and waits for recovery shares.
+fn has_recovery_shares(data: &Path) -> bool {
+    let text = std::fs::read(data.join("unseal.json")).unwrap_or_default();
+    serde_json::from_slice::<serde_json::Value>(&text)
+        .is_ok_and(|file| file["recovery"].is_object())
+}
 
 /// Validates the section, or its short form `node.master_key_file`.
 pub(super) fn read_unseal(
@@ -154,7 +171,21 @@ pub(super) fn read_unseal(
             checker.refuse(invalid(key, value, "remove it, or set unseal.by = \"pkcs11\""));
         }
     }
-    let source = parse_source(&raw, file_key, data, checker);
+    if raw.by == "shares" {
+        let sources = [
+            ("unseal.file", &raw.file),
+            ("unseal.credential", &raw.credential),
+            ("unseal.descriptor", &raw.descriptor),
+        ];
+        for (key, value) in sources.into_iter().filter_map(|(key, one)| Some((key, one.as_ref()?)))
+        {
+            checker.refuse(invalid(key, value, "remove it, because people enter the shares"));
+        }
+        return Some(UnsealConfig::Shares);
+    }
+    let is_start = checker.purpose == LoadPurpose::Start;
+    let needs_files = is_start && !data.is_some_and(has_recovery_shares);
+    let source = parse_source(&raw, file_key, data, needs_files, checker);
     let needs_source = |what: &str| {
         let fix = format!(
             "set one of file, credential or descriptor to specify the source of the {what}"
@@ -174,7 +205,7 @@ pub(super) fn read_unseal(
                 let fix = "specify the absolute path of the HSM's PKCS#11 library, such as \
                  \"/usr/lib/softhsm/libsofthsm2.so\"";
                 checker.refuse(invalid("unseal.module", module.display(), fix));
-            } else if checker.purpose == LoadPurpose::Start {
+            } else if needs_files {
                 checker.check(check_readable("unseal.module", &module));
             }
             let token = raw.token.unwrap_or_default();
@@ -192,7 +223,7 @@ pub(super) fn read_unseal(
             Some(UnsealConfig::Pkcs11(Pkcs11Config { module, token, key, pin: source? }))
         }
         other => {
-            let fix = "specify \"key\", \"passphrase\" or \"pkcs11\"";
+            let fix = "specify \"key\", \"passphrase\", \"pkcs11\" or \"shares\"";
             checker.check(Err(invalid("unseal.by", other, fix)))
         }
     }
@@ -202,6 +233,7 @@ fn parse_source(
     raw: &UnsealSection,
     file_key: &'static str,
     data: Option<&Path>,
+    needs_files: bool,
     checker: &mut Checker<'_>,
 ) -> Option<SecretSource> {
     match (&raw.file, &raw.credential, &raw.descriptor) {
@@ -216,7 +248,7 @@ fn parse_source(
             // `cluster init` creates a key file, but no other secret.
             let must_exist =
                 raw.by != "key" || data.is_some_and(|data| data.join(NODE_FILE).exists());
-            if checker.purpose == LoadPurpose::Start && (must_exist || file.exists()) {
+            if needs_files && (must_exist || file.exists()) {
                 checker.check(check_readable(file_key, &file));
             }
             Some(SecretSource::File(file))

@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::digest::unhex;
+use conclave_domain::recovery_set::RecoverySet;
 use conclave_domain::time::Timestamp;
 use conclave_raft::NodeKey;
 use conclave_storage::StorageError;
@@ -493,6 +494,25 @@ impl NodeDir {
                 })
             }
         }
+    }
+
+    /// The recovery shares that can unseal this node.
+    ///
+    /// # Errors
+    /// When there are none.
+    pub fn recovery_set(&self) -> Result<RecoverySet, Failure> {
+        self.seal_config()?.recovery_set().ok_or_else(|| {
+            let text = "no recovery shares cover this node; they do so only once it has run and \
+                        reached a leader after `conclave keys recovery create`";
+            Failure::new(Exit::Refused, text)
+        })
+    }
+
+    /// Replaces `unseal.json` with another description of the same master key.
+    pub(crate) fn replace_seal_config(&self, sealing: &SealConfig) -> Result<(), Failure> {
+        let text = serde_json::to_vec_pretty(sealing).context(Exit::Failed, SEAL_CONFIG_FILE)?;
+        replace_file(&self.root.join(SEAL_CONFIG_FILE), &text)?;
+        sync_dir(&self.root)
     }
 
     /// Checks that a master key belongs to this directory.

@@ -35,18 +35,18 @@ pub fn become_node_user(
     };
     let source = config.unseal.source();
     let secret = match (secret, source) {
-        (None, SecretSource::Credential(_) | SecretSource::Descriptor(_)) => {
+        (None, Some(source @ (SecretSource::Credential(_) | SecretSource::Descriptor(_)))) => {
             Some(source.read_secret("unseal secret")?)
         }
         (secret, _) => secret,
     };
     // A failure to hand something over matters only if the access checks below fail too.
     owner.take_empty_directory(&config.node.data).ok();
-    if let SecretSource::File(path) = source {
+    if let Some(SecretSource::File(path)) = source {
         owner.take_file(path).ok();
     }
     owner.switch()?;
-    if let SecretSource::File(path) = source {
+    if let Some(SecretSource::File(path)) = source {
         owner.require(path, Access::READ_OK)?;
     }
     owner.require(&config.node.data, Access::WRITE_OK)?;

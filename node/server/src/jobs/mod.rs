@@ -33,6 +33,7 @@ mod majority;
 mod member_files;
 mod membership;
 pub mod monitor;
+mod recovery_shares;
 pub(crate) mod relocation;
 mod reseal;
 mod retention_file;
@@ -92,6 +93,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, lost_changes::LostChanges),
         row(node, |_| majority::Majority),
         row(node, monitor::Monitor::new),
+        row(node, recovery_shares::RecoveryShares::new),
         row(node, relocation::Relocation),
         row(node, reseal::Reseal::new),
         row(node, retention_file::RetentionFile::new),

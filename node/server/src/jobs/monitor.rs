@@ -118,8 +118,16 @@ async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) 
 }
 
 fn from_response(response: Option<PeerStatus>) -> Observation {
-    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup, problems, .. }) =
-        response
+    let Some(PeerStatus {
+        version,
+        level,
+        unhealthy_reason,
+        disk,
+        backup,
+        problems,
+        recovery_set,
+        ..
+    }) = response
     else {
         return Observation::default();
     };
@@ -131,6 +139,7 @@ fn from_response(response: Option<PeerStatus>) -> Observation {
         disk,
         backup,
         problems,
+        recovery_set,
         ..Observation::default()
     }
 }

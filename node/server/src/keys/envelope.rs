@@ -1,48 +1,36 @@
-//! Encrypts a root key for one node with HPKE (RFC 9180): X25519, HKDF-SHA256 and AES-256-GCM.
+//! Encrypts a root key for one node.
 //!
 //! The recipient's X25519 key is its Ed25519 node key in Montgomery form. The member list therefore suffices, and
 //! a member that is down does not have to publish another key first.
-//!
-//! ```text
-//! envelope = version | encapsulated key (32) | ciphertext
-//! ```
 
 use aws_lc_rs::digest::{SHA512, digest};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::keys::RootKeyEnvelope;
 use conclave_domain::records::Sealed;
 use conclave_raft::NodeKey;
-use conclave_storage::seal::{RootKey, Secret};
+use conclave_storage::seal::RootKey;
 use num_bigint::BigUint;
-use rustls::crypto::aws_lc_rs::hpke::DH_KEM_X25519_HKDF_SHA256_AES_256 as SUITE;
-use rustls::crypto::hpke::{EncapsulatedSecret, Hpke, HpkePrivateKey, HpkePublicKey};
 
-const VERSION: u8 = 1;
+use crate::hpke::{self, KEY_BYTES};
+
 const INFO: &[u8] = b"conclave root key envelope v1";
-const KEY_BYTES: usize = 32;
 
 pub(super) fn seal(root: &RootKey, node_key: [u8; 32]) -> Result<RootKeyEnvelope, Failure> {
-    let (encapsulated, ciphertext) = SUITE
-        .seal(INFO, &node_key, root.to_secret().expose_secret(), &to_x25519(&node_key))
+    let sealed = hpke::seal((INFO, &node_key), &root.to_secret(), &to_x25519(&node_key))
         .context(Exit::Fault, "cannot encrypt the root key")?;
-    let sealed = Sealed([&[VERSION][..], &encapsulated.0, &ciphertext].concat());
-    Ok(RootKeyEnvelope { node_key, sealed })
+    Ok(RootKeyEnvelope { node_key, sealed: Sealed(sealed) })
 }
 
 /// Returns `None` if the envelope is damaged or meant for another node.
 pub(super) fn open(envelope: &RootKeyEnvelope, node_key: &NodeKey) -> Option<RootKey> {
-    let body = envelope.sealed.0.strip_prefix(&[VERSION])?;
-    let (encapsulated, ciphertext) = body.split_at_checked(KEY_BYTES)?;
-    let encapsulated = EncapsulatedSecret(encapsulated.to_vec());
     // The secret scalar of RFC 8032 section 5.1.5. X25519 clamps it in the same way.
     let expanded = digest(&SHA512, node_key.seed().ok()?.expose_secret());
-    let private = HpkePrivateKey::from(expanded.as_ref()[..KEY_BYTES].to_vec());
-    let root = SUITE.open(&encapsulated, INFO, &envelope.node_key, ciphertext, &private).ok()?;
-    RootKey::from_secret(&Secret::new(root)).ok()
+    let private = &expanded.as_ref()[..KEY_BYTES];
+    RootKey::from_secret(&hpke::open((INFO, &envelope.node_key), &envelope.sealed.0, private)?).ok()
 }
 
 /// Computes u = (1 + y) / (1 - y) as in RFC 7748 section 4.1. The input is public, so timing reveals nothing.
-fn to_x25519(ed25519: &[u8; 32]) -> HpkePublicKey {
+fn to_x25519(ed25519: &[u8; 32]) -> Vec<u8> {
     let prime = BigUint::from(2_u8).pow(255) - 19_u8;
     let mut y = BigUint::from_bytes_le(ed25519);
     y.set_bit(255, false);
@@ -50,7 +38,7 @@ fn to_x25519(ed25519: &[u8; 32]) -> HpkePublicKey {
     let inverse = (&prime + 1_u8 - &y).modpow(&(&prime - 2_u8), &prime);
     let mut u = ((y + 1_u8) * inverse % prime).to_bytes_le();
     u.resize(KEY_BYTES, 0);
-    HpkePublicKey(u)
+    u
 }
 
 #[cfg(test)]
@@ -90,7 +78,7 @@ mod tests {
     fn edwards_base_point_maps_to_the_montgomery_base_point() {
         let (mut edwards, mut montgomery) = ([0x66; 32], [0; 32]);
         (edwards[0], montgomery[0]) = (0x58, 9);
-        assert_eq!(to_x25519(&edwards).0, montgomery);
+        assert_eq!(to_x25519(&edwards), montgomery);
     }
 
     #[test]

@@ -13,15 +13,19 @@ use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::SigningKey;
+use conclave_domain::recovery_set::RecoverySet;
 use conclave_domain::state::State;
-use conclave_operations::results::{KeysStatus, RecoveryStatus};
-use conclave_operations::{GetKeys, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys};
+use conclave_operations::results::{KeysStatus, RecoveryShares, RecoveryStatus};
+use conclave_operations::{
+    GetKeys, ReplaceRecoveryShares, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys,
+};
 use conclave_raft::status::NodeState;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
 use crate::cluster_ca::plan;
+use crate::jobs::monitor::survey;
 use crate::keys::{KeySet, exposure};
 use crate::running_node::RunningNode;
 use crate::running_node::peer_client::certificate_reports;
@@ -87,6 +91,19 @@ impl Perform for RotateAllKeys {
     }
 }
 
+impl Perform for ReplaceRecoveryShares {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let invalid = || Failure::new(Exit::Usage, "the set of recovery shares is invalid");
+        let set = RecoverySet::from_hex(&self.set).ok_or_else(invalid)?;
+        call.note("set", set.id());
+        call.note("shares", set.digests.len().to_string());
+        call.note("threshold", set.threshold.to_string());
+        begin(call.node).await?;
+        call.commit(Command::Keys(KeyCommand::ReplaceRecoverySet(set))).await?;
+        status(call).await
+    }
+}
+
 impl Perform for GetKeys {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         status(call).await
@@ -111,7 +128,20 @@ pub(super) async fn status(call: &Call<'_>) -> Result<KeysStatus, Failure> {
         resealing: node.core.raft.is_leader().then(|| node.reseal_progress.status(generation)),
         audit_key: hex(&keys.audit_keys.current),
         recovery: recovery_status(node).await,
+        recovery_shares: recovery_shares(node).await,
     })
+}
+
+async fn recovery_shares(node: &RunningNode) -> Option<RecoveryShares> {
+    let state = node.core.state.read(|view| view.state.clone());
+    let set = state.recovery_set()?;
+    let (id, observations) = (set.id(), survey(node, &node.core.raft.status()).await);
+    let uncovered = state.cluster_members().iter().filter(|(member, _)| {
+        observations.get(member).is_none_or(|seen| seen.recovery_set.as_ref() != Some(&id))
+    });
+    let uncovered = uncovered.map(|(_, member)| member.name.clone()).collect();
+    let (shares, threshold) = (set.digests.len(), set.threshold);
+    Some(RecoveryShares { id, shares, threshold, set: set.to_hex(), uncovered })
 }
 
 async fn recovery_status(node: &RunningNode) -> Option<RecoveryStatus> {

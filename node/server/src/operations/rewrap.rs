@@ -4,13 +4,14 @@
 use super::call::{Call, Outcome, Perform};
 use super::keys;
 use conclave_common::exit::{Exit, Failure};
-use conclave_operations::results::Done;
-use conclave_operations::{PrivateText, Rewrap, Unseal};
+use conclave_operations::results::{Done, ShareProgress};
+use conclave_operations::{PrivateText, Rewrap, Unseal, UnsealWithShare};
 use conclave_storage::seal::Secret;
 
-use crate::config::Config;
+use crate::config::{Config, UnsealConfig};
 use crate::running_node::RunningNode;
-use crate::unseal::sealing::create_master_key;
+use crate::unseal::sealing::{create_master_key, create_master_key_for_shares};
+use crate::unseal::{Contents, RecoveryKey, ShareCollection};
 
 /// Only a node that is unsealed already gets here.
 impl Perform for Unseal {
@@ -20,13 +21,20 @@ impl Perform for Unseal {
     }
 }
 
+impl Perform for UnsealWithShare {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        call.note("name", &call.node.identity.name);
+        Ok(ShareProgress::default())
+    }
+}
+
 /// Reads the section `[unseal]` again and seals the node's files with the master key it leads to. After a failure, the
 /// old key stays valid.
 impl Perform for Rewrap {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
         let (key, method) = (node.master_key().id(), node.config().unseal.to_string());
-        let after = change(node, self.secret).await?;
+        let after = change(node, self).await?;
         tracing::info!(from = key, to = node.master_key().id(), unseal = after, "keys.rewrap");
         call.note("from", method);
         call.note("to", after);
@@ -34,11 +42,15 @@ impl Perform for Rewrap {
     }
 }
 
-async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<String, Failure> {
+async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result<String, Failure> {
     let file = node.config().file.clone();
     let written = Config::load(&file)?;
     let new_secret = secret.map(|secret| Secret::new(secret.expose().as_bytes().to_vec()));
-    let (master, sealing) = create_master_key(&written, new_secret).await?;
+    let (master, sealing) = if written.unseal == UnsealConfig::Shares {
+        create_master_key_for_shares(&combine(node, &shares)?)?
+    } else {
+        create_master_key(&written, new_secret).await?
+    };
     if master.id() == node.master_key().id() {
         let text = format!(
             "{} provides the current master key ({}); configure a different key in the [unseal] \
@@ -50,8 +62,22 @@ async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<Strin
     }
     // It reads, writes and syncs files, and would block other tasks of this thread.
     tokio::task::block_in_place(|| {
-        node.replace_master_key(master, |old, new| node.dir.reseal(old, new, &sealing))
+        node.replace_master_key(master, |old, new| {
+            let sealing = match node.dir.seal_config()?.recovery_set() {
+                Some(set) => sealing.with_recovery(&set, Contents::MasterKey, &new.to_secret())?,
+                None => sealing,
+            };
+            node.dir.reseal(old, new, &sealing)
+        })
     })?;
     node.reconfigure(None, |now| Some(now.with_unsealing_of(&written)))?;
     Ok(written.unseal.to_string())
+}
+
+fn combine(node: &RunningNode, shares: &[PrivateText]) -> Result<RecoveryKey, Failure> {
+    let mut collection = ShareCollection::new(node.dir.recovery_set()?);
+    for share in shares {
+        collection.add(share.expose()).map_err(|error| Failure::new(Exit::Refused, error))?;
+    }
+    collection.key()
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Supervisor;
-use conclave_operations::{PrivateText, Reload, Unseal};
+use conclave_operations::{PrivateText, Reload, Unseal, UnsealWithShare};
 use conclave_pki::CaService;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use tokio::runtime::Handle;
@@ -29,7 +29,7 @@ use crate::operations::seeds::SeedService;
 use crate::process::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
 use crate::process::{systemd, telemetry};
 use crate::running_node::RunningNode;
-use crate::startup::master_key::wait_for_master_key;
+use crate::startup::waiting::{UnsealedBy, wait_for_master_key};
 
 /// How long a leadership transfer may delay the stop.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(3);
@@ -82,10 +82,17 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     crate::lost::install(&node);
     remote::install(&node);
     jobs::relocation::install(&node);
-    if let Some(user) = unsealed_by {
+    if let Some(UnsealedBy { user, used_shares }) = unsealed_by {
         // A sealed node has no audit spool, so the operation is recorded now.
-        let (node, unseal) = (node.clone(), Unseal { passphrase: PrivateText::new(String::new()) });
-        tokio::spawn(async move { dispatch::run(&node, &Caller::Socket(user), unseal).await });
+        let (node, caller, empty) =
+            (node.clone(), Caller::Socket(user), PrivateText::new(String::new()));
+        tokio::spawn(async move {
+            if used_shares {
+                dispatch::run(&node, &caller, UnsealWithShare { share: empty }).await.map(drop)
+            } else {
+                dispatch::run(&node, &caller, Unseal { passphrase: empty }).await.map(drop)
+            }
+        });
     }
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));

@@ -38,6 +38,8 @@ use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
 use crate::process::host::SystemHost;
 use crate::process::systemd::start_command;
+use crate::startup::master_key::{open_master_key, open_with_shares};
+use crate::unseal::RecoveryKey;
 
 /// How long to wait for a connection to another voter.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -86,13 +88,17 @@ pub struct Recovered {
 pub fn inspect(
     config: &Config,
     passphrase: Option<&Secret>,
+    shares: Option<&RecoveryKey>,
     rehearsal: bool,
 ) -> Result<Survivor, Failure> {
     let folder = NodeDir::new(&config.node.data);
     let node = folder.read_node(&config.node.name)?;
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
     let datadir = datadir.context(Exit::Configuration, "data directory")?;
-    let master = crate::startup::master_key::open_master_key(&config.unseal, &folder, passphrase)?;
+    let master = match shares {
+        Some(shares) => open_with_shares(&folder, shares)?,
+        None => open_master_key(&config.unseal, &folder, passphrase)?,
+    };
     let start = start_command(&config.file);
     let begun = folder.pending_recovery()?;
     // The mark is removed last, after node.json was written: an attempt interrupted in between is

@@ -15,12 +15,13 @@ use crate::audit::events::ClusterAuditEvent;
 use crate::backup::{self, BackupInfo, OpenBackup};
 use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::{CertificateError, CertificateWithKey, issuer, plan};
-use crate::config::Config;
+use crate::config::{Config, UnsealConfig};
 use crate::data_dir::owner::become_node_user;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::members::voter_info;
 use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
+use crate::unseal::sealing::create_master_key_for_shares;
 use crate::unseal::{self, SealConfig};
 
 /// The result of `restore`.
@@ -81,7 +82,10 @@ pub async fn restore(
     let secret = become_node_user(config, secret)?;
     folder.begin_setup()?;
     let datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
-    let (master, sealing) = unseal::create_master_key(config, secret).await?;
+    let (master, sealing) = match (&config.unseal, &backup.shares) {
+        (UnsealConfig::Shares, Some(shares)) => create_master_key_for_shares(shares)?,
+        _ => unseal::create_master_key(config, secret).await?,
+    };
     let rehearsal = rehearsal || is_rehearsal(&backup.info.cluster_id);
     let cluster_id = marked_if(rehearsal, new_cluster_id()?);
     let described = backup.info.clone();
@@ -131,7 +135,7 @@ fn install_backup(
     backup: OpenBackup,
     mut read: impl FnMut(&BackupInfo, usize),
 ) -> Result<u64, Failure> {
-    let OpenBackup { path, info: description, mut reader } = backup;
+    let OpenBackup { path, info: description, mut reader, .. } = backup;
     let state = StateStore::open(datadir).context(Exit::Fault, "storage")?;
     let installed = reader.install(&state, |bytes| read(&description, bytes));
     installed.map_err(|error| backup::backup_failure(&path, &error))?;

@@ -3,3 +3,4 @@
 pub mod compose;
 pub mod master_key;
 pub mod sealed_server;
+pub(crate) mod waiting;

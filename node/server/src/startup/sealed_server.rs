@@ -1,5 +1,5 @@
 //! The servers of a node without a master key: HTTPS and health checks answer that it is sealed,
-//! and the admin socket shows its status and accepts the passphrase.
+//! and the admin socket shows its status and accepts a passphrase or recovery shares.
 //!
 //! The key of the node's certificate is sealed too, so HTTPS uses a temporary self-signed one.
 //! Clients refuse it like a closed port, but load balancers that do not verify certificates can
@@ -13,9 +13,9 @@ use conclave_api::{SealedReason, ServerTls, sealed_router, serve, serve_plain};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::time::Clock;
-use conclave_operations::results::{AdminStatus, Done};
+use conclave_operations::results::{AdminStatus, Done, ShareProgress};
 use conclave_operations::socket::{Bytes, to_bytes};
-use conclave_operations::{GetStatus, Operation, Unseal};
+use conclave_operations::{GetStatus, Operation, PrivateText, Unseal, UnsealWithShare};
 use conclave_storage::seal::Secret;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -33,11 +33,16 @@ use crate::process::shutdown::wait_for_stop;
 /// How long running requests may delay the unsealing.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A passphrase that a person typed, and where to send the result.
-pub(super) struct PassphraseAttempt {
-    pub(super) passphrase: Secret,
+/// What a person has entered, and where to send the result.
+pub(super) struct Attempt {
+    pub(super) input: Input,
     pub(super) user: LocalUser,
-    pub(super) reply: oneshot::Sender<Result<(), Failure>>,
+    pub(super) reply: oneshot::Sender<Result<ShareProgress, Failure>>,
+}
+
+pub(super) enum Input {
+    Passphrase(Secret),
+    Share(PrivateText),
 }
 
 /// The reason for operators, shared with the request handlers.
@@ -57,7 +62,7 @@ impl SealedServer {
         config: &Config,
         what: &str,
         reason: String,
-        ask: mpsc::Sender<PassphraseAttempt>,
+        ask: mpsc::Sender<Attempt>,
     ) -> Result<Self, Failure> {
         let identity = NodeDir::new(&config.node.data).read_node(&config.node.name)?;
         let public_reason: SealedReason = Arc::new(ArcSwap::from_pointee(sealed_message(what)));
@@ -144,31 +149,36 @@ async fn handle_request(
     request: &Incoming,
     status: AdminStatus,
     reason: &Reason,
-    ask: &mpsc::Sender<PassphraseAttempt>,
+    ask: &mpsc::Sender<Attempt>,
 ) -> Result<Bytes, Failure> {
     const UNENCODABLE: &str = "cannot encode the response";
     if request.spec.name == GetStatus::SPEC.name {
         return to_bytes(&status).context(Exit::Failed, UNENCODABLE);
     }
-    if request.spec.name != Unseal::SPEC.name {
+    let is_share = request.spec.name == UnsealWithShare::SPEC.name;
+    let input = if is_share {
+        let UnsealWithShare { share } =
+            serde_json::from_slice(&request.line).context(Exit::Usage, "invalid request")?;
+        Input::Share(share)
+    } else if request.spec.name == Unseal::SPEC.name {
+        let Unseal { passphrase } =
+            serde_json::from_slice(&request.line).context(Exit::Usage, "invalid request")?;
+        Input::Passphrase(Secret::new(passphrase.expose().as_bytes().to_vec()))
+    } else {
         return Err(Failure::new(Exit::Unavailable, sealed_message(&reason.load())));
-    }
-    let Unseal { passphrase } =
-        serde_json::from_slice(&request.line).context(Exit::Usage, "invalid request")?;
-    let passphrase = Secret::new(passphrase.expose().as_bytes().to_vec());
-    let (answer, answered) = oneshot::channel();
+    };
+    let (reply, answered) = oneshot::channel();
     let unavailable =
         || Failure::new(Exit::Unavailable, "the node was just unsealed, or is stopping");
-    ask.try_send(PassphraseAttempt { passphrase, user: request.user, reply: answer }).map_err(
-        |error| match error {
-            mpsc::error::TrySendError::Full(_) => {
-                Failure::new(Exit::Unavailable, "another unseal attempt is in progress; try again")
-            }
-            mpsc::error::TrySendError::Closed(_) => unavailable(),
-        },
-    )?;
-    answered.await.map_err(|_| unavailable())??;
-    to_bytes(&Done {}).context(Exit::Failed, UNENCODABLE)
+    ask.try_send(Attempt { input, user: request.user, reply }).map_err(|error| match error {
+        mpsc::error::TrySendError::Full(_) => {
+            Failure::new(Exit::Unavailable, "another unseal attempt is in progress; try again")
+        }
+        mpsc::error::TrySendError::Closed(_) => unavailable(),
+    })?;
+    let progress = answered.await.map_err(|_| unavailable())??;
+    if is_share { to_bytes(&progress) } else { to_bytes(&Done {}) }
+        .context(Exit::Failed, UNENCODABLE)
 }
 
 fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {

@@ -28,6 +28,10 @@ pub fn backup_master_key(
     key: BackupKeySource<'_>,
     typed: impl FnOnce() -> Result<Secret, Failure>,
 ) -> Result<(MasterKey, Option<Secret>), Failure> {
+    if sealing.by() == UnsealConfig::Shares.method() {
+        let text = "only recovery shares can open this backup; provide them with --share";
+        return Err(Failure::new(Exit::Configuration, text));
+    }
     let config = unseal_config(sealing, key)?;
     let other_way = || {
         let (configured, found) = (config.method(), sealing.by());
@@ -52,10 +56,11 @@ pub fn backup_master_key(
             return Err(Failure::new(Exit::Configuration, text));
         }
         None
-    } else if *config.source() == SecretSource::Prompt {
+    } else if config.is_typed() {
         Some(typed()?)
     } else {
-        Some(config.source().read_secret("secret of the node that created the backup")?)
+        let what = "secret of the node that created the backup";
+        config.source().map(|source| source.read_secret(what)).transpose()?
     };
     let master = derive_master_key(&config, sealing, secret.as_ref())?.ok_or_else(other_way)?;
     Ok((master, secret))

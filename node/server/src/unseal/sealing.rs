@@ -4,89 +4,12 @@
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::digest::{hex, unhex, unhex_vec};
 use conclave_storage::seal::{MasterKey, PASSPHRASE_CHARS_MIN, PassphraseParams, Secret};
-use serde::{Deserialize, Serialize};
 
 use super::hsm::{self, HsmError};
+use super::recovery::{Contents, RecoveryKey};
+use super::seal_config::SealMethod;
+pub use super::seal_config::{SealConfig, SealConfigError};
 use crate::config::{Config, SecretSource, UnsealConfig};
-
-/// The version of `unseal.json` that this program writes; others are refused.
-const VERSION: u32 = 1;
-
-/// `unseal.json`: how a data directory is sealed. It contains no secrets.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SealConfig {
-    version: u32,
-    #[serde(rename = "way")]
-    method: SealMethod,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "by", rename_all = "lowercase", deny_unknown_fields)]
-enum SealMethod {
-    Key,
-    Passphrase {
-        /// Hex.
-        salt: String,
-        memory_kib: u32,
-        passes: u32,
-        lanes: u32,
-    },
-    Pkcs11 {
-        /// The master key as encrypted by the HSM, hex.
-        wrapped: String,
-    },
-}
-
-impl SealMethod {
-    const fn as_str(&self) -> &'static str {
-        match self {
-            Self::Key => "key",
-            Self::Passphrase { .. } => "passphrase",
-            Self::Pkcs11 { .. } => "pkcs11",
-        }
-    }
-}
-
-impl SealConfig {
-    /// For a directory without `unseal.json`.
-    pub fn by_key() -> Self {
-        Self { version: VERSION, method: SealMethod::Key }
-    }
-
-    /// The name of the method, as in [`UnsealConfig::method`].
-    pub const fn by(&self) -> &'static str {
-        self.method.as_str()
-    }
-
-    /// Parses the text of `unseal.json`.
-    ///
-    /// # Errors
-    /// [`SealConfigError`].
-    pub fn parse(text: &str) -> Result<Self, SealConfigError> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            version: u32,
-        }
-        let damaged = |error: serde_json::Error| SealConfigError::Damaged(error.to_string());
-        let Versioned { version } = serde_json::from_str(text).map_err(damaged)?;
-        if version != VERSION {
-            return Err(SealConfigError::Version(version));
-        }
-        serde_json::from_str(text).map_err(damaged)
-    }
-}
-
-/// Why `unseal.json` cannot be read.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SealConfigError {
-    /// An unsupported version.
-    #[error("version {0} is not supported (expected {VERSION}); start a newer version of conclave")]
-    Version(u32),
-    /// What is wrong with it.
-    #[error("{0}")]
-    Damaged(String),
-}
 
 /// Why the master key is not available.
 #[derive(Debug)]
@@ -140,11 +63,17 @@ pub fn derive_master_key(
     provided: Option<&Secret>,
 ) -> Result<Option<MasterKey>, MasterKeyError> {
     let read;
-    let secret = |what: &str| match provided {
-        Some(_) => Ok(None),
-        None => config.source().read_secret(what).map(Some),
+    let secret = |what: &str| {
+        let source = config.source().filter(|_| provided.is_none());
+        source.map(|source| source.read_secret(what)).transpose()
     };
-    let master = match (config, &sealing.method) {
+    let master = match (config, sealing.method()) {
+        (UnsealConfig::Shares, _) if sealing.recovery_set().is_some() => {
+            return Err(MasterKeyError::Waiting {
+                public_reason: "it is waiting for recovery shares",
+                reason: "it is waiting for recovery shares".to_owned(),
+            });
+        }
         (UnsealConfig::Key(SecretSource::File(path)), SealMethod::Key) if provided.is_none() => {
             MasterKey::load(path).context(Exit::Fault, "master key")?
         }
@@ -194,8 +123,8 @@ pub fn create_master_key_blocking(
     provided: Option<&Secret>,
 ) -> Result<(MasterKey, SealConfig), Failure> {
     let read = match config {
-        // Read below, since it may have to be created.
-        UnsealConfig::Key(SecretSource::File(_)) => None,
+        // A key file is read below, since it may have to be created.
+        UnsealConfig::Key(SecretSource::File(_)) | UnsealConfig::Shares => None,
         _ if provided.is_some() => None,
         UnsealConfig::Key(source) => Some(source.read_secret("master key")?),
         UnsealConfig::Passphrase(source) => Some(source.read_secret("passphrase")?),
@@ -222,8 +151,14 @@ pub fn create_master_key_blocking(
             let master = MasterKey::from_secret(&key).context(Exit::Fault, "master key")?;
             (master, SealMethod::Pkcs11 { wrapped: hex(&wrapped) })
         }
+        UnsealConfig::Shares => {
+            let text = "unseal.by is \"shares\", but this node has none yet; set it up with another \
+                        method, create shares if the cluster has none, and then switch with \
+                        `conclave keys rewrap --share`";
+            return Err(Failure::new(Exit::Configuration, text));
+        }
     };
-    let sealing = SealConfig { version: VERSION, method };
+    let sealing = SealConfig::new(method);
     let again = derive_master_key(config, &sealing, secret).map_err(|no_key| {
         let Failure { exit, message } = Failure::from(no_key);
         let text = format!(
@@ -250,6 +185,28 @@ pub async fn create_master_key(
     let making =
         tokio::task::spawn_blocking(move || create_master_key_blocking(&unseal, secret.as_ref()));
     making.await.context(Exit::Failed, "master key")?
+}
+
+/// Creates a master key that only recovery shares can open. Having their key proves that they exist.
+pub(crate) fn create_master_key_for_shares(
+    shares: &RecoveryKey,
+) -> Result<(MasterKey, SealConfig), Failure> {
+    let key = Secret::random(32).context(Exit::Fault, "master key")?;
+    let sealing = SealConfig::new(SealMethod::Shares).with_recovery(
+        &shares.set,
+        Contents::MasterKey,
+        &key,
+    )?;
+    Ok((recover_master_key(&sealing, shares)?, sealing))
+}
+
+/// Opens the master key of a data directory with recovery shares, whatever its method.
+pub(crate) fn recover_master_key(
+    sealing: &SealConfig,
+    shares: &RecoveryKey,
+) -> Result<MasterKey, Failure> {
+    let key = sealing.recover(Contents::MasterKey, shares)?;
+    MasterKey::from_secret(&key).context(Exit::Fault, "master key")
 }
 
 /// The file gets its name only once it is complete. A process that is killed would otherwise leave an empty key file,
@@ -294,36 +251,4 @@ fn missing_secret(what: &str) -> Failure {
 fn damaged_config(what: &str) -> Failure {
     let text = format!("unseal.json is damaged: {what}; restore it from a backup");
     Failure::new(Exit::Fault, text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seal_config_round_trips_and_newer_versions_are_refused() {
-        for text in [
-            r#"{"version":1,"way":{"by":"key"}}"#,
-            r#"{"version":1,"way":{"by":"passphrase","salt":"00","memory_kib":65536,"passes":3,"lanes":1}}"#,
-            r#"{"version":1,"way":{"by":"pkcs11","wrapped":"00ff"}}"#,
-        ] {
-            let sealing = SealConfig::parse(text).unwrap();
-            assert_eq!(serde_json::to_string(&sealing).unwrap(), text);
-        }
-        assert_eq!(
-            SealConfig::parse(r#"{"version":1,"way":{"by":"key"}}"#),
-            Ok(SealConfig::by_key())
-        );
-        let newer = SealConfig::parse(r#"{"version":2,"way":{"by":"thought"}}"#).unwrap_err();
-        let newer = newer.to_string();
-        assert!(
-            newer.contains("version 2") && newer.contains("newer version of conclave"),
-            "{newer}"
-        );
-        for damaged in ["", "{}", r#"{"version":1,"way":{"by":"thought"}}"#] {
-            assert!(SealConfig::parse(damaged).is_err(), "{damaged}");
-        }
-        assert_eq!(unhex_vec("00ff"), Some(vec![0, 255]));
-        assert!(unhex_vec("0").is_none() && unhex_vec("0g").is_none() && unhex_vec("é").is_none());
-    }
 }
