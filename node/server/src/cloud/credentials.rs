@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use conclave_common::environment::text_var;
+use conclave_outbound::sigv4;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
 use object_store::azure::{
     AzureAccessKey, AzureCredential, AzureCredentialProvider, MicrosoftAzureBuilder, split_sas,
@@ -20,7 +21,7 @@ use zeroize::Zeroizing;
 use super::aws_file;
 use super::error::describe;
 use super::google_instance::GoogleInstance;
-use super::transport::{RETRY, Transport};
+use super::transport::Transport;
 use crate::config::{AwsSource, AzureSource, GoogleSource};
 use crate::secret_file;
 
@@ -31,7 +32,7 @@ const TASK_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 
 /// `service` is the connection to the service that the credentials are for. Sends no request.
 pub(crate) fn aws(source: &AwsSource, service: &Transport) -> io::Result<AwsCredentialProvider> {
-    let builder = AmazonS3Builder::new().with_bucket_name(UNUSED).with_retry(RETRY);
+    let builder = AmazonS3Builder::new().with_bucket_name(UNUSED).with_retry(service.retry.clone());
     let (endpoint, builder) = match source {
         AwsSource::File(path) => {
             let found = aws_file::parse(&read(path)?).map_err(|error| file_error(path, &error))?;
@@ -74,6 +75,16 @@ pub(crate) fn aws(source: &AwsSource, service: &Transport) -> io::Result<AwsCred
     Ok(remote(endpoint, Arc::clone(client.map_err(|error| describe(&error))?.credentials())))
 }
 
+/// The provider's current credentials, for signing.
+pub(crate) async fn aws_keys(provider: &AwsCredentialProvider) -> io::Result<sigv4::Credentials> {
+    let found = provider.get_credential().await.map_err(|error| describe(&error))?;
+    Ok(sigv4::Credentials {
+        key_id: Zeroizing::new(found.key_id.clone()),
+        secret: Zeroizing::new(found.secret_key.clone()),
+        session_token: found.token.clone().map(Zeroizing::new),
+    })
+}
+
 /// As [`aws`].
 pub(crate) fn google(
     source: &GoogleSource,
@@ -91,7 +102,7 @@ pub(crate) fn google(
         }
         GoogleSource::Instance { endpoint } => {
             let provider: GcpCredentialProvider =
-                Arc::new(GoogleInstance::new(service.to(endpoint).connector().0));
+                Arc::new(GoogleInstance::new(service.to(endpoint)));
             Ok(remote(endpoint, provider))
         }
     }
@@ -105,7 +116,7 @@ pub(crate) fn azure(
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(UNUSED)
         .with_container_name(UNUSED)
-        .with_retry(RETRY);
+        .with_retry(service.retry.clone());
     let endpoint = match source {
         AzureSource::File(path) => {
             let credential = azure_secret(&read(path)?).ok_or_else(|| {

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::CredentialProvider;
-use object_store::client::HttpClient;
 use object_store::gcp::GcpCredential;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::transport::fetch;
+use super::transport::{Transport, fetch};
 
 const TOKEN_PATH: &str = "/computeMetadata/v1/instance/service-accounts/default/token";
+const FLAVOR: (&str, &str) = ("metadata-flavor", "Google");
 /// The server renews a token five minutes before it expires.
 const RENEW_BEFORE: Duration = Duration::from_mins(4);
 
@@ -26,14 +26,14 @@ struct Token {
 }
 
 pub(super) struct GoogleInstance {
-    client: HttpClient,
+    server: Transport,
     /// The token, and when it is due for renewal.
     cached: Mutex<Option<(Arc<GcpCredential>, Instant)>>,
 }
 
 impl GoogleInstance {
-    pub(super) fn new(client: HttpClient) -> Self {
-        Self { client, cached: Mutex::new(None) }
+    pub(super) fn new(server: Transport) -> Self {
+        Self { server, cached: Mutex::new(None) }
     }
 
     async fn token(&self) -> io::Result<Arc<GcpCredential>> {
@@ -41,7 +41,8 @@ impl GoogleInstance {
         if let Some((token, _)) = cached.as_ref().filter(|(_, due)| Instant::now() < *due) {
             return Ok(Arc::clone(token));
         }
-        let body = fetch(&self.client, TOKEN_PATH, Some(("metadata-flavor", "Google"))).await?;
+        let body =
+            fetch(&self.server.connector().0, TOKEN_PATH, Some(FLAVOR), &self.server.retry).await?;
         let Token { access_token, expires_in } = serde_json::from_slice(&body)
             .map_err(|_| io::Error::other("the response contains no access token"))?;
         let token = Arc::new(GcpCredential { bearer: access_token });

@@ -40,6 +40,9 @@ pub(crate) const RETRY: RetryConfig = RetryConfig {
     retry_timeout: Duration::from_mins(4),
 };
 
+/// For a caller that repeats its whole attempt, and must report the reason of a failure soon.
+const BRIEF_RETRY: RetryConfig = RetryConfig { max_retries: 2, ..RETRY };
+
 /// The connection to one server. The host in a request is ignored, so that no default address of the library is ever
 /// contacted.
 #[derive(Clone)]
@@ -47,6 +50,8 @@ pub(crate) struct Transport {
     origin: String,
     ca_pem: Option<String>,
     client: Arc<OutboundClient>,
+    /// How the requests for its credentials are repeated.
+    pub(super) retry: RetryConfig,
 }
 
 impl Transport {
@@ -54,12 +59,17 @@ impl Transport {
         // The endpoint comes from the operator, not from policy.
         let all_networks = vec![Ipv4Net::default().into(), Ipv6Net::default().into()];
         let client = Arc::new(OutboundClient::new(all_networks, TIMEOUT, None));
-        Self { origin: origin(endpoint), ca_pem, client }
+        Self { origin: origin(endpoint), ca_pem, client, retry: RETRY }
+    }
+
+    pub(super) fn with_brief_retries(self) -> Self {
+        Self { retry: BRIEF_RETRY, ..self }
     }
 
     /// The connection to another endpoint. The CA certificates apply only if it is on the same server.
     pub(super) fn to(&self, endpoint: &str) -> Self {
-        Self::new(endpoint, self.ca_pem.clone().filter(|_| origin(endpoint) == self.origin))
+        let ca_pem = self.ca_pem.clone().filter(|_| origin(endpoint) == self.origin);
+        Self { retry: self.retry.clone(), ..Self::new(endpoint, ca_pem) }
     }
 
     pub(crate) fn connector(&self) -> Connector {
@@ -136,13 +146,14 @@ pub(crate) async fn fetch(
     client: &HttpClient,
     url: &str,
     header: Option<(&'static str, &str)>,
+    retry: &RetryConfig,
 ) -> io::Result<Bytes> {
     let mut request = http::Request::get(url);
     if let Some((name, value)) = header {
         request = request.header(name, value);
     }
     let request = request.body(HttpRequestBody::empty()).map_err(io::Error::other)?;
-    let (start, mut pause, mut retries) = (Instant::now(), RETRY.backoff.init_backoff, 0);
+    let (start, mut pause, mut retries) = (Instant::now(), retry.backoff.init_backoff, 0);
     loop {
         let (is_transient, error) = match client.execute(request.clone()).await {
             Ok(response) => {
@@ -156,11 +167,11 @@ pub(crate) async fn fetch(
             }
             Err(error) => (error.kind() == HttpErrorKind::Request, no_response(&error)),
         };
-        if !is_transient || retries == RETRY.max_retries || start.elapsed() > RETRY.retry_timeout {
+        if !is_transient || retries == retry.max_retries || start.elapsed() > retry.retry_timeout {
             return Err(error);
         }
         tokio::time::sleep(pause).await;
-        (pause, retries) = (RETRY.backoff.max_backoff.min(pause * 2), retries + 1);
+        (pause, retries) = (retry.backoff.max_backoff.min(pause * 2), retries + 1);
     }
 }
 

@@ -7,8 +7,9 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::bucket::{BucketConfig, BucketSettings, BucketUrl};
+use super::bucket::{BucketConfig, BucketUrl, read_bucket};
 use super::checker::Checker;
+use super::cloud_settings::CloudSettings;
 use super::declaration::{Keeps, Scope, section};
 use super::error::invalid;
 use super::given::{Given, Parsed, path, string_if_set, wrong_type};
@@ -195,10 +196,9 @@ fn validate_store(
         ("backup.kms_key_id", &raw.kms_key_id),
         ("backup.ca_file", &raw.ca_file),
     ];
-    let unused = given.into_iter().filter_map(|(key, value)| Some((key, value.clone()?))).collect();
-    let settings = BucketSettings { unused, checker: &mut *checker };
+    let settings = CloudSettings::new(&given, checker);
     if let Some(url) = url {
-        return settings.read(url).map(StoreConfig::Bucket);
+        return read_bucket(settings, url).map(StoreConfig::Bucket);
     }
     settings.refuse_unused("remove this setting, or set backup.to to the URL of a bucket");
     let directory = checker.parse("backup.to", to, path)?;

@@ -10,6 +10,7 @@ mod bucket;
 mod certificates;
 mod checked;
 mod checker;
+mod cloud_settings;
 mod cluster;
 mod connect;
 mod console;

@@ -11,7 +11,7 @@ use object_store::gcp::GcpCredentialProvider;
 use object_store::multipart::MultipartStore;
 
 use crate::cloud::error::describe;
-use crate::cloud::transport::fetch;
+use crate::cloud::transport::{RETRY, fetch};
 
 /// Ends a listing whose pages never do.
 const PAGES_MAX: usize = 1000;
@@ -78,7 +78,7 @@ impl Listings {
             bearer = Some(format!("Bearer {}", token.bearer));
         }
         let header = bearer.as_deref().map(|bearer| ("authorization", bearer));
-        let page = fetch(&self.client, &format!("{}?{query}", self.url), header).await?;
+        let page = fetch(&self.client, &format!("{}?{query}", self.url), header, &RETRY).await?;
         Ok(String::from_utf8_lossy(&page).into_owned())
     }
 }

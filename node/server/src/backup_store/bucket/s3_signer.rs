@@ -9,14 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_common::clock::SystemClock;
 use conclave_domain::time::Clock;
 use conclave_outbound::client::server_call::ServerCall;
-use conclave_outbound::sigv4::{Credentials, Signer};
+use conclave_outbound::sigv4::Signer;
 use http::Method;
 use md5::{Digest, Md5};
 use object_store::aws::AwsCredentialProvider;
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
-use zeroize::Zeroizing;
 
-use crate::cloud::error::describe;
+use crate::cloud::credentials::aws_keys;
 use crate::cloud::transport::Transport;
 
 #[derive(Debug)]
@@ -28,12 +27,7 @@ pub(super) struct S3Signer {
 
 impl S3Signer {
     async fn sign(&self, call: &mut ServerCall) -> io::Result<()> {
-        let found = self.credentials.get_credential().await.map_err(|error| describe(&error))?;
-        let credentials = Credentials {
-            key_id: Zeroizing::new(found.key_id.clone()),
-            secret: Zeroizing::new(found.secret_key.clone()),
-            session_token: found.token.clone().map(Zeroizing::new),
-        };
+        let credentials = aws_keys(&self.credentials).await?;
         call.url = with_canonical_query(&call.url);
         if call.method == Method::PUT {
             let checksum = STANDARD.encode(Md5::digest(&call.body[..]));
