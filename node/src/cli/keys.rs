@@ -72,7 +72,7 @@ Examples:
     Status(StatusArgs),
     /// Switch this node to the master key specified in its configuration file.
     ///
-    /// First configure the new key file, passphrase or HSM in the `[unseal]` section, and then run this command
+    /// First configure the new unseal method in the `[unseal]` section, and then run this command
     /// while the node is running. The node generates the key if it does not exist and re-encrypts its key files
     /// with it. Afterward, the old key can no longer unseal this node. Other nodes are not affected.
     #[command(after_help = "\

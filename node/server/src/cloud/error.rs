@@ -32,11 +32,15 @@ pub(super) fn no_response(error: &HttpError) -> io::Error {
 
 /// The kind is `NotFound` for a missing object or upload, and `UnexpectedEof` for a range beyond the end.
 pub(super) fn rejection(status: StatusCode, body: &str) -> io::Error {
-    let oauth = || {
+    let in_json = || {
         let document: serde_json::Value = serde_json::from_str(body).ok()?;
-        Some(document.get("error")?.as_str()?.to_owned())
+        // Those of OAuth, AWS, Google and Azure.
+        let places =
+            ["/error", "/__type", "/error/status", "/error/innererror/code", "/error/code"];
+        let code = places.into_iter().find_map(|place| document.pointer(place)?.as_str())?;
+        Some(code.rsplit('#').next()?.to_owned())
     };
-    let code = aws_xml::text(body, "Code").or_else(oauth).filter(|code| {
+    let code = aws_xml::text(body, "Code").or_else(in_json).filter(|code| {
         code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     });
     let code = code.as_deref().unwrap_or("no error code");
@@ -51,12 +55,30 @@ pub(super) fn rejection(status: StatusCode, body: &str) -> io::Error {
         | "ExpiredToken"
         | "InvalidToken"
         | "AuthenticationFailed"
+        | "UnrecognizedClientException"
+        | "ExpiredTokenException"
+        | "Unauthorized"
+        | "UNAUTHENTICATED"
         | "AuthenticationRequired" => "; check the credentials",
-        "AccessDenied" | "AuthorizationPermissionMismatch" => {
-            "; check the permissions of the credentials"
-        }
+        "AccessDenied"
+        | "AccessDeniedException"
+        | "AuthorizationPermissionMismatch"
+        | "Forbidden"
+        | "ForbiddenByPolicy"
+        | "ForbiddenByRbac"
+        | "PERMISSION_DENIED" => "; check the permissions of the credentials",
         "NoSuchBucket" => "; create the bucket or correct its name",
         "ContainerNotFound" => "; create the container or correct its name",
+        "NotFoundException" | "KeyNotFound" | "NOT_FOUND" => {
+            "; check the name of the key, and that it still exists"
+        }
+        "DisabledException"
+        | "KMSInvalidStateException"
+        | "KeyDisabled"
+        | "FAILED_PRECONDITION" => {
+            "; check that the key and its version are enabled, and are not scheduled for deletion"
+        }
+        "InvalidSignatureException" => "; check the credentials, the region and the system clock",
         "RequestTimeTooSkewed" => "; check the system clock",
         _ if status.is_redirection() || code == "AuthorizationHeaderMalformed" => {
             "; check the endpoint and the region"
@@ -76,6 +98,9 @@ mod tests {
         for (body, code) in [
             ("<Error><Code>InternalError</Code><Message>AKIA</Message></Error>", "InternalError"),
             (r#"{"error":"invalid_client","error_description":"AKIA"}"#, "invalid_client"),
+            (r#"{"__type":"aws.kms#DisabledException","message":"AKIA"}"#, "(DisabledException)"),
+            (r#"{"error":{"code":404,"status":"NOT_FOUND","message":"AKIA"}}"#, "NOT_FOUND"),
+            (r#"{"error":{"code":"KeyNotFound","message":"AKIA"}}"#, "KeyNotFound"),
             ("<Code>AKIA\n</Code>", "no error code"),
         ] {
             let error = rejection(StatusCode::OK, body).to_string();

@@ -11,7 +11,7 @@ use conclave_outbound::client::server_call::ServerCall;
 use conclave_outbound::client::{OutboundClient, OutboundError};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_RANGE, RANGE};
 use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use ipnet::{Ipv4Net, Ipv6Net};
 use object_store::client::{
@@ -84,16 +84,21 @@ impl Transport {
         // The library takes this secret of Azure from the environment, which the configuration has not named.
         head.headers.remove("x-identity-header");
         let resource = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let url = format!("{}{resource}", self.origin);
-        Ok(ServerCall {
-            method: head.method,
-            url,
-            headers: head.headers,
-            body: body.collect().await?.to_bytes(),
+        let call = self.request(head.method, resource, body.collect().await?.to_bytes());
+        Ok(ServerCall { headers: head.headers, ..call })
+    }
+
+    /// `resource` is the path and the query.
+    pub(super) fn request(&self, method: Method, resource: &str, body: Bytes) -> ServerCall {
+        ServerCall {
+            method,
+            url: format!("{}{resource}", self.origin),
+            headers: HeaderMap::new(),
+            body,
             ca_pem: self.ca_pem.clone(),
             client_certificate: None,
             server_name: None,
-        })
+        }
     }
 
     /// Reads the whole response, so that one that breaks off is retried like any other failed request.

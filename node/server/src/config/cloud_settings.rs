@@ -33,7 +33,10 @@ impl<'a, 'c> CloudSettings<'a, 'c> {
 
     pub(super) fn refuse_unused(self, fix: &str) {
         for (key, value) in self.unused.into_iter().filter_map(|(key, one)| Some((key, one?))) {
-            self.checker.refuse(invalid(key, without_credentials(&value), fix));
+            // It may be mistaken for the place of a Vault token.
+            let shown =
+                if key == "unseal.token" { "…".to_owned() } else { without_credentials(&value) };
+            self.checker.refuse(invalid(key, shown, fix));
         }
     }
 

@@ -4,20 +4,24 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::checker::Checker;
+use super::cloud_settings::CloudSettings;
 use super::declaration::section;
 use super::error::invalid;
 use super::files::{LoadPurpose, check_readable};
 use super::given::{path, string, string_if_set};
+use super::kms::{KMS_METHODS, KmsConfig, read_kms};
 use super::node::NodeConfig;
 
 section! {
-    /// Use this section instead of `node.master_key_file` to obtain the master key from another source. Set at most one
-    /// of `file`, `credential` and `descriptor`. With a passphrase you can omit all three, in which case an operator
-    /// must run `conclave unseal` after every start. To apply a new method to an existing node, run
+    /// Use this section instead of `node.master_key_file` to obtain the master key from another source. For a key, a
+    /// passphrase or an HSM, set at most one of `file`, `credential` and `descriptor`. With a passphrase you can omit
+    /// all three, in which case an operator must run `conclave unseal` after every start. The settings from `endpoint`
+    /// on apply only to a key management service (KMS). To apply a new method to an existing node, run
     /// `conclave keys rewrap`.
     UnsealSection = "unseal", Optional {
-        /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase,
-        /// `"pkcs11"` for a hardware security module (HSM), or `"shares"` for recovery shares alone.
+        /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase, `"pkcs11"`
+        /// for a hardware security module (HSM), `"shares"` for recovery shares alone, or one of the KMS methods
+        /// `"transit"` (Vault and OpenBao), `"awskms"`, `"azurekeyvault"` and `"gcpckms"`.
         by: String = "by".example("passphrase"), string;
 
         /// A file that contains the key, the passphrase or the HSM PIN. It must be readable only by its owner.
@@ -37,9 +41,64 @@ section! {
         /// The label of the PKCS #11 token. It is required for the `"pkcs11"` method.
         token: Option<String> = "token".example("conclave"), string_if_set;
 
-        /// The label of the AES key in the PKCS #11 token. The key is generated if it does not exist. The default label
-        /// is `"conclave"`.
+        /// For `"pkcs11"`, the label of the AES key in the token. The key is generated if it does not exist, and the
+        /// default label is `"conclave"`. A KMS method requires the name of an existing key: its name in the transit
+        /// engine or in Azure Key Vault, its ID, ARN or alias in AWS, or its full resource name in Google Cloud.
         key: Option<String> = "key".example(KEY_LABEL), string_if_set;
+
+        /// The HTTPS URL of the KMS, without a path. Plain HTTP is accepted for a service on the same machine. It is
+        /// required for `"transit"` and `"azurekeyvault"`. For the others, the default is the public endpoint.
+        endpoint: Option<String> = "endpoint".example("https://vault.example.com:8200"), string_if_set;
+
+        /// A PEM file with the CA certificates used to verify the endpoint. By default, the system's CA certificates
+        /// are used.
+        ca_file: Option<String> = "ca_file".example("kms-ca.pem"), string_if_set;
+
+        /// The region of the key. It is required for `"awskms"`, unless `unseal.key` is an ARN.
+        region: Option<String> = "region".example("eu-west-1"), string_if_set;
+
+        /// The path of the transit secrets engine. The default is `"transit"`.
+        mount: Option<String> = "mount".example("transit"), string_if_set;
+
+        /// The Vault or OpenBao namespace that contains the transit engine and the authentication method.
+        namespace: Option<String> = "namespace".example("platform"), string_if_set;
+
+        /// The only source of credentials for the KMS. For `"transit"`: `"token"` (the default), `"approle"` or
+        /// `"jwt"`. For `"awskms"`: `"file"` (the default), `"instance"`, `"web-identity"`, `"ecs-task"` or
+        /// `"eks-pod"`. For `"azurekeyvault"`: `"instance"` or `"web-identity"`. For `"gcpckms"`: `"instance"`.
+        credentials: Option<String> = "credentials".example("instance"), string_if_set;
+
+        /// The AWS shared credentials file for the source `"file"`, or the file that contains the secret ID for
+        /// `"approle"`. It is read for each attempt.
+        credentials_file: Option<String> = "credentials_file".example("/etc/conclave/kms-credentials"), string_if_set;
+
+        /// The URL, without a path, of the metadata or token service that issues the credentials. The default is the
+        /// cloud provider's standard address for `unseal.credentials`.
+        credentials_endpoint: Option<String> = "credentials_endpoint".example("https://sts.example.com"), string_if_set;
+
+        /// The file that contains the token for the sources `"token"`, `"jwt"`, `"web-identity"` and `"eks-pod"`. It is
+        /// read for each attempt.
+        token_file: Option<String> = "token_file".example("/etc/conclave/kms-token"), string_if_set;
+
+        /// The path of the authentication method for the sources `"approle"` and `"jwt"`. The default is the name of
+        /// the source. To use Vault's Kubernetes method, specify its path with the source `"jwt"`.
+        auth_path: Option<String> = "auth_path".example("kubernetes"), string_if_set;
+
+        /// The role to log in with. It is required for the source `"jwt"`.
+        role: Option<String> = "role".example("conclave"), string_if_set;
+
+        /// The role ID. It is required for the source `"approle"`.
+        role_id: Option<String> = "role_id".example("59d6d1ca-47bb-4e7e-a40b-8be3bc5a0ba8"), string_if_set;
+
+        /// The AWS role to assume. It is required for `"awskms"` with the source `"web-identity"`.
+        role_arn: Option<String> = "role_arn".example("arn:aws:iam::123456789012:role/conclave"), string_if_set;
+
+        /// The client ID of the Azure identity. It is required for the source `"web-identity"`. With `"instance"`, it
+        /// selects a user-assigned managed identity.
+        client_id: Option<String> = "client_id".example("00001111-aaaa-2222-bbbb-3333cccc4444"), string_if_set;
+
+        /// The ID of the Microsoft Entra tenant. It is required for `"azurekeyvault"` with the source `"web-identity"`.
+        tenant_id: Option<String> = "tenant_id".example("aaaabbbb-0000-cccc-1111-dddd2222eeee"), string_if_set;
     }
 }
 
@@ -52,6 +111,8 @@ pub enum UnsealConfig {
     Passphrase(SecretSource),
     /// The secret is the PIN of an HSM that opens the key.
     Pkcs11(Pkcs11Config),
+    /// A key management service opens the key.
+    Kms(Box<KmsConfig>),
     /// People enter recovery shares.
     Shares,
 }
@@ -89,6 +150,7 @@ impl UnsealConfig {
             Self::Key(_) => "key",
             Self::Passphrase(_) => "passphrase",
             Self::Pkcs11(_) => "pkcs11",
+            Self::Kms(kms) => kms.method(),
             Self::Shares => "shares",
         }
     }
@@ -98,7 +160,7 @@ impl UnsealConfig {
         match self {
             Self::Key(source) | Self::Passphrase(source) => Some(source),
             Self::Pkcs11(config) => Some(&config.pin),
-            Self::Shares => None,
+            Self::Kms(_) | Self::Shares => None,
         }
     }
 
@@ -113,6 +175,7 @@ impl fmt::Display for UnsealConfig {
         match self {
             Self::Key(source) => write!(f, "key: {source}"),
             Self::Passphrase(source) => write!(f, "passphrase: {source}"),
+            Self::Kms(kms) => kms.fmt(f),
             Self::Shares => f.write_str("shares: typed"),
             Self::Pkcs11(config) => {
                 let Pkcs11Config { token, key, pin, .. } = config;
@@ -162,27 +225,28 @@ pub(super) fn read_unseal(
                 return checker.check(Err(invalid("node.master_key_file", "", fix)));
             }
         };
-    let hsm =
-        [("unseal.module", &raw.module), ("unseal.token", &raw.token), ("unseal.key", &raw.key)];
-    for (key, value) in hsm {
-        if let Some(value) = value
-            && raw.by != "pkcs11"
-        {
-            checker.refuse(invalid(key, value, "remove it, or set unseal.by = \"pkcs11\""));
+    let mut settings = CloudSettings::new(&method_settings(&raw), checker);
+    let used: &[&str] = match raw.by.as_str() {
+        method if KMS_METHODS.contains(&method) => {
+            return read_kms(settings, method).map(|kms| UnsealConfig::Kms(Box::new(kms)));
         }
-    }
-    if raw.by == "shares" {
-        let sources = [
-            ("unseal.file", &raw.file),
-            ("unseal.credential", &raw.credential),
-            ("unseal.descriptor", &raw.descriptor),
-        ];
-        for (key, value) in sources.into_iter().filter_map(|(key, one)| Some((key, one.as_ref()?)))
-        {
-            checker.refuse(invalid(key, value, "remove it, because people enter the shares"));
+        "key" | "passphrase" => &["file", "credential", "descriptor"],
+        "pkcs11" => &["file", "credential", "descriptor", "module", "token", "key"],
+        "shares" => &[],
+        other => {
+            let fix = format!(
+                "specify \"key\", \"passphrase\", \"pkcs11\", \"shares\", or one of the KMS methods {KMS_METHODS:?}"
+            );
+            return checker.check(Err(invalid("unseal.by", other, fix)));
         }
-        return Some(UnsealConfig::Shares);
+    };
+    for name in used {
+        settings.take(name);
     }
+    settings.refuse_unused(&format!(
+        "remove this setting, which does not apply to unseal.by = {:?}",
+        raw.by
+    ));
     let is_start = checker.purpose == LoadPurpose::Start;
     let needs_files = is_start && !data.is_some_and(has_recovery_shares);
     let source = parse_source(&raw, file_key, data, needs_files, checker);
@@ -222,11 +286,35 @@ pub(super) fn read_unseal(
             }
             Some(UnsealConfig::Pkcs11(Pkcs11Config { module, token, key, pin: source? }))
         }
-        other => {
-            let fix = "specify \"key\", \"passphrase\", \"pkcs11\" or \"shares\"";
-            checker.check(Err(invalid("unseal.by", other, fix)))
-        }
+        _ => Some(UnsealConfig::Shares),
     }
+}
+
+/// All settings that only some methods use.
+fn method_settings(raw: &UnsealSection) -> [(&'static str, &Option<String>); 21] {
+    [
+        ("unseal.file", &raw.file),
+        ("unseal.credential", &raw.credential),
+        ("unseal.descriptor", &raw.descriptor),
+        ("unseal.module", &raw.module),
+        ("unseal.token", &raw.token),
+        ("unseal.key", &raw.key),
+        ("unseal.endpoint", &raw.endpoint),
+        ("unseal.ca_file", &raw.ca_file),
+        ("unseal.region", &raw.region),
+        ("unseal.mount", &raw.mount),
+        ("unseal.namespace", &raw.namespace),
+        ("unseal.credentials", &raw.credentials),
+        ("unseal.credentials_file", &raw.credentials_file),
+        ("unseal.credentials_endpoint", &raw.credentials_endpoint),
+        ("unseal.token_file", &raw.token_file),
+        ("unseal.auth_path", &raw.auth_path),
+        ("unseal.role", &raw.role),
+        ("unseal.role_id", &raw.role_id),
+        ("unseal.role_arn", &raw.role_arn),
+        ("unseal.client_id", &raw.client_id),
+        ("unseal.tenant_id", &raw.tenant_id),
+    ]
 }
 
 fn parse_source(

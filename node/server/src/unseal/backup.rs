@@ -28,10 +28,28 @@ pub fn backup_master_key(
     key: BackupKeySource<'_>,
     typed: impl FnOnce() -> Result<Secret, Failure>,
 ) -> Result<(MasterKey, Option<Secret>), Failure> {
+    let hint = |failure: Failure| match sealing.recovery_set() {
+        Some(set) => Failure::new(
+            failure.exit,
+            format!(
+                "{failure}. The recovery shares of the set {} also open the backup, with --share",
+                set.id()
+            ),
+        ),
+        None => failure,
+    };
     if sealing.by() == UnsealConfig::Shares.method() {
         let text = "only recovery shares can open this backup; provide them with --share";
         return Err(Failure::new(Exit::Configuration, text));
     }
+    open_with_method(sealing, key, typed).map_err(hint)
+}
+
+fn open_with_method(
+    sealing: &SealConfig,
+    key: BackupKeySource<'_>,
+    typed: impl FnOnce() -> Result<Secret, Failure>,
+) -> Result<(MasterKey, Option<Secret>), Failure> {
     let config = unseal_config(sealing, key)?;
     let other_way = || {
         let (configured, found) = (config.method(), sealing.by());
@@ -74,12 +92,15 @@ fn unseal_config(sealing: &SealConfig, key: BackupKeySource<'_>) -> Result<Unsea
     match (sealing.by(), beside) {
         ("key", _) => Ok(UnsealConfig::Key(file)),
         ("passphrase", _) => Ok(UnsealConfig::Passphrase(file)),
-        (_, Some(UnsealConfig::Pkcs11(hsm))) => {
+        ("pkcs11", Some(UnsealConfig::Pkcs11(hsm))) => {
             Ok(UnsealConfig::Pkcs11(Pkcs11Config { pin: file, ..hsm.clone() }))
         }
-        (_, _) => {
-            let text = "the master key of the backup is in an HSM, so a file alone is not enough: \
-                        pass the configuration of the node that created the backup";
+        (method, _) => {
+            let place = if method == "pkcs11" { "an HSM" } else { "a KMS" };
+            let text = format!(
+                "the master key of the backup is in {place}, so a file alone is not enough: pass the \
+                 configuration of the node that created the backup"
+            );
             Err(Failure::new(Exit::Configuration, text))
         }
     }

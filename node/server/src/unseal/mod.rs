@@ -1,18 +1,19 @@
 //! How a node gets its master key: from a file, a systemd credential or an open file descriptor,
-//! from a passphrase, or from an HSM. The section `[unseal]` selects the method; `unseal.json` in the
+//! from a passphrase, an HSM, a KMS or recovery shares. The section `[unseal]` selects the method; `unseal.json` in the
 //! data directory has its parameters ([`SealConfig`]).
 //!
 //! ```text
 //! key         the secret is the key itself
 //! passphrase  the key is derived from the secret and the salt in unseal.json (Argon2id)
 //! pkcs11      a key in the HSM decrypts the key in unseal.json; the secret is the PIN
+//! a KMS       a key in the service decrypts the key in unseal.json; there is no secret
 //! shares      only recovery shares decrypt the key in unseal.json
 //! ```
 //!
 //! With any method, `unseal.json` also contains the master key as encrypted to the cluster's recovery shares.
 //!
 //! Without its master key, a node has neither node key nor certificate and cannot connect to
-//! others. It waits ([`crate::startup::master_key`]), and tells clients that it is sealed.
+//! others. It waits ([`crate::startup::waiting`]), and tells clients that it is sealed.
 
 mod backup;
 mod hsm;

@@ -6,6 +6,8 @@ use conclave_storage::seal::Secret;
 use serde::{Deserialize, Serialize};
 
 use super::recovery::{Contents, Envelope, RecoveryKey};
+use crate::cloud::kms::Wrapped;
+use crate::config::{KmsConfig, KmsService};
 
 /// The newest version of `unseal.json`; later ones are refused.
 const VERSION: u32 = 2;
@@ -39,15 +41,32 @@ pub(super) enum SealMethod {
         wrapped: String,
     },
     Shares,
+    Transit(Wrapped),
+    AwsKms(Wrapped),
+    AzureKeyVault(Wrapped),
+    GcpCkms(Wrapped),
 }
 
 impl SealMethod {
+    pub(super) fn of_kms(kms: &KmsConfig, wrapped: Wrapped) -> Self {
+        match kms.service {
+            KmsService::Transit(_) => Self::Transit(wrapped),
+            KmsService::Aws { .. } => Self::AwsKms(wrapped),
+            KmsService::Azure(_) => Self::AzureKeyVault(wrapped),
+            KmsService::Google(_) => Self::GcpCkms(wrapped),
+        }
+    }
+
     const fn as_str(&self) -> &'static str {
         match self {
             Self::Key => "key",
             Self::Passphrase { .. } => "passphrase",
             Self::Pkcs11 { .. } => "pkcs11",
             Self::Shares => "shares",
+            Self::Transit(_) => "transit",
+            Self::AwsKms(_) => "awskms",
+            Self::AzureKeyVault(_) => "azurekeyvault",
+            Self::GcpCkms(_) => "gcpckms",
         }
     }
 }
@@ -68,6 +87,25 @@ impl SealConfig {
 
     pub(super) const fn method(&self) -> &SealMethod {
         &self.method
+    }
+
+    /// The master key as a KMS has encrypted it.
+    pub(crate) const fn wrapped(&self) -> Option<&Wrapped> {
+        match &self.method {
+            SealMethod::Transit(wrapped)
+            | SealMethod::AwsKms(wrapped)
+            | SealMethod::AzureKeyVault(wrapped)
+            | SealMethod::GcpCkms(wrapped) => Some(wrapped),
+            SealMethod::Key
+            | SealMethod::Passphrase { .. }
+            | SealMethod::Pkcs11 { .. }
+            | SealMethod::Shares => None,
+        }
+    }
+
+    /// The same recovery shares, with the same master key encrypted again by a KMS.
+    pub(crate) fn with_wrapped(self, kms: &KmsConfig, wrapped: Wrapped) -> Self {
+        Self { version: VERSION, method: SealMethod::of_kms(kms, wrapped), ..self }
     }
 
     /// The same method, with `key` encrypted to a set of recovery shares instead of any earlier one.

@@ -9,12 +9,13 @@ use super::hsm::{self, HsmError};
 use super::recovery::{Contents, RecoveryKey};
 use super::seal_config::SealMethod;
 pub use super::seal_config::{SealConfig, SealConfigError};
+use crate::cloud::kms;
 use crate::config::{Config, SecretSource, UnsealConfig};
 
 /// Why the master key is not available.
 #[derive(Debug)]
 pub enum MasterKeyError {
-    /// Waiting can help: for a passphrase, or for the HSM.
+    /// Waiting can help: for a person, the HSM or the KMS.
     Waiting {
         /// The reason for clients.
         public_reason: &'static str,
@@ -107,6 +108,16 @@ pub fn derive_master_key(
             let key = hsm::open(config, pin, &wrapped)?;
             MasterKey::from_secret(&key).context(Exit::Fault, "master key")?
         }
+        (UnsealConfig::Kms(config), _) => {
+            let wrapped = sealing.wrapped().filter(|_| sealing.by() == config.method());
+            let Some(wrapped) = wrapped else { return Ok(None) };
+            // A refusal is retried too, because it can be corrected without touching the node.
+            let key = kms::unwrap(config, wrapped).map_err(|error| MasterKeyError::Waiting {
+                public_reason: "its KMS has not released the master key",
+                reason: error.to_string(),
+            })?;
+            MasterKey::from_secret(&key).context(Exit::Fault, "master key")?
+        }
         _ => return Ok(None),
     };
     Ok(Some(master))
@@ -124,7 +135,9 @@ pub fn create_master_key_blocking(
 ) -> Result<(MasterKey, SealConfig), Failure> {
     let read = match config {
         // A key file is read below, since it may have to be created.
-        UnsealConfig::Key(SecretSource::File(_)) | UnsealConfig::Shares => None,
+        UnsealConfig::Key(SecretSource::File(_)) | UnsealConfig::Kms(_) | UnsealConfig::Shares => {
+            None
+        }
         _ if provided.is_some() => None,
         UnsealConfig::Key(source) => Some(source.read_secret("master key")?),
         UnsealConfig::Passphrase(source) => Some(source.read_secret("passphrase")?),
@@ -150,6 +163,13 @@ pub fn create_master_key_blocking(
             let wrapped = hsm::seal(hsm, secret.ok_or_else(|| missing_secret("PIN"))?, &key)?;
             let master = MasterKey::from_secret(&key).context(Exit::Fault, "master key")?;
             (master, SealMethod::Pkcs11 { wrapped: hex(&wrapped) })
+        }
+        UnsealConfig::Kms(config) => {
+            let key = Secret::random(32).context(Exit::Fault, "master key")?;
+            let wrapped =
+                kms::wrap(config, &key).map_err(|error| Failure::new(Exit::Unavailable, error))?;
+            let master = MasterKey::from_secret(&key).context(Exit::Fault, "master key")?;
+            (master, SealMethod::of_kms(config, wrapped))
         }
         UnsealConfig::Shares => {
             let text = "unseal.by is \"shares\", but this node has none yet; set it up with another \

@@ -1,0 +1,134 @@
+//! The transit secrets engine of Vault and OpenBao.
+
+use std::io;
+
+use async_trait::async_trait;
+use base64::engine::general_purpose::STANDARD;
+use conclave_operations::PrivateText;
+use conclave_storage::seal::Secret;
+use http::StatusCode;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use super::request::{
+    as_path, decode, encode, post, read_token, send_with, set_header, unexpected,
+};
+use super::service::{Kms, Wrapped};
+use crate::cloud::transport::Transport;
+use crate::config::{TransitConfig, TransitLogin};
+
+pub(super) struct Transit<'a> {
+    pub(super) server: Transport,
+    pub(super) config: &'a TransitConfig,
+}
+
+#[derive(Deserialize)]
+struct Response<T> {
+    data: T,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Plain {
+    plaintext: PrivateText,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Encrypted {
+    ciphertext: String,
+}
+
+#[derive(Deserialize)]
+struct Login {
+    auth: Auth,
+}
+
+#[derive(Deserialize)]
+struct Auth {
+    client_token: PrivateText,
+}
+
+#[async_trait(?Send)]
+impl Kms for Transit<'_> {
+    async fn wrap(&self, name: &str, plain: &Secret) -> io::Result<Wrapped> {
+        let request = Plain { plaintext: encode(&STANDARD, plain) };
+        let Encrypted { ciphertext } = self.use_key("encrypt", name, &request).await?;
+        // It has the form `vault:v2:…`.
+        let version = ciphertext.split(':').nth(1).ok_or_else(unexpected)?;
+        Ok(Wrapped { key: format!("{name}:{version}"), ciphertext })
+    }
+
+    async fn unwrap(&self, wrapped: &Wrapped) -> io::Result<Secret> {
+        let name = wrapped.key.split(':').next().unwrap_or_default();
+        let request = Encrypted { ciphertext: wrapped.ciphertext.clone() };
+        let Plain { plaintext } = self.use_key("decrypt", name, &request).await?;
+        decode(&STANDARD, plaintext.expose())
+    }
+}
+
+impl Transit<'_> {
+    async fn use_key<T: DeserializeOwned>(
+        &self,
+        action: &str,
+        name: &str,
+        body: &impl Serialize,
+    ) -> io::Result<T> {
+        let path = format!("{}/{action}/{}", self.config.mount, as_path(name)?);
+        let token = self.token().await?;
+        let response = self.send::<Response<T>>(&path, Some(&token), body).await;
+        // The hourly check thus keeps a periodic token alive, and leaves no token of a login behind. Neither has to be
+        // allowed.
+        let is_given = matches!(self.config.login, TransitLogin::Token(_));
+        let upkeep = if is_given { "auth/token/renew-self" } else { "auth/token/revoke-self" };
+        self.send::<IgnoredAny>(upkeep, Some(&token), &BTreeMap::<&str, &str>::new()).await.ok();
+        Ok(response?.data)
+    }
+
+    async fn token(&self) -> io::Result<PrivateText> {
+        let (path, role, proof) = match &self.config.login {
+            TransitLogin::Token(file) => return read_token("token_file", file),
+            TransitLogin::AppRole { path, role_id, secret_id_file: file } => {
+                (path, ("role_id", role_id), ("secret_id", read_token("credentials_file", file)?))
+            }
+            TransitLogin::Jwt { path, role, token_file: file } => {
+                (path, ("role", role), ("jwt", read_token("token_file", file)?))
+            }
+        };
+        let body = BTreeMap::from([(role.0, role.1.as_str()), (proof.0, proof.1.expose())]);
+        let login = self.send::<Login>(&format!("auth/{path}/login"), None, &body).await;
+        let failed = |error| io::Error::other(format!("cannot log in at auth/{path}: {error}"));
+        Ok(login.map_err(failed)?.auth.client_token)
+    }
+
+    async fn send<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        token: Option<&PrivateText>,
+        body: &impl Serialize,
+    ) -> io::Result<T> {
+        let mut call = post(&self.server, &format!("/v1/{path}"), body)?;
+        set_header(&mut call, "x-vault-request", "true")?;
+        if let Some(token) = token {
+            set_header(&mut call, "x-vault-token", token.expose())?;
+        }
+        if let Some(namespace) = &self.config.namespace {
+            set_header(&mut call, "x-vault-namespace", namespace)?;
+        }
+        send_with(&self.server, call, rejection).await
+    }
+}
+
+/// Vault has no error codes, but its messages do not quote credentials or plaintext.
+fn rejection(status: StatusCode, body: &str) -> io::Error {
+    let document: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    let message = document["errors"][0].as_str().unwrap_or("no error message");
+    let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
+    let advice = match status.as_u16() {
+        403 => "; check that the credential is valid, and that its policy allows the request",
+        404 => "; check the mount and the namespace",
+        300..400 => "; set the endpoint to the active node or its load balancer",
+        _ => "",
+    };
+    let status = status.as_u16();
+    io::Error::other(format!("the request failed with status {status} ({message:.200}){advice}"))
+}
