@@ -224,6 +224,9 @@ pub struct KeysStatus {
     /// The progress of the latest `keys rotate-all`.
     #[serde(default)]
     pub recovery: Option<RecoveryStatus>,
+    /// The KMS key that encrypts this node's master key, with its version if the service names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kms_key: Option<String>,
     /// The recovery shares, if the cluster has any.
     #[serde(default)]
     pub recovery_shares: Option<RecoveryShares>,

@@ -201,5 +201,6 @@ fn text(status: &KeysStatus) -> Text {
         format!("shares     {}", recovery_shares::summary(status.recovery_shares.as_ref())),
     ];
     let recovery = key_recovery::progress(status).map(|progress| format!("rotate-all {progress}"));
-    Text::lines(lines.into_iter().chain(recovery))
+    let kms_key = status.kms_key.as_ref().map(|key| format!("KMS key    {key}"));
+    Text::lines(lines.into_iter().chain(kms_key).chain(recovery))
 }

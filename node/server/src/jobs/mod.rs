@@ -42,6 +42,7 @@ pub mod rotation;
 mod scrub;
 mod stored_settings;
 mod token_expiry;
+mod unseal_check;
 
 use std::sync::Arc;
 
@@ -99,6 +100,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, retention_file::RetentionFile::new),
         row(node, rotation::Rotation::new),
         row(node, stored_settings::StoredSettings),
+        row(node, unseal_check::UnsealCheck::new),
     ];
     table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));
     table.extend(conclave_pki::job::jobs(&(node.clone() as Arc<conclave_pki::port::Node>), cas));

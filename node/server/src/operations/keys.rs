@@ -113,7 +113,9 @@ impl Perform for GetKeys {
 pub(super) async fn status(call: &Call<'_>) -> Result<KeysStatus, Failure> {
     let node = call.node;
     let mut unseal = node.config().unseal.to_string();
+    let mut kms_key = node.dir.seal_config()?.wrapped().map(|wrapped| wrapped.key.clone());
     if call.only_account().is_some() {
+        kms_key = None;
         // Only the method, without the place of its secret.
         unseal.truncate(unseal.find(':').unwrap_or(0));
     }
@@ -121,6 +123,7 @@ pub(super) async fn status(call: &Call<'_>) -> Result<KeysStatus, Failure> {
     let generation = keys.keyring.generation();
     Ok(KeysStatus {
         unseal,
+        kms_key,
         master_key: node.master_key().id(),
         root_key: keys.root.id(),
         generation,

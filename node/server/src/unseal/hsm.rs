@@ -4,6 +4,8 @@
 //! The standard does not say who creates the initialisation vector (IV) for AES-GCM, and HSMs
 //! differ: see [`Iv`]. So a sealed key is used only if the HSM can open it again.
 
+use std::sync::{Mutex, PoisonError};
+
 use conclave_common::exit::{Exit, Failure};
 use conclave_storage::seal::Secret;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -186,6 +188,9 @@ fn with_session<T>(
     pin: &Secret,
     work: impl FnOnce(&Pkcs11, &Session) -> Result<T, HsmError>,
 ) -> Result<T, HsmError> {
+    // A module is initialized and finalized for the whole process.
+    static IN_USE: Mutex<()> = Mutex::new(());
+    let _turn = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
     let module = config.module.display();
     let library = Pkcs11::new(&config.module).map_err(|error| {
         HsmError::Misconfigured(format!(
