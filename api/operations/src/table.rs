@@ -427,6 +427,8 @@ operations! {
     ReplaceRecoveryShares {
         /// The public key and the digests of the shares, in hexadecimal.
         set: String,
+        /// The key that authenticates backups to the holders of the shares, in hexadecimal.
+        authentication_key: PrivateText,
     } -> KeysStatus {
         Spec::new("replace-recovery-shares").answer("keys"),
         audit "replace-recovery-shares" => Description::new("created a set of recovery shares"),

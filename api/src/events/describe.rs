@@ -230,8 +230,8 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::Keys(KeyEvent::PasswordRemoved(role)) => {
             event_fields!("password-removed", role = role.to_string())
         }
-        Event::Keys(KeyEvent::RecoverySetReplaced(set)) => {
-            event_fields!("recovery-shares-replaced", set = set.id())
+        Event::Keys(KeyEvent::RecoverySetReplaced(record)) => {
+            event_fields!("recovery-shares-replaced", set = record.set.id())
         }
         Event::Keys(KeyEvent::Dismissed(items)) => {
             event_fields!("exposure-dismissed", count = items.len())

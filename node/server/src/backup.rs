@@ -13,7 +13,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use conclave_domain::digest::{hex, unhex};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::time::Timestamp;
 use conclave_operations::socket::{encode_refusal, encode_response};
 use conclave_operations::{Operation, StreamBackup};
@@ -34,6 +34,7 @@ use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 
 use crate::audit::events::ClusterAuditEvent;
+use crate::config::UnsealConfig;
 use crate::running_node::RunningNode;
 use crate::unseal::{Contents, RecoveryKey, SealConfig};
 
@@ -133,17 +134,20 @@ pub(crate) async fn prepare(
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();
     let keys = BackupKeys::generate(&root_key).context(Exit::Fault, "backup")?;
-    // An outdated state may have a set that has been replaced.
-    let current_set = node.core.state.read(|view| view.state.recovery_set().cloned());
-    let current_set = current_set.filter(|_| is_current);
+    let recovery = node.core.state.read(|view| view.state.recovery_record().cloned());
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
-        let own = node.dir.seal_config()?;
-        let set = current_set.or_else(|| own.recovery_set());
-        let (master, mut sealing) =
-            store_key.map_or((master, own), |key| (key, SealConfig::by_key()));
-        if let Some(set) = set {
-            sealing = sealing.with_recovery(&set, Contents::BackupKeys, &keys.to_secret())?;
+        let (master, mut sealing) = match store_key {
+            Some(key) => (key, SealConfig::by_key()),
+            None => (master, node.dir.seal_config()?.without_recovery()),
+        };
+        if let Some(RecoveryRecord { set, authentication_key }) = &recovery {
+            let contents = Contents::BackupKeys(*authentication_key);
+            sealing = sealing.with_recovery(set, contents, &keys.to_secret())?;
+        } else if sealing.by() == UnsealConfig::Shares.method() {
+            let text = "nothing could open this backup, because this node's state has no recovery shares; \
+                        wait until the node has caught up, or create shares";
+            return Err(Failure::new(Exit::Unavailable, text));
         }
         let text = serde_json::to_string(&sealing).context(Exit::Failed, "unseal.json")?;
         let origin = BackupOrigin {
@@ -387,8 +391,8 @@ impl OpenBackup {
                     );
                     Failure::new(Exit::Refused, text)
                 })?)?;
-                let keys =
-                    BackupKeys::from_secret(&sealing.recover(Contents::BackupKeys, &shares)?);
+                let contents = Contents::BackupKeys(shares.authentication_key());
+                let keys = BackupKeys::from_secret(&sealing.recover(contents, &shares)?);
                 let keys = keys
                     .ok_or_else(|| failed(BackupError::Damaged("its keys are invalid".into())))?;
                 (BackupReader::open_with_keys(header, input, keys), Some(shares))

@@ -11,11 +11,12 @@ use conclave_client::input;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::digest::hex;
 use conclave_domain::recovery_set::RecoverySet;
 use conclave_operations::results::RecoveryShares;
-use conclave_operations::{GetKeys, ReplaceRecoveryShares};
+use conclave_operations::{GetKeys, PrivateText, ReplaceRecoveryShares};
 use conclave_server::data_dir::NodeDir;
-use conclave_server::unseal::{Share, ShareCollection, create_shares};
+use conclave_server::unseal::{RecoveryKey, Share, ShareCollection, create_shares};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -89,11 +90,14 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
     let name = |share: &Share| args.out.join(format!("share-{id}-{}.txt", share.number()));
     let files: Vec<PathBuf> = shares.iter().map(name).collect();
     let discard = || files.iter().for_each(|file| drop(std::fs::remove_file(file)));
-    write_files(&args.out, &files, &shares)
+    let key = write_files(&args.out, &files, &shares)
         .context(Exit::Configuration, format_args!("cannot write to {}", args.out.display()))
         .and_then(|()| read_back(&set, &files))
         .inspect_err(|_| discard())?;
-    let committed = connection.send(&ReplaceRecoveryShares { set: set.to_hex() }).await;
+    let authentication_key = PrivateText::new(hex(&key.authentication_key()));
+    drop((key, shares));
+    let committed =
+        connection.send(&ReplaceRecoveryShares { set: set.to_hex(), authentication_key }).await;
     let status = committed.inspect_err(|failure| {
         if [Exit::Refused, Exit::Usage].contains(&failure.exit) {
             return discard();
@@ -161,14 +165,15 @@ fn write_files(directory: &Path, files: &[PathBuf], shares: &[Share]) -> io::Res
 }
 
 /// Members give up the earlier set for this one, so it must be known to work.
-fn read_back(set: &RecoverySet, files: &[PathBuf]) -> Result<(), Failure> {
+fn read_back(set: &RecoverySet, files: &[PathBuf]) -> Result<RecoveryKey, Failure> {
     let mut shares = ShareCollection::new(set.clone());
     for file in files {
         shares
             .add(&input::read_secret_text(Some(file), "")?)
             .context(Exit::Failed, file.display())?;
     }
-    shares.key()?.test()
+    let key = shares.key()?;
+    key.test().map(|()| key)
 }
 
 fn coverage(uncovered: &[String]) -> String {

@@ -18,7 +18,7 @@ use crate::records::{
     PolicyVersion, RejectedRotation, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply,
     Version, WrappedKeyring,
 };
-use crate::recovery_set::RecoverySet;
+use crate::recovery_set::RecoveryRecord;
 use crate::retention_time::RetentionTime;
 use crate::secret_id_types::{SecretId, SecretIdDigest, SecretIdKey};
 use crate::site_types::Sites;
@@ -77,7 +77,7 @@ pub enum Row {
     /// A number that increases with each revocation of these logins.
     LoginRevocation(LoginKey, i64),
     RejectedRotation(ResourceId, RejectedRotation),
-    RecoverySet(RecoverySet),
+    RecoverySet(RecoveryRecord),
 }
 
 /// Key of a row.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::sha256;
 use crate::id::{AccountName, RoleId};
 use crate::records::{Credential, SigningKey, WrappedKeyring};
-use crate::recovery_set::RecoverySet;
+use crate::recovery_set::RecoveryRecord;
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
 
@@ -150,7 +150,7 @@ pub enum KeyCommand {
         signing_key: SigningKey,
     },
     /// Replaces the set of recovery shares.
-    ReplaceRecoverySet(RecoverySet),
+    ReplaceRecoverySet(RecoveryRecord),
 }
 
 /// What a [`KeyCommand`] has changed.
@@ -169,7 +169,7 @@ pub enum KeyEvent {
     /// A user no longer has a password.
     PasswordRemoved(RoleId),
     /// The cluster has a new set of recovery shares.
-    RecoverySetReplaced(RecoverySet),
+    RecoverySetReplaced(RecoveryRecord),
 }
 
 impl KeyEvent {
@@ -185,10 +185,8 @@ impl KeyEvent {
             }
             Self::SigningKeyRotated(_, key) => key.private.0.clear(),
             Self::RecoveryStarted(exposed) => exposed.clear(),
-            Self::RecoveryCompleted
-            | Self::Dismissed(_)
-            | Self::PasswordRemoved(_)
-            | Self::RecoverySetReplaced(_) => {}
+            Self::RecoverySetReplaced(record) => record.authentication_key = [0; 32],
+            Self::RecoveryCompleted | Self::Dismissed(_) | Self::PasswordRemoved(_) => {}
         }
         event
     }

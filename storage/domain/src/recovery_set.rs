@@ -1,4 +1,4 @@
-//! The public part of a set of recovery shares. It is stored as it is declared.
+//! What the cluster knows about its recovery shares. These types are stored as they are declared.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,16 @@ use crate::digest::{hex, sha256, unhex_vec};
 pub const SHARES_MAX: u8 = 32;
 /// With a lower threshold, each share would be the whole key.
 pub const THRESHOLD_MIN: u8 = 2;
+
+/// The row of the current set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryRecord {
+    /// Its public part.
+    pub set: RecoverySet,
+    /// Derived from the private key, and part of no backup's header. It decrypts nothing, but without it anyone who
+    /// can write to a backup store could forge a backup that the shares open.
+    pub authentication_key: [u8; 32],
+}
 
 /// A key pair whose private key has been split into shares.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

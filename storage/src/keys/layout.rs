@@ -79,7 +79,7 @@ use conclave_domain::time::LogIndex;
 /// | 58 | role of a periodic token | token (16) | `RoleId` |
 /// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `i64` |
 /// | 5a | rejected rotation | id of the variable | `RejectedRotation` |
-/// | 5b | set of recovery shares | | `RecoverySet` |
+/// | 5b | set of recovery shares | | `RecoveryRecord` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///

@@ -24,7 +24,7 @@ use conclave_domain::records::{
     MembershipKey, Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource,
     Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
 };
@@ -370,7 +370,10 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     ));
     rows.extend(revocation_and_rotation_rows());
     let set = RecoverySet { public_key: [1; 32], threshold: 2, digests: vec![[2; 16], [3; 16]] };
-    rows.push((Row::RecoverySet(set), RowKey::RecoverySet));
+    rows.push((
+        Row::RecoverySet(RecoveryRecord { set, authentication_key: [4; 32] }),
+        RowKey::RecoverySet,
+    ));
     rows
 }
 

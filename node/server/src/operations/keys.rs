@@ -9,11 +9,11 @@ use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{CLUSTER_CA, CertificateOrigin};
 use conclave_domain::command::Command;
-use conclave_domain::digest::hex;
+use conclave_domain::digest::{hex, unhex};
 use conclave_domain::id::AccountName;
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::SigningKey;
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::state::State;
 use conclave_operations::results::{KeysStatus, RecoveryShares, RecoveryStatus};
 use conclave_operations::{
@@ -95,11 +95,13 @@ impl Perform for ReplaceRecoveryShares {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let invalid = || Failure::new(Exit::Usage, "the set of recovery shares is invalid");
         let set = RecoverySet::from_hex(&self.set).ok_or_else(invalid)?;
+        let authentication_key = unhex(self.authentication_key.expose()).ok_or_else(invalid)?;
         call.note("set", set.id());
         call.note("shares", set.digests.len().to_string());
         call.note("threshold", set.threshold.to_string());
         begin(call.node).await?;
-        call.commit(Command::Keys(KeyCommand::ReplaceRecoverySet(set))).await?;
+        let record = RecoveryRecord { set, authentication_key };
+        call.commit(Command::Keys(KeyCommand::ReplaceRecoverySet(record))).await?;
         status(call).await
     }
 }

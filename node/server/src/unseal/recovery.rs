@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use aws_lc_rs::hmac;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::digest::{hex, unhex_vec};
 use conclave_domain::recovery_set::{RecoverySet, SHARES_MAX, THRESHOLD_MIN};
@@ -148,6 +149,13 @@ pub struct RecoveryKey {
 }
 
 impl RecoveryKey {
+    /// See [`conclave_domain::recovery_set::RecoveryRecord::authentication_key`].
+    pub fn authentication_key(&self) -> [u8; 32] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.private.expose_secret());
+        let tag = hmac::sign(&key, b"conclave authentication of backups v1");
+        std::array::from_fn(|index| tag.as_ref()[index])
+    }
+
     /// Checks that it opens what is encrypted to its set.
     ///
     /// # Errors
@@ -159,18 +167,21 @@ impl RecoveryKey {
 }
 
 /// What an [`Envelope`] contains.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) enum Contents {
     MasterKey,
-    /// A backup has its own keys instead, so that the shares of a replaced set open no later backup.
-    BackupKeys,
+    /// A backup has its own keys instead, so that its shares lead to no other backup. Only someone who has the set's
+    /// authentication key can create such an envelope.
+    BackupKeys([u8; 32]),
 }
 
 impl Contents {
-    const fn purpose(self) -> &'static [u8] {
+    fn purpose(self) -> Vec<u8> {
         match self {
-            Self::MasterKey => b"conclave recovery envelope of a master key v1",
-            Self::BackupKeys => b"conclave recovery envelope of a backup v1",
+            Self::MasterKey => b"conclave recovery envelope of a master key v1".to_vec(),
+            Self::BackupKeys(key) => {
+                [&b"conclave recovery envelope of a backup v1"[..], &key].concat()
+            }
         }
     }
 }
@@ -189,7 +200,7 @@ impl Envelope {
         contents: Contents,
         key: &Secret,
     ) -> Result<Self, Failure> {
-        let sealed = hpke::seal((contents.purpose(), &set.public_key), key, &set.public_key)
+        let sealed = hpke::seal((&contents.purpose(), &set.public_key), key, &set.public_key)
             .context(Exit::Fault, "cannot encrypt a key for the recovery shares")?;
         Ok(Self { set: set.to_hex(), sealed: hex(&sealed) })
     }
@@ -200,11 +211,12 @@ impl Envelope {
     }
 
     pub(super) fn open(&self, contents: Contents, key: &RecoveryKey) -> Result<Secret, Failure> {
-        let binding = (contents.purpose(), &key.set.public_key[..]);
+        let purpose = contents.purpose();
+        let binding = (&purpose[..], &key.set.public_key[..]);
         let sealed = unhex_vec(&self.sealed).unwrap_or_default();
         hpke::open(binding, &sealed, key.private.expose_secret()).ok_or_else(|| {
             let text = format!(
-                "the shares of the set {} are valid, but the key that was encrypted for them is damaged",
+                "the shares of the set {} are valid, but the key that was encrypted for them is damaged or forged",
                 key.set.id()
             );
             Failure::new(Exit::Failed, text)
@@ -239,8 +251,26 @@ mod tests {
                 continue;
             };
             assert!(envelope.open(Contents::MasterKey, &key).unwrap().matches(&[7; 32]));
-            assert!(envelope.open(Contents::BackupKeys, &key).is_err());
         }
+    }
+
+    #[test]
+    fn envelope_of_a_backup_cannot_be_created_from_the_public_set_alone() {
+        let (set, texts) = texts(2, 2);
+        let mut collection = ShareCollection::new(set.clone());
+        for text in &texts {
+            collection.add(text).unwrap();
+        }
+        let key = collection.key().unwrap();
+        let genuine = Contents::BackupKeys(key.authentication_key());
+        let opens = |contents| {
+            let envelope = Envelope::seal(&set, contents, &Secret::new(vec![7])).unwrap();
+            envelope.open(genuine, &key).is_ok()
+        };
+        assert_eq!(
+            [genuine, Contents::BackupKeys([0; 32]), Contents::MasterKey].map(opens),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -118,6 +118,10 @@ impl SealConfig {
         Ok(Self { version: VERSION, recovery: Some(Envelope::seal(set, contents, key)?), ..self })
     }
 
+    pub(crate) fn without_recovery(self) -> Self {
+        Self::new(self.method)
+    }
+
     /// The shares that can take the place of the method.
     pub fn recovery_set(&self) -> Option<RecoverySet> {
         self.recovery.as_ref()?.set()

@@ -40,7 +40,7 @@ use crate::records::{
     Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource, Role, Secret,
     StoredReply, Version, WrappedKeyring,
 };
-use crate::recovery_set::RecoverySet;
+use crate::recovery_set::{RecoveryRecord, RecoverySet};
 use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
@@ -121,7 +121,7 @@ pub struct State {
     kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
-    recovery_set: Option<Arc<RecoverySet>>,
+    recovery_set: Option<Arc<RecoveryRecord>>,
     rejected_rotations: Map<ResourceId, RejectedRotation>,
     /// By subject and webservice.
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
@@ -202,6 +202,11 @@ impl State {
 
     /// The current set of recovery shares.
     pub fn recovery_set(&self) -> Option<&RecoverySet> {
+        self.recovery_record().map(|record| &record.set)
+    }
+
+    /// The same, with the key that authenticates backups.
+    pub fn recovery_record(&self) -> Option<&RecoveryRecord> {
         self.recovery_set.as_deref()
     }
 
@@ -664,7 +669,7 @@ impl State {
         rows.extend(self.feature_level.map(Row::Level));
         rows.extend(self.retention().cloned().map(Box::new).map(Row::Retention));
         rows.extend(self.root_keys().cloned().map(Row::RootKeys));
-        rows.extend(self.recovery_set().cloned().map(Row::RecoverySet));
+        rows.extend(self.recovery_record().cloned().map(Row::RecoverySet));
         rows.extend(self.service_cas.rows().map(Row::ServiceCa));
         let histories = self.kv_histories.iter();
         rows.extend(histories.map(|(path, one)| Row::KvHistory(path.clone(), one.clone())));

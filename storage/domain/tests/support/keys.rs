@@ -4,7 +4,7 @@ use conclave_domain::id::AccountName;
 use conclave_domain::keys::{KeyCommand, KeyEvent, Mark, RootKeyEnvelope, RootRotation};
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{Sealed, SigningKey, WrappedKeyring};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::time::LogIndex;
 
 fn root() -> RootRotation {
@@ -55,6 +55,7 @@ pub(super) fn events() -> [KeyEvent; 6] {
     ]
 }
 
-pub(super) fn recovery_set() -> RecoverySet {
-    RecoverySet { public_key: [1; 32], threshold: 2, digests: vec![[2; 16], [3; 16]] }
+pub(super) fn recovery_set() -> RecoveryRecord {
+    let set = RecoverySet { public_key: [1; 32], threshold: 2, digests: vec![[2; 16], [3; 16]] };
+    RecoveryRecord { set, authentication_key: [4; 32] }
 }
