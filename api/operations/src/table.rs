@@ -370,6 +370,9 @@ operations! {
     RotateAllKeys {
         /// The IDs of the members that the operator has approved as recipients.
         members: Vec<u64>,
+        /// The ID of the recovery shares that the operator has approved, if the cluster has any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        recovery_set: Option<String>,
     } -> KeysStatus {
         Spec::new("rotate-all-keys").answer("keys"),
         audit "rotate-all-keys" => Description::new("rotated all keys"),

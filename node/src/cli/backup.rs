@@ -26,6 +26,7 @@ use serde_json::json;
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
 use super::connection::NodeArg;
+use super::recovery_shares;
 use super::rehearsal;
 use super::share_arg::ShareArg;
 use super::stdout::{is_stdout, label};
@@ -187,6 +188,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         ))
         .then(format_args!("Node {} ({}) is the only member.", restored.node_id, restored.name))
         .then(restored.trust.to_text(&restored.root_certificate))
+        .then(recovery_shares::inherited(backup.recovery_set.as_ref()))
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })

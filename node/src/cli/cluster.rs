@@ -449,6 +449,7 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     }
     confirm_cluster_id(args.confirm.as_deref(), &account.cluster_id, "the old cluster")?;
     let recovered = recover::recover(survivor).await?;
+    let set = NodeDir::new(&config.node.data).recovery_set().ok().map(|set| set.id());
     output.show(&recovered, || {
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
         Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
@@ -459,5 +460,6 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
                 "Wipe the data directories of all other nodes and join them again with new seeds."
             })
             .then(recovered.trust.to_text(&recovered.root_certificate))
+            .then(super::recovery_shares::inherited(set.as_ref()))
     })
 }

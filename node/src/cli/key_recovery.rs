@@ -42,11 +42,11 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     let config = args.config.load()?;
     let (removed, kept) = split_members(&config, &args.remove).await?;
     let mut connection = Connection::Socket(config.node.data.clone());
-    if let Some(shares) = connection.send(&GetKeys {}).await?.recovery_shares {
+    let recovery_set = connection.send(&GetKeys {}).await?.recovery_shares.map(|shares| shares.id);
+    if let Some(id) = &recovery_set {
         print_note(format_args!(
-            "The recovery shares of the set {} will open later backups. If your shares have another ID, an \
-             intruder may have replaced them: run `conclave keys recovery create` first.",
-            shares.id
+            "The recovery shares of the set {id} will open later backups. If your shares have another ID, an \
+             intruder may have replaced them: run `conclave keys recovery create` first."
         ));
     }
     confirm(&removed, &kept, args.yes)?;
@@ -55,7 +55,7 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
         print_note(format_args!("Removed {}.", member.name));
     }
     let members = kept.iter().map(|member| member.id).collect();
-    let mut status = connection.send(&RotateAllKeys { members }).await?;
+    let mut status = connection.send(&RotateAllKeys { members, recovery_set }).await?;
     print_note("Replaced the root, data, token-signing, session and audit keys.");
     let ended = Kind::ALL.into_iter().filter(|kind| kind.recovery() == Recovery::Ended);
     print_note(format_args!(
@@ -166,4 +166,7 @@ fn next_steps(status: &KeysStatus) -> Text {
         .then(format_args!("2. {ca}"))
         .then(format_args!("3. Give your auditors the new audit key: {}", status.audit_key))
         .then("4. Create a new backup. Restoring an older one also restores the old keys.")
+        .then(Text::lines(status.recovery_shares.iter().map(|_| {
+            "5. If an intruder may have had recovery shares, run `conclave keys rewrap` on every member."
+        })))
 }

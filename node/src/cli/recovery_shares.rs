@@ -128,7 +128,10 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             .then(coverage(&uncovered))
             .then("Earlier backups do not open with these shares, so create a new backup.")
             .then(Text::lines(replaced.iter().map(|earlier| {
-                format!("The replaced set {earlier} still opens earlier backups, and members that are not covered yet.")
+                format!(
+                    "The replaced set {earlier} still opens earlier backups, members that are not covered yet, and \
+                     earlier copies of their disks. If it was exposed, run `conclave keys rewrap` on every member."
+                )
             })))
     })
 }
@@ -184,6 +187,16 @@ fn coverage(uncovered: &[String]) -> String {
         "Not covered yet: {}. Each is covered once it is unsealed and reaches the leader; see `conclave keys status`.",
         uncovered.join(", ")
     )
+}
+
+/// For a cluster that was created from earlier data, and therefore has the set of that time.
+pub(super) fn inherited(id: Option<&String>) -> Text {
+    Text::lines(id.map(|id| {
+        format!(
+            "The new cluster has the recovery shares of the set {id}. If that set was replaced or is lost, run \
+             `conclave keys recovery create` as soon as the node is running."
+        )
+    }))
 }
 
 /// The line of `keys status`.

@@ -82,6 +82,15 @@ impl Perform for RotateAllKeys {
             );
             return Err(Failure::new(Exit::Refused, text));
         }
+        if let Some(id) = state.recovery_set().map(RecoverySet::id)
+            && self.recovery_set.as_ref() != Some(&id)
+        {
+            let text = format!(
+                "the recovery shares have just been replaced by the set {id}; if you did not do that, \
+                 create new shares before you run the command again"
+            );
+            return Err(Failure::new(Exit::Refused, text));
+        }
         let (root, next) = keys.rotate_root(&state)?;
         let signing_keys = new_signing_keys(&state, &next, None)?;
         let exposed = block_in_place(|| exposure::marks(&state, &keys, node.core.control.now()))?;
