@@ -10,15 +10,19 @@ use conclave_domain::recovery_set::RecoverySet;
 use crate::running_node::RunningNode;
 use crate::unseal::Contents;
 
+const REREAD_AFTER: Duration = Duration::from_mins(1);
+
 pub(super) struct RecoveryShares {
     node: Arc<RunningNode>,
     /// The set in `unseal.json`.
     covered: Option<RecoverySet>,
+    /// The uptime at which that file was read.
+    read_at: Option<Duration>,
 }
 
 impl RecoveryShares {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, covered: None }
+        Self { node, covered: None, read_at: None }
     }
 
     fn other_set(&self, control: &Control) -> Option<RecoverySet> {
@@ -43,11 +47,18 @@ impl Job for RecoveryShares {
     .every(Duration::from_secs(1));
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        if self.other_set(control).is_none() {
+        if control.state().read(|view| view.state.recovery_set().is_none()) {
             return Ok(Next::Idle);
         }
-        let node = self.node.clone();
-        self.publish(control.blocking(move || Ok(node.dir.seal_config()?.recovery_set())).await?);
+        // `keys rewrap` writes the file too, and it can be damaged or replaced.
+        let (node, now) = (self.node.clone(), control.uptime());
+        if self.read_at.is_none_or(|at| now >= at + REREAD_AFTER)
+            || self.other_set(control).is_some()
+        {
+            let read = control.blocking(move || Ok(node.dir.seal_config()?.recovery_set())).await;
+            self.publish(read.as_ref().ok().cloned().flatten());
+            self.read_at = read.map(|_| Some(now))?;
+        }
         // While it replays the log, a member passes through replaced sets, which must not get its key.
         if self.other_set(control).is_none() || !control.barrier().await {
             return Ok(Next::Idle);

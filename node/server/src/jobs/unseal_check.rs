@@ -1,6 +1,6 @@
 //! Proves that this node could unseal if it restarted now, and moves its master key to the newest version of its KMS key.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
@@ -15,15 +15,23 @@ use crate::unseal::SealConfig;
 use crate::unseal::sealing::MasterKeyError;
 
 pub(super) struct UnsealCheck {
-    node: Arc<RunningNode>,
+    check: Arc<Check>,
     is_first_round: bool,
+}
+
+struct Check {
+    node: Arc<RunningNode>,
+    /// The ID of the master key with which the node has started.
+    started_with: String,
     /// A PIN that the HSM has rejected, and why. Trying it again could lock the token.
-    rejected: Arc<std::sync::Mutex<Option<(Secret, String)>>>,
+    rejected: Mutex<Option<(Secret, String)>>,
 }
 
 impl UnsealCheck {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, is_first_round: true, rejected: Arc::default() }
+        let check =
+            Check { started_with: node.master_key().id(), node, rejected: Mutex::default() };
+        Self { check: Arc::new(check), is_first_round: true }
     }
 }
 
@@ -39,75 +47,80 @@ impl Job for UnsealCheck {
     .problem("unseal-failing");
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let running = self.node.config();
-        let is_slow =
-            matches!(running.unseal, UnsealConfig::Passphrase(_) | UnsealConfig::Pkcs11(_));
-        if std::mem::take(&mut self.is_first_round) && is_slow {
-            return Ok(Next::Idle);
+        let method = &self.check.node.config().unseal;
+        // A start would otherwise repeat its slowest step.
+        let is_slow = matches!(method, UnsealConfig::Passphrase(_) | UnsealConfig::Pkcs11(_));
+        if !(std::mem::take(&mut self.is_first_round) && is_slow) {
+            let check = self.check.clone();
+            control.blocking(move || check.run()).await?;
         }
-        let (node, rejected) = (self.node.clone(), self.rejected.clone());
-        let check = move || {
-            let mut rejected = rejected.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            // A restart would read the file, which may have been edited.
-            let written = Config::load(&running.file).ok();
-            let method = &written.as_ref().unwrap_or(&running).unseal;
-            let (master_id, sealing) =
-                node.with_master_key(|master| (master.id(), node.dir.seal_config()));
-            let sealing = sealing?;
-            let Some(master) = open(method, &sealing, &mut rejected)? else { return Ok(()) };
-            if master.id() != master_id {
-                let text = format!(
-                    "{method} provides master key {}, but the data directory requires {master_id}",
-                    master.id()
-                );
-                return Err(Failure::new(Exit::Configuration, text));
-            }
-            match method {
-                UnsealConfig::Kms(config) if *method == running.unseal => {
-                    follow_version(&node, config, &sealing, &master)
-                }
-                UnsealConfig::Key(_)
-                | UnsealConfig::Passphrase(_)
-                | UnsealConfig::Pkcs11(_)
-                | UnsealConfig::Kms(_)
-                | UnsealConfig::Shares => Ok(()),
-            }
-        };
-        control.blocking(check).await.map(|()| Next::Idle)
+        Ok(Next::Idle)
     }
 }
 
-/// `None` if the method fits the data directory, but its secret is available only at a start.
-fn open(
-    method: &UnsealConfig,
-    sealing: &SealConfig,
-    rejected: &mut Option<(Secret, String)>,
-) -> Result<Option<MasterKey>, Failure> {
-    let is_provided =
-        matches!(method.source(), Some(SecretSource::Prompt | SecretSource::Descriptor(_)));
-    if is_provided && method.method() == sealing.by()
-        || *method == UnsealConfig::Shares && sealing.recovery_set().is_some()
-    {
-        return Ok(None);
+impl Check {
+    fn run(&self) -> Result<(), Failure> {
+        let (node, running) = (&self.node, self.node.config());
+        // A restart would read the file, which may have been edited. Its errors can name accounts.
+        let written = running.file.exists().then(|| Config::load(&running.file)).transpose();
+        let written = written.map_err(|_| {
+            Failure::new(
+                Exit::Configuration,
+                "its configuration file is invalid; see `conclave config check`",
+            )
+        })?;
+        let method = &written.as_ref().unwrap_or(&running).unseal;
+        let (master_id, sealing) =
+            node.with_master_key(|master| (master.id(), node.dir.seal_config()));
+        let sealing = sealing?;
+        if self.needs_start(method, &sealing, &master_id) {
+            return Ok(());
+        }
+        let master = self.open(method, &sealing)?;
+        if master.id() != master_id {
+            let text = format!(
+                "{method} provides master key {}, but the data directory requires {master_id}",
+                master.id()
+            );
+            return Err(Failure::new(Exit::Configuration, text));
+        }
+        // Moving to another key takes a restart or `keys rewrap`.
+        if let (UnsealConfig::Kms(config), UnsealConfig::Kms(active)) = (method, &running.unseal)
+            && config.key == active.key
+        {
+            follow_version(node, config, &sealing, &master)?;
+        }
+        Ok(())
     }
-    // With another method than that of the directory, nothing is read.
-    let pin = if let UnsealConfig::Pkcs11(hsm) = method
-        && !is_provided
-    {
-        Some(hsm.pin.read_secret("PIN")?)
-    } else {
-        None
-    };
-    if let Some(((known, reason), pin)) = rejected.as_ref().zip(pin.as_ref())
-        && known.matches(pin.expose_secret())
-    {
-        return Err(Failure::new(Exit::Configuration, reason));
+
+    /// Whether the method fits the data directory, but its secret is provided only at a start.
+    fn needs_start(&self, method: &UnsealConfig, sealing: &SealConfig, master_id: &str) -> bool {
+        let is_provided = match method.source() {
+            Some(SecretSource::Prompt | SecretSource::Descriptor(_)) => true,
+            // The service keeps the credentials with which it was started.
+            Some(SecretSource::Credential(_)) => master_id != self.started_with,
+            Some(SecretSource::File(_)) | None => false,
+        };
+        is_provided && method.method() == sealing.by()
+            || *method == UnsealConfig::Shares && sealing.recovery_set().is_some()
     }
-    let opened = open_with_method(method, sealing, pin.as_ref());
-    if let Err(MasterKeyError::PinRejected(reason)) = &opened {
-        *rejected = pin.map(|pin| (pin, reason.clone()));
+
+    fn open(&self, method: &UnsealConfig, sealing: &SealConfig) -> Result<MasterKey, Failure> {
+        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_hsm = matches!(method, UnsealConfig::Pkcs11(_)) && method.method() == sealing.by();
+        let pin =
+            method.source().filter(|_| is_hsm).map(|pin| pin.read_secret("PIN")).transpose()?;
+        if let Some(((known, reason), pin)) = rejected.as_ref().zip(pin.as_ref())
+            && known.matches(pin.expose_secret())
+        {
+            return Err(Failure::new(Exit::Configuration, reason));
+        }
+        let opened = open_with_method(method, sealing, pin.as_ref());
+        if let Err(MasterKeyError::PinRejected(reason)) = &opened {
+            *rejected = pin.map(|pin| (pin, reason.clone()));
+        }
+        Ok(opened?)
     }
-    Ok(Some(opened?))
 }
 
 /// Afterward, the earlier versions of the KMS key can be disabled.

@@ -124,7 +124,7 @@ impl Perform for GetKeys {
 pub(super) async fn status(call: &Call<'_>) -> Result<KeysStatus, Failure> {
     let node = call.node;
     let mut unseal = node.config().unseal.to_string();
-    let mut kms_key = node.dir.seal_config()?.wrapped().map(|wrapped| wrapped.key.clone());
+    let mut kms_key = node.dir.seal_config().ok().and_then(|one| Some(one.wrapped()?.key.clone()));
     if call.only_account().is_some() {
         kms_key = None;
         // Only the method, without the place of its secret.

@@ -63,7 +63,9 @@ async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result
     // It reads, writes and syncs files, and would block other tasks of this thread.
     tokio::task::block_in_place(|| {
         node.replace_master_key(master, |old, new| {
-            let sealing = match node.dir.seal_config()?.recovery_set() {
+            // This operation also repairs a damaged file.
+            let of_state = || node.core.state.read(|view| view.state.recovery_set().cloned());
+            let sealing = match node.dir.recovery_set().ok().or_else(of_state) {
                 Some(set) => sealing.with_recovery(&set, Contents::MasterKey, &new.to_secret())?,
                 None => sealing,
             };
