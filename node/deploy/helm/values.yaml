@@ -7,8 +7,31 @@ image:
 
 # The name of an existing Secret whose `master.key` entry contains 64 hexadecimal digits. If it is empty,
 # `helm install` creates the Secret RELEASE-master-key. Always set it when you use `helm template`, which
-# cannot look up an existing key and would generate a new one each time.
+# cannot look up an existing key and would generate a new one each time. It is ignored if all pods use a KMS.
 masterKeySecret: ""
+
+unseal:
+  # How the pods obtain their master keys: `key` for the master key Secret, or one of the key management service (KMS)
+  # methods `transit`, `awskms`, `azurekeyvault` and `gcpckms`. With a KMS, the chart creates no master key Secret.
+  method: key
+  # The KMS settings of the [unseal] section, such as {endpoint: URL, key: conclave, credentials: jwt, role: conclave}.
+  # The chart sets `by`, and also `token_file` and `credentials_file` unless you specify them.
+  settings: {}
+  # The name of an existing Secret, which is mounted at /run/unseal. The credentials `token`, `approle` and `file` read
+  # its entries `token`, `secret-id` and `credentials`. It can also contain a CA certificate for `settings.ca_file`.
+  secret: ""
+  # The audience of the service account token for the credentials `jwt`, `web-identity` and `eks-pod`. The default is
+  # `vault` for `jwt`, and otherwise the audience that the cloud provider expects.
+  tokenAudience: ""
+  # Set this to true while an existing release moves between the master key Secret and a KMS. The pods can then use both.
+  migrating: false
+  # The names of the pods that use the master key Secret while `migrating` is true. After you add or remove a pod, run
+  # `conclave keys rewrap` in it before it restarts.
+  masterKeyPods: []
+
+serviceAccount:
+  # Annotations for the service accounts RELEASE-voter and RELEASE-follower, such as iam.gke.io/gcp-service-account.
+  annotations: {}
 
 # The name of an existing Secret for scheduled backups, which is mounted at /run/backup. It must contain the entry
 # `backup.key` and, if a bucket needs a credentials file, the entry `credentials`. Set the destination and schedule in

@@ -2,86 +2,26 @@
 with the chart's configuration and service accounts, with IPv6 addresses and with a user such as OpenShift assigns.
 `chart_pods.py` runs them as pods, with the default values."""
 
-import base64
-import contextlib
 import json
 import re
 import shutil
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from chart_member import ASSIGNED_ID, Member, secret_entries
+from chart_unseal import every_kms_method_is_rendered, release_unseals_with_transit, wrong_unseal_values_are_refused
 from containers import isolate, require_root
-from control_plane import ADDRESS, CERTIFICATE, PACKAGES, api_server, get, next_chart
-from tools import CONCLAVE, DEPLOY, SCRATCH, Case, attempt, background, from_conda, refusal, run, run_all, until
+from control_plane import PACKAGES, api_server, get, next_chart
+from tools import DEPLOY, SCRATCH, Case, attempt, from_conda, refusal, run, run_all, until
 
 VALUES = json.dumps({
     "image": {"repository": "conclave"}, "followers": {"replicas": 1}, "ipv6": True, "openShift": True,
     "config": {"node": {"disk_reserve_mb": 64}, "history": {"entries_max": 2000000}, "audit": {"output": [{"to": "stdout"}]}}})
-# The binary is mounted because other users may be unable to reach the build directory.
-MOUNTS = ('mount --bind -o X-mount.mkdir "$0" /run/secrets/kubernetes.io/serviceaccount && mount --bind "$0/../hosts" /etc/hosts '
-          '&& touch /run/conclave && mount --bind "$1" /run/conclave && shift && exec "$@"')
-# OpenShift uses this number for both the user and the fsGroup. The primary group is root.
-ASSIGNED_ID = 1000650000
-AS_ASSIGNED_USER = ["setpriv", f"--reuid={ASSIGNED_ID}", "--regid=0", f"--groups={ASSIGNED_ID}"]
-
-
-class Member(contextlib.ExitStack):
-    """The processes of one pod, on an address of its own."""
-
-    def __init__(self, role: str, number: int, address: str) -> None:
-        super().__init__()
-        owner = f"conclave-{role}"
-        self.name = f"{owner}-{number}"
-        self.spec = get("statefulset", owner)["spec"]["template"]["spec"]
-        self.directory = SCRATCH / self.name
-        self.directory.mkdir()
-        config = get("configmap", owner)["data"][f"{self.name}.toml"].replace("/var/lib/conclave/", "")
-        assert config.count('"[::]:') == 3, config
-        config = config.replace("[::]", f"[{address}]")
-        run("ip", "address", "add", address, "dev", "lo", "nodad")
-        with (SCRATCH / "hosts").open("a") as hosts:
-            hosts.write(f"{address} {self.name}.{owner}-pods.default.svc.cluster.local\n")
-        files = {"conclave.toml": config, "namespace": "default", "ca.crt": CERTIFICATE.read_text(),
-                 "token": run("kubectl", "create", "token", self.spec["serviceAccountName"]), "master.key": master_key()}
-        for name, text in files.items():
-            (self.directory / name).write_text(text)
-            (self.directory / name).chmod(0o440)
-        # As the kubelet prepares volumes for an fsGroup.
-        run("chown", "-R", f"0:{ASSIGNED_ID}", self.directory)
-        self.directory.chmod(0o2770)
-        self.command = ["unshare", "--mount", "sh", "-c", MOUNTS, str(self.directory), str(CONCLAVE), *AS_ASSIGNED_USER, "env",
-                        f"CONCLAVE_CONFIG={self.directory}/conclave.toml", f"CREDENTIALS_DIRECTORY={self.directory}",
-                        f"KUBERNETES_SERVICE_HOST={ADDRESS}", "KUBERNETES_SERVICE_PORT=443", "/run/conclave"]
-        siblings = get("configmap", "conclave-siblings")["data"]["SIBLINGS"]
-        self.set_up = [word.replace("$(SIBLINGS)", siblings) for word in self.spec["initContainers"][0]["args"]]
-
-    @contextlib.contextmanager
-    def setting_up(self) -> Iterator[Path]:
-        """Runs the init container during the block, and yields its log."""
-        with background(f"{self.name}-set-up", *self.command, *self.set_up):
-            yield SCRATCH / f"{self.name}-set-up.log"
-
-    def initialize(self) -> None:
-        until(f"{self.name} is set up", lambda: run("timeout", "120", *self.command, *self.set_up) == "")
-
-    def start(self) -> None:
-        self.initialize()
-        for container in self.spec["containers"]:
-            self.enter_context(background(f"{self.name}-{container['name']}", *self.command, *container["args"]))
-
-    def status_when_complete(self, followers: int = 1) -> Any:
-        def complete() -> Any:
-            status = json.loads(run(*self.command, "cluster", "status", "--output=json"))
-            assert sorted(member["votes"] for member in status["members"]) == [False] * followers + [True] * 3, status
-            return status
-
-        return until("all members have their role", complete)
 
 
 def master_key() -> str:
-    return base64.b64decode(get("secret", "conclave-master-key")["data"]["master.key"]).decode()
+    return secret_entries("conclave-master-key")["master.key"]
 
 
 def install_and_upgrade() -> None:
@@ -164,7 +104,8 @@ def platform_values_are_optional() -> None:
     # `helm upgrade --reuse-values` renders the templates with the values of the installed release, which lack these.
     earlier = shutil.copytree(DEPLOY / "helm", SCRATCH / "earlier-values")
     values = earlier / "values.yaml"
-    values.write_text(re.sub(r"(?m)^ *(ipv6|openShift|podSecurityContext|zoneSpread):.*", "", values.read_text()))
+    added = r"(?m)^ *(ipv6|openShift|podSecurityContext|zoneSpread):.*|^(unseal|serviceAccount):(\n .*)*"
+    values.write_text(re.sub(added, "", values.read_text()))
     default, rendered = voters(DEPLOY / "helm")
     assert voters(earlier)[0] == default
     assert default["securityContext"]["fsGroup"] == 65532 and "[::]" not in rendered
@@ -219,4 +160,5 @@ from_conda(*PACKAGES, tier="system")
 isolate()
 with api_server():
     run_all([backups_are_configured, platform_values_are_optional, install_and_upgrade,
-             Case(form_cluster, needs=[install_and_upgrade])])
+             Case(form_cluster, needs=[install_and_upgrade]), every_kms_method_is_rendered,
+             wrong_unseal_values_are_refused, release_unseals_with_transit])

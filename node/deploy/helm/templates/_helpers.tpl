@@ -52,7 +52,9 @@ env:
 volumeMounts:
 - {name: data, mountPath: /var/lib/conclave}
 - {name: config, mountPath: /etc/conclave, readOnly: true}
+{{- if (include "conclave.unseal" . | fromJson).hasMasterKey }}
 - {name: master-key, mountPath: /run/credentials, readOnly: true}
+{{- end }}
 {{- with .Values.extraVolumeMounts }}
 {{ toYaml . }}
 {{- end }}

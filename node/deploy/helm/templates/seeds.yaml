@@ -14,6 +14,9 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
+  {{- with ($.Values.serviceAccount | default dict).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -5,6 +5,12 @@
 {{- range $key, $value := .Values.podSecurityContext }}
   {{- $_ := set $security $key $value }}
 {{- end }}
+{{- $unseal := include "conclave.unseal" . | fromJson }}
+{{- $restartsFor := list .Values.config .Values.voters.hostNames (not .Values.ipv6) }}
+{{- /* Not for unseal.masterKeyPods: a pod must keep running until `keys rewrap` has applied its new method. */}}
+{{- with $unseal.kms }}
+  {{- $restartsFor = append $restartsFor . }}
+{{- end }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 {{- $labels := include "conclave.labels" (list $ $role) }}
@@ -27,7 +33,7 @@ spec:
       labels: {{- $labels | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: server
-        checksum/config: {{ list $.Values.config $.Values.voters.hostNames (not $.Values.ipv6) | toJson | sha256sum | quote }}
+        checksum/config: {{ toJson $restartsFor | sha256sum | quote }}
     spec:
       serviceAccountName: {{ $name }}
       # The token grants access to seeds. Keep it from the server, which users can configure to send it to Vault.
@@ -74,11 +80,13 @@ spec:
         resources: {{ toJson $set.resources }}
         {{- include "conclave.container" $ | nindent 8 }}
         - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+        {{- with include "conclave.kmsMounts" $ | trim }}{{ nindent 8 . }}{{ end }}
       containers:
       - name: server
         args: [server]
         resources: {{ toJson $set.resources }}
         {{- include "conclave.container" $ | nindent 8 }}
+        {{- with include "conclave.kmsMounts" $ | trim }}{{ nindent 8 . }}{{ end }}
         {{- if $.Values.backupSecret }}
         - {name: backup-secret, mountPath: /run/backup, readOnly: true}
         {{- end }}
@@ -86,7 +94,7 @@ spec:
         - {name: https, containerPort: 8443}
         - {name: health, containerPort: 8444}
         - {name: peer, containerPort: 7443, protocol: UDP}
-        # Replaying a long log can be slow.
+        # Replaying a long log can be slow. A sealed node is live but not ready, so it can wait for its KMS or for shares.
         startupProbe:
           httpGet: {path: /health/live, port: health}
           periodSeconds: 2
@@ -125,10 +133,25 @@ spec:
               items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
       - name: config
         configMap: {name: {{ $name }}}
+      {{- if $unseal.hasMasterKey }}
       - name: master-key
         secret:
           secretName: {{ $.Values.masterKeySecret | default (print $.Release.Name "-master-key") }}
           defaultMode: 0440
+      {{- end }}
+      {{- with $unseal.secret }}
+      - name: unseal-secret
+        secret:
+          secretName: {{ quote . }}
+          defaultMode: 0440
+      {{- end }}
+      {{- with $unseal.audience }}
+      # The API server rejects a token with this audience, so it grants no access to seeds.
+      - name: unseal-token
+        projected:
+          sources:
+          - serviceAccountToken: {path: token, audience: {{ quote . }}, expirationSeconds: 3600}
+      {{- end }}
       {{- with $.Values.backupSecret }}
       - name: backup-secret
         secret:
