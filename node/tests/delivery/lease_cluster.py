@@ -3,7 +3,6 @@
 import base64
 import contextlib
 import json
-import os
 import pathlib
 import re
 import socket
@@ -19,6 +18,7 @@ import requests
 sys.path.extend(str(pathlib.Path(__file__).parent.parent / name) for name in ["backup", "support"])
 import databases  # noqa: F401
 import hardened_postgresql  # noqa: F401
+from cases import started  # noqa: F401
 from machines import ACCOUNT, CONCLAVE, PATIENCE_S, Case, Machine, leads, run, run_all, until  # noqa: F401
 
 TERMS = {"long": "dynamic/ttl: 3600", "short": "dynamic/ttl: 5", "capped": "dynamic/max-ttl: 15"}
@@ -37,13 +37,6 @@ def patiently(call, *arguments):
 
 def case(function, cluster, database, *arguments):
     return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.label}")
-
-
-def started(pool, cases):
-    """Starts cases in the background, unless a single case is selected."""
-    if "CONCLAVE_CASE" in os.environ:
-        return cases
-    return [Case(pool.submit(one.function, *one.arguments).result, name=one.name) for one in cases]
 
 
 class Cluster:

@@ -10,6 +10,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import Executor
 
 Function = Callable[..., object]
 
@@ -41,6 +42,13 @@ class Case:
             return False
         print(f"{self.name}: ok, {time.monotonic() - start:.1f} s", flush=True)
         return True
+
+
+def started(pool: Executor, cases: list[Case]) -> list[Case]:
+    """Starts cases in the background, unless a single case is selected."""
+    if "CONCLAVE_CASE" in os.environ:
+        return cases
+    return [Case(pool.submit(one.function, *one.arguments).result, name=one.name) for one in cases]
 
 
 def _validate(cases: Sequence[Case]) -> None:
