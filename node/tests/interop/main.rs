@@ -14,6 +14,7 @@ mod dev;
 mod events;
 mod hsms;
 mod issuing;
+mod kms;
 #[expect(dead_code, reason = "each tier uses only a part of it")]
 #[path = "../support/single_node.rs"]
 mod node;

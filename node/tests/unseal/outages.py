@@ -1,0 +1,68 @@
+"""Cases in which a KMS is down or refuses the credentials of a node."""
+
+from harness import secret_file, until
+from sealed_node import Node
+from transit import Transit, openbao
+
+
+def node_waits_for_its_kms():
+    with openbao() as bao:
+        node = Node("waiting", Transit(bao)).found()
+        bao.stop()
+        node.assert_serves_the_secret()
+        node.kill()
+        reason = node.start_sealed()
+        assert bao.url in reason, reason
+        bao.start()
+        until("the KMS answers that it is sealed", lambda: node.status()["sealed_reason"] != reason)
+        bao.unseal()
+        node.wait_until_unsealed()
+        node.assert_serves_the_secret()
+        node.kill()
+
+
+def token_file_is_read_for_each_attempt_and_has_no_fallback(name, service):
+    node = Node(name, service, "web-identity")
+    node.run("cluster", "init")
+    expired = service.workload_token
+    service.token_file.unlink()
+    service.requests.clear()
+    reason = node.start_sealed()
+    assert str(service.token_file) in reason, reason
+    assert not service.requests, service.requests
+
+    service.replace_workload_token(write=False)
+    secret_file(expired, service.token_file)
+    until("the refusal is reported", lambda: service.refusals and node.status()["sealed_reason"] != reason)
+    assert node.status()["sealed"]
+    service.replace_workload_token()
+    node.wait_until_unsealed()
+    node.kill()
+    assert set(service.callers) == {"web-identity"}, service.callers
+    assert not any(token[:40] in node.log.read_text() for token in [expired, service.workload_token])
+
+
+def revoked_credential_causes_only_a_warning(bao):
+    transit, node = Transit(bao), Node("revoked")
+    store = node.home / "store"
+    store.mkdir()
+    node.common_settings += f'[backup]\nto = "{store}"\nkey_file = "{secret_file("07" * 32)}"\n'
+    node.use(transit, "token")
+    node.found().wait_for_warning(False)
+    token = transit.token_file.read_text().strip()
+    transit.revoke_token()
+    node.check_now()
+    node.wait_for_warning(True)
+
+    node.assert_serves_the_secret()
+    stored = node.run("backup", "create", "--store")[0]["name"]
+    assert stored in [entry["name"] for entry in node.run("backup", "list")[0]]
+    file = node.home / "revoked.backup"
+    node.run("backup", "create", "--out", file)
+
+    transit.replace_token()
+    node.check_now()
+    node.wait_for_warning(False)
+    assert node.run("backup", "verify", "--deep", file)[0]["intact"]
+    node.kill()
+    assert token not in node.log.read_text()
