@@ -154,6 +154,11 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("[Sites]", vec![domain("decide/sites", "SITES_MAX")]),
         ("Site name", vec![domain("site_types", "SITE_NAME_MAX")]),
         ("Site lease", vec![u64::from(*SITE_LEASE_S.start()), u64::from(*SITE_LEASE_S.end())]),
+        (
+            "[Shares]",
+            ["THRESHOLD_MIN", "SHARES_MAX"].map(|name| domain("recovery_set", name)).to_vec(),
+        ),
+        ("Threshold", vec![domain("recovery_set", "THRESHOLD_MIN")]),
     ]
 }
 

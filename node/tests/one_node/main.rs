@@ -8,6 +8,7 @@ mod history;
 #[expect(dead_code, reason = "each tier uses only a part of it")]
 #[path = "../support/single_node.rs"]
 mod node;
+mod recovery_shares;
 mod reload;
 mod seed;
 mod setup;

@@ -149,6 +149,16 @@ impl SingleNode {
         assert_eq!(self.send("secrets/acme/variable/v", "a value").0, "201");
     }
 
+    /// Uses the token of another node, whose backup this one has restored.
+    pub(crate) fn share_login_of(&self, other: &Self) {
+        self.authorization.set(other.authorization.get().unwrap().clone()).unwrap();
+    }
+
+    /// The body of the response for the secret that [`Self::log_in`] has created.
+    pub(crate) fn read_secret(&self) -> String {
+        self.call(Method::GET, "secrets/acme/variable/v", "").1
+    }
+
     /// Sends a POST request with the current login; returns status and body.
     pub(crate) fn send(&self, path: &str, body: &str) -> (String, String) {
         self.call(Method::POST, path, body)
