@@ -362,6 +362,8 @@ fn unseal_section_with_missing_or_unneeded_keys_is_refused() {
         let config = parse_unseal(section).unwrap();
         assert!(config.unseal.to_string().contains(shown), "{section}: {}", config.unseal);
     }
+    let transit = "by = 'transit'\nendpoint = 'https://vault'\nkey = 'k'\ntoken_file = 't'";
+    parse_unseal(transit).unwrap();
     for (section, key, fix) in [
         ("by = \"magic\"", "unseal.by = \"magic\"", "passphrase"),
         ("by = \"key\"", "unseal.by", "credential"),
@@ -373,6 +375,22 @@ fn unseal_section_with_missing_or_unneeded_keys_is_refused() {
         ("by = \"pkcs11\"\nmodule = \"/x.so\"\ntoken = \"t\"", "unseal.by", "PIN"),
         (&hsm.replace("/usr/lib/hsm.so", "hsm.so"), "unseal.module", "absolute path"),
         (&hsm.replace("\"t\"", "\"\""), "unseal.token", "label"),
+        ("by = \"shares\"\nfile = \"a\"", "unseal.file", "remove"),
+        ("by = \"passphrase\"\nregion = \"a\"", "unseal.region", "remove"),
+        ("by = 'transit'\nkey = 'k'\ntoken_file = 't'", "unseal.endpoint", "URL"),
+        (&transit.replace("https", "http"), "unseal.endpoint", "https://"),
+        (&format!("{transit}\nmount = '../sys'"), "unseal.mount", "path"),
+        (&format!("{transit}\nrole = 'r'"), "unseal.role", "remove"),
+        (&format!("{transit}\ntoken = 'hvs.secret'"), "unseal.token = \"…\"", "remove"),
+        (&format!("{transit}\ncredentials = 'jwt'"), "unseal.role", "name"),
+        ("by = 'awskms'\nkey = 'alias/k'\ncredentials = 'instance'", "unseal.region", "region"),
+        ("by = 'awskms'\nkey = 'arn:aws:kms:eu-west-1:1:key/k'", "unseal.credentials_file", "path"),
+        (
+            "by = 'azurekeyvault'\nkey = 'k'\nendpoint = 'https://v'",
+            "unseal.credentials",
+            "instance",
+        ),
+        ("by = 'gcpckms'\nkey = 'k'\ncredentials = 'instance'", "unseal.key", "keyRings"),
     ] {
         let text = parse_unseal(section).unwrap_err().to_string();
         assert!(text.contains(key) && text.contains(fix), "{section}: {text}");

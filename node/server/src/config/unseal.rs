@@ -243,6 +243,11 @@ pub(super) fn read_unseal(
     for name in used {
         settings.take(name);
     }
+    for name in ["module", "token"] {
+        if let Some(value) = settings.take(name) {
+            settings.refuse::<()>(name, &value, "remove it, or set unseal.by = \"pkcs11\"");
+        }
+    }
     settings.refuse_unused(&format!(
         "remove this setting, which does not apply to unseal.by = {:?}",
         raw.by
