@@ -13,10 +13,12 @@ use conclave_client::progress::Progress;
 use conclave_client::time_arg::duration;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_server::admin::client as admin;
 use conclave_server::backup::{self, BackupInfo, BackupKey, OpenBackup};
 use conclave_server::backup_store::{load_key, verify_deeply};
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
+use conclave_server::jobs::UNSEAL_CHECK;
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::restore;
 use conclave_server::unseal::{BackupKeySource, SealConfig, backup_master_key};
@@ -281,6 +283,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             "conclave: this node could not reach a leader, so the backup may lack the latest changes",
         );
     }
+    warn_if_key_is_unavailable(&data, &created).await;
     if is_stdout(out) {
         print_note(info_text(&created));
         return Ok(());
@@ -291,6 +294,24 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             .then(info_text(&created))
             .then(format_args!("Verify the backup: conclave backup verify {shown}"))
     })
+}
+
+/// The node has encrypted the backup with the master key in its memory, which may be the last copy.
+async fn warn_if_key_is_unavailable(data: &Path, backup: &BackupInfo) {
+    let jobs = admin::status(data).await.map(|status| status.jobs).unwrap_or_default();
+    let check = jobs.iter().find(|job| job.name == UNSEAL_CHECK && job.member == backup.node);
+    // Times in this format sort as text.
+    if check.is_some_and(|job| job.failing || job.last_error_at > job.last_success_at) {
+        let opens = if backup.recovery_set.is_some() {
+            "open only with recovery shares"
+        } else {
+            "be impossible to open"
+        };
+        print_note(format_args!(
+            "conclave: this node currently cannot obtain its master key, so the backup may {opens}; \
+             see `conclave cluster status --check`"
+        ));
+    }
 }
 
 /// The configured backup key, if the file is a scheduled backup that it opens.

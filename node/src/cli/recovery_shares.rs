@@ -207,7 +207,7 @@ pub(super) fn summary(shares: Option<&RecoveryShares>) -> String {
     let coverage = if uncovered.is_empty() {
         "all members are covered".to_owned()
     } else {
-        format!("not covered yet: {}", uncovered.join(", "))
+        format!("not covered yet, or unreachable: {}", uncovered.join(", "))
     };
     format!("set {id}, {threshold} of {shares} required; {coverage}")
 }

@@ -58,7 +58,7 @@ def revoked_credential_causes_only_a_warning(bao):
     stored = node.run("backup", "create", "--store")[0]["name"]
     assert stored in [entry["name"] for entry in node.run("backup", "list")[0]]
     file = node.home / "revoked.backup"
-    node.run("backup", "create", "--out", file)
+    assert "cannot obtain its master key" in node.run("backup", "create", "--out", file)[1]
 
     transit.replace_token()
     node.check_now()

@@ -50,6 +50,7 @@ use conclave_control::{Job, Row};
 use conclave_pki::CaService;
 
 pub use self::audit_sink::check_output;
+pub use self::unseal_check::UNSEAL_CHECK;
 use crate::running_node::RunningNode;
 use crate::running_node::member::Member;
 

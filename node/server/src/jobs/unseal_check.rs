@@ -14,6 +14,9 @@ use crate::startup::master_key::open_with_method;
 use crate::unseal::SealConfig;
 use crate::unseal::sealing::MasterKeyError;
 
+/// The name of the job.
+pub const UNSEAL_CHECK: &str = "unseal-check";
+
 pub(super) struct UnsealCheck {
     check: Arc<Check>,
     is_first_round: bool,
@@ -37,7 +40,7 @@ impl UnsealCheck {
 
 impl Job for UnsealCheck {
     const SPEC: Spec = Spec::new(
-        "unseal-check",
+        UNSEAL_CHECK,
         Scope::Member,
         "Do not restart the member. Repair its unseal method, or configure another and run `conclave keys rewrap`.",
     )

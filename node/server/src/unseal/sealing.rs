@@ -166,8 +166,12 @@ pub fn create_master_key_blocking(
         }
         UnsealConfig::Kms(config) => {
             let key = Secret::random(32).context(Exit::Fault, "master key")?;
-            let wrapped =
-                kms::wrap(config, &key).map_err(|error| Failure::new(Exit::Unavailable, error))?;
+            let wrapped = kms::wrap(config, &key).map_err(|error| {
+                let text = format!(
+                    "{error}. If that key is lost, configure another key or method in [unseal]"
+                );
+                Failure::new(Exit::Unavailable, text)
+            })?;
             let master = MasterKey::from_secret(&key).context(Exit::Fault, "master key")?;
             (master, SealMethod::of_kms(config, wrapped))
         }

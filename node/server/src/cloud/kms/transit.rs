@@ -124,7 +124,9 @@ fn rejection(status: StatusCode, body: &str) -> io::Error {
     let message = document["errors"][0].as_str().unwrap_or("no error message");
     let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     let advice = match status.as_u16() {
-        403 => "; check that the credential is valid, and that its policy allows the request",
+        403 => {
+            "; check that the credential is valid, that its policy allows the request, and that the key exists"
+        }
         404 => "; check the mount and the namespace",
         300..400 => "; set the endpoint to the active node or its load balancer",
         _ => "",
