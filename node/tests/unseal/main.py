@@ -31,6 +31,7 @@ def main():
         independent = started(pool, [
             Case(outages.revoked_credential_causes_only_a_warning, bao),
             Case(outages.node_waits_for_its_kms),
+            Case(outages.shares_are_discarded_after_ten_minutes),
             Case(migration.voters_move_to_three_methods_without_a_failed_request,
                  [Transit(bao), AwsKms(), AzureKeyVault()]),
             *for_each(outages.token_file_is_read_for_each_attempt_and_has_no_fallback, "token", with_web_identity),

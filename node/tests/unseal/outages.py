@@ -1,7 +1,10 @@
 """Cases in which a KMS is down or refuses the credentials of a node."""
 
+import os
+from pathlib import Path
+
 from harness import secret_file, until
-from sealed_node import Node
+from sealed_node import REFUSED, Node
 from transit import Transit, openbao
 
 
@@ -66,3 +69,30 @@ def revoked_credential_causes_only_a_warning(bao):
     assert node.run("backup", "verify", "--deep", file)[0]["intact"]
     node.kill()
     assert token not in node.log.read_text()
+
+
+def shares_are_discarded_after_ten_minutes():
+    node = Node("impatient").found()
+    first, second, *_ = node.run("keys", "recovery", "create", "--out", node.home / "shares")[0]["files"]
+    node.kill()
+    (node.home / "master.key").unlink()
+    clock, usual = secret_file("+0\n"), node.environment
+    node.environment = (usual or os.environ) | {
+        "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+        "FAKETIME_TIMESTAMP_FILE": str(clock),
+        "FAKETIME_NO_CACHE": "1",
+        "FAKETIME_DONT_FAKE_MONOTONIC": "0",
+        "_RJEM_MALLOC_CONF": "background_thread:false",
+    }
+    node.start_sealed()
+    node.environment = usual
+    node.run("unseal", "--share", first)
+    secret_file("+400\n", clock)
+    assert node.run("unseal", "--share", second)[0]["accepted"] == [1, 2]
+    # The time counts from the latest share.
+    secret_file("+800\n", clock)
+    node.run("unseal", "--share", first, code=REFUSED)
+    secret_file("+1100\n", clock)
+    until("the shares are discarded", lambda: node.status() and "discarded" in node.log.read_text())
+    assert node.run("unseal", "--share", first)[0]["accepted"] == [1]
+    node.kill()
