@@ -10,6 +10,7 @@ use conclave_domain::id::AccountName;
 use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step, TokenId};
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
+use conclave_domain::records::{ClusterMember, Digest, JoinToken, MemberRole};
 use conclave_domain::time::Clock;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -589,6 +590,42 @@ async fn tokens_end_once_no_setting_enables_their_authenticator() {
     assert_eq!(fixture.ttl(&token).await, Some(600));
     store("[]");
     fixture.set_enabled(true).await;
+    assert_eq!(fixture.ttl(&token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_end_with_the_last_member_whose_file_enables_their_authenticator() {
+    let fixture = Fixture::with_jwt_service().await;
+    let token = fixture.log_in_with_jwt().await;
+    let member = ClusterMember {
+        name: "n1".to_owned(),
+        role: MemberRole::Voter,
+        node_key: [1; 32],
+        peer_address: "127.0.0.1:1".to_owned(),
+        api_url: "https://localhost:1".to_owned(),
+    };
+    let other = ClusterMember { name: "n2".to_owned(), node_key: [2; 32], ..member.clone() };
+    let join_token = JoinToken {
+        name: other.name.clone(),
+        role: MemberRole::Voter,
+        expires_at: fixture.0.clock.now().after(Duration::from_mins(1)),
+        cidr: Vec::new(),
+    };
+    let digest = Digest([3; 32]);
+    let file = [("api.authenticators".to_owned(), r#"["authn-jwt/ci"]"#.to_owned())].into();
+    for command in [
+        Command::AdmitMember { token: None, member },
+        Command::IssueJoinToken { digest, token: join_token },
+        Command::AdmitMember { token: Some(digest), member: other },
+    ] {
+        fixture.0.propose(Actor::Node, command);
+    }
+    let node = fixture.0.state.read(|view| *view.state.cluster_members().keys().last().unwrap());
+    let record = ClusterCommand::RecordFiles([(node, file)].into());
+    fixture.0.propose(Actor::Node, Command::Cluster(record));
+    fixture.set_enabled(false).await;
+    assert_eq!(fixture.ttl(&token).await, Some(600));
+    fixture.0.propose(Actor::Node, Command::RemoveMemberNode { node });
     assert_eq!(fixture.ttl(&token).await, None);
 }
 

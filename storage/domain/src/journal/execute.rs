@@ -41,7 +41,12 @@ pub fn execute<A: Archive>(
     };
     let origin = origin(command);
     let changes_access = origin.is_some()
-        || matches!(command, Command::ToggleAuthenticator { .. } | Command::Cluster(_));
+        || matches!(
+            command,
+            Command::ToggleAuthenticator { .. }
+                | Command::Cluster(_)
+                | Command::RemoveMemberNode { .. }
+        );
     let before = (changes_access && is_active(state)).then(|| state.clone());
     let may_read = reads_archive(state, envelope);
     let is_upgrade = kv_upgrade::is_due(state, command);
