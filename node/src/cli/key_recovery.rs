@@ -167,6 +167,7 @@ fn next_steps(status: &KeysStatus) -> Text {
         .then(format_args!("3. Give your auditors the new audit key: {}", status.audit_key))
         .then("4. Create a new backup. Restoring an older one also restores the old keys.")
         .then(Text::lines(status.recovery_shares.iter().map(|_| {
-            "5. If an intruder may have had recovery shares, run `conclave keys rewrap` on every member."
+            "Before step 4, create new recovery shares, because the stolen node had the key that authenticates \
+             their backups. If shares were stolen too, then run `conclave keys rewrap` on every member."
         })))
 }

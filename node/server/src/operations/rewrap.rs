@@ -1,17 +1,23 @@
 //! Changes the master key, or the unseal method, of a running node: seals all its files again as
 //! the configuration file says now. Requests are not interrupted.
 
+use std::time::Duration;
+
 use super::call::{Call, Outcome, Perform};
 use super::keys;
 use conclave_common::exit::{Exit, Failure};
 use conclave_operations::results::{Done, ShareProgress};
 use conclave_operations::{PrivateText, Rewrap, Unseal, UnsealWithShare};
 use conclave_storage::seal::Secret;
+use tokio::time::timeout;
 
 use crate::config::{Config, UnsealConfig};
 use crate::running_node::RunningNode;
 use crate::unseal::sealing::{create_master_key, create_master_key_for_shares};
 use crate::unseal::{Contents, RecoveryKey, ShareCollection};
+
+/// A node must be able to change its method while the others are sealed.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Only a node that is unsealed already gets here.
 impl Perform for Unseal {
@@ -60,12 +66,17 @@ async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result
         );
         return Err(Failure::new(Exit::Refused, text));
     }
+    // The set in the file may just have been replaced. Without a leader, the state may be the older one.
+    let is_current =
+        matches!(timeout(BARRIER_DEADLINE, node.core.raft.read_barrier()).await, Ok(Ok(_)));
     // It reads, writes and syncs files, and would block other tasks of this thread.
     tokio::task::block_in_place(|| {
         node.replace_master_key(master, |old, new| {
+            let of_state = node.core.state.read(|view| view.state.recovery_set().cloned());
             // This operation also repairs a damaged file.
-            let of_state = || node.core.state.read(|view| view.state.recovery_set().cloned());
-            let sealing = match node.dir.recovery_set().ok().or_else(of_state) {
+            let of_file = node.dir.recovery_set().ok();
+            let set = if is_current { of_state.or(of_file) } else { of_file.or(of_state) };
+            let sealing = match set {
                 Some(set) => sealing.with_recovery(&set, Contents::MasterKey, &new.to_secret())?,
                 None => sealing,
             };
