@@ -178,6 +178,10 @@ def release_moves_to_a_secret_and_back(member: Member, transit: Transit) -> None
     def is_refused(*options: str, given: object = None) -> bool:
         return "this upgrade would restart" in refusal(1, *UPGRADE, "-f", "-", *options, input=json.dumps(given or {}))
 
+    run(*UPGRADE, "--set=unseal.settings.key=other")
+    assert member.current_template() == member.template
+    run(*UPGRADE, "--set=unseal.settings.key=conclave")
+
     assert is_refused("--set=unseal=null")
     upgrade_with_restart("transit", "--set=unseal.migrating=true")
     key = secret_entries("kms-master-key")

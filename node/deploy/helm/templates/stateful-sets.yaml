@@ -6,11 +6,8 @@
   {{- $_ := set $security $key $value }}
 {{- end }}
 {{- $unseal := include "conclave.unseal" . | fromJson }}
+{{- /* Not for the values of `unseal`: a pod must keep running until `keys rewrap` has applied its new key or method. */}}
 {{- $restartsFor := list .Values.config .Values.voters.hostNames (not .Values.ipv6) }}
-{{- /* Not for unseal.masterKeyPods: a pod must keep running until `keys rewrap` has applied its new method. */}}
-{{- with $unseal.kms }}
-  {{- $restartsFor = append $restartsFor . }}
-{{- end }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 {{- $labels := include "conclave.labels" (list $ $role) }}
