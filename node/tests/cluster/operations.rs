@@ -17,6 +17,8 @@ const REQUESTS: &str = r#"{"ask":"drain"}
 {"ask":"confirm-time","date":"2001-01-01","after_downtime":false}
 {"ask":"issue-balancer-certificate","group":"readers","days":90}
 {"ask":"prepare-authority","chain_pem":""}
+{"ask":"unseal-with-share","share":""}
+{"ask":"replace-recovery-shares","set":"","authentication_key":""}
 {"ask":"change-settings","set":{"vault.token_ttl":"60"}}"#;
 const POLICY: &str = "- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n";
 
