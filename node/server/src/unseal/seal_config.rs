@@ -134,7 +134,7 @@ impl SealConfig {
         envelope.ok_or_else(missing)?.open(contents, key)
     }
 
-    /// The name of the method, as in [`UnsealConfig::method`].
+    /// The name of the method, as in `unseal.by`.
     pub const fn by(&self) -> &'static str {
         self.method.as_str()
     }
