@@ -474,6 +474,8 @@ fn node_with_expired_certificate_gets_a_new_one_after_restart() {
         &environment,
         ["3", "0"],
         r#"
+        # The first subshell deletes this semaphore. A program that inherits its name and cannot create another exits.
+        unset FAKETIME_SHARED
         settled
         $conclave cluster transfer-leader --config $cfg --to n1
         pid() { python3 -c 'import json, os
