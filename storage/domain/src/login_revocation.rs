@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::Value;
 
+use crate::cluster_types::{ClusterSettings, SettingValues};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::members_of;
@@ -21,7 +22,7 @@ const AUTHENTICATE: &str = "authenticate";
 const SERVICE_PREFIX: &str = "conjur/authn-";
 /// Follows the type of an authenticator in the annotations whose value is a JSON array of allowed values.
 const LIST_SUFFIX: &str = "-match";
-const ENABLED_SETTING: &str = "api.authenticators";
+pub(crate) const ENABLED_SETTING: &str = "api.authenticators";
 
 /// The writes that follow from an entry, whose `effects` have changed `before` into `after`.
 pub(crate) fn consequences(
@@ -226,9 +227,15 @@ fn is_enabled(state: &State, webservice: &ResourceId) -> bool {
 /// The authenticators that the stored setting enables, or else the file of any member.
 fn enabled_by_settings(state: &State) -> BTreeSet<String> {
     let Some(settings) = state.cluster_settings() else { return BTreeSet::new() };
-    let names = |text: &String| serde_json::from_str::<BTreeSet<String>>(text).unwrap_or_default();
-    let files = settings.files.values().filter_map(|file| file.get(ENABLED_SETTING));
-    settings.stored.get(ENABLED_SETTING).map_or_else(|| files.flat_map(names).collect(), names)
+    names_in(&settings.stored).unwrap_or_else(|| enabled_by_files(settings))
+}
+
+pub(crate) fn enabled_by_files(settings: &ClusterSettings) -> BTreeSet<String> {
+    settings.files.values().filter_map(names_in).flatten().collect()
+}
+
+fn names_in(values: &SettingValues) -> Option<BTreeSet<String>> {
+    values.get(ENABLED_SETTING).map(|text| serde_json::from_str(text).unwrap_or_default())
 }
 
 /// Whether both are JSON arrays, and the second has every item of the first.

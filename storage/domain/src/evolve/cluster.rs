@@ -2,8 +2,13 @@
 
 use crate::cluster_types::{ClusterEvent, ClusterSettings};
 use crate::effect::Row;
+use crate::feature_level;
+use crate::login_revocation::{ENABLED_SETTING, enabled_by_files};
 use crate::records::ClusterMember;
 use crate::state::State;
+
+/// Stands for the members of the cluster that this one was restored from. No member has this ID.
+const FORMER_MEMBERS: u64 = 0;
 
 pub(super) fn row_after(state: &State, event: &ClusterEvent) -> Option<Row> {
     let mut settings =
@@ -16,6 +21,7 @@ pub(super) fn row_after(state: &State, event: &ClusterEvent) -> Option<Row> {
             settings.stored.remove(key);
         }
         ClusterEvent::FileRecorded { node, values } => {
+            settings.files.remove(&FORMER_MEMBERS);
             settings.files.insert(*node, values.clone());
         }
         ClusterEvent::MemberMoved { node, peer_address, api_url, .. } => {
@@ -27,9 +33,22 @@ pub(super) fn row_after(state: &State, event: &ClusterEvent) -> Option<Row> {
     Some(Row::ClusterSettings(Box::new(settings)))
 }
 
-/// The settings without the files of former members, if there are any settings.
-pub(super) fn without_files(state: &State, is_former: impl Fn(u64) -> bool) -> Option<Row> {
+/// The settings without the file of a removed member, if there are any settings.
+pub(super) fn without_file(state: &State, node: u64) -> Option<Row> {
     let mut settings = ClusterSettings::clone(state.cluster_settings()?);
-    settings.files.retain(|node, _| !is_former(*node));
+    settings.files.remove(&node);
+    Some(Row::ClusterSettings(Box::new(settings)))
+}
+
+/// The settings of a cluster that is founded anew. The authenticators that the files have enabled stay on record until
+/// the first new file, which ends the logins through those that it omits.
+pub(super) fn refounded(state: &State) -> Option<Row> {
+    let earlier = state.cluster_settings()?;
+    let mut settings = ClusterSettings { stored: earlier.stored.clone(), ..Default::default() };
+    let enabled = enabled_by_files(earlier);
+    if state.feature_level() >= feature_level::LOGIN_EPOCHS && !enabled.is_empty() {
+        let names = serde_json::Value::from_iter(enabled).to_string();
+        settings.files.insert(FORMER_MEMBERS, [(ENABLED_SETTING.to_owned(), names)].into());
+    }
     Some(Row::ClusterSettings(Box::new(settings)))
 }

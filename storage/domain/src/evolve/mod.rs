@@ -335,8 +335,7 @@ impl EffectWriter<'_> {
             }
             Event::MemberRemoved { node } => {
                 self.delete(RowKey::Member(*node));
-                self.effects
-                    .extend(cluster::without_files(self.state, |id| id == *node).map(Effect::put));
+                self.effects.extend(cluster::without_file(self.state, *node).map(Effect::put));
             }
             Event::ClusterRefounded { node, member } => self.cluster_refounded(*node, member),
             Event::AccountDeleted { account } => self.account_deleted(account),
@@ -519,7 +518,7 @@ impl EffectWriter<'_> {
         let removed = others.map(|other| RowKey::Member(*other)).chain(tokens).chain(of_followers);
         self.effects
             .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
-        self.effects.extend(cluster::without_files(state, |_| true).map(Effect::put));
+        self.effects.extend(cluster::refounded(state).map(Effect::put));
         self.put(Row::Member(node, member.clone()));
     }
 
