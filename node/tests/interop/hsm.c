@@ -1,5 +1,5 @@
 /* Simulates HSMs that are not available in tests: SoftHSM with their rules for the IV of AES-GCM and for sessions.
- * RULES selects the HSM:
+ * Each login adds a byte to the file LOGINS. RULES selects the HSM:
  *
  * LUNA          Thales Luna in FIPS mode: generates a 16-byte IV, ignores that of the caller, and
  *               appends its own to the ciphertext
@@ -10,6 +10,7 @@
  */
 #include <dlfcn.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
 
@@ -21,12 +22,31 @@ typedef struct { unsigned char *iv; ulong iv_len, iv_bits; unsigned char *aad; u
 /* CK_FUNCTION_LIST of PKCS#11 2.40: a version, then 68 functions in the order of the standard. */
 typedef struct { unsigned char version[2]; void *functions[68]; } functions;
 
-enum { GET_FUNCTION_LIST = 3, GET_MECHANISM_LIST = 7, OPEN_SESSION = 12, ENCRYPT_INIT = 29, ENCRYPT = 30 };
+enum { GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, OPEN_SESSION = 12, LOGIN = 18,
+       ENCRYPT_INIT = 29, ENCRYPT = 30 };
 enum { OK = 0, FUNCTION_FAILED = 6, MECHANISM_INVALID = 0x70, MECHANISM_PARAM_INVALID = 0x71 };
 enum { AES_GCM = 0x1087, READ_WRITE = 2 };
 
 static functions soft, ours;
 static unsigned char iv[16], *iv_of_caller;
+
+/* CK_TOKEN_INFO begins with the label and the manufacturer, of 32 bytes each. */
+static ulong get_token_info(ulong slot, char *info) {
+    ulong (*real)(ulong, char *) = soft.functions[GET_TOKEN_INFO];
+    ulong answer = real(slot, info);
+    if (answer == OK) memset(info + 32, 'x', 32);
+    return answer;
+}
+
+static ulong login(ulong session, ulong user, void *pin, ulong pin_len) {
+    ulong (*real)(ulong, ulong, void *, ulong) = soft.functions[LOGIN];
+    ulong answer = real(session, user, pin, pin_len);
+    FILE *logins = fopen(LOGINS, "a");
+    if (!logins) return FUNCTION_FAILED;
+    fputc('.', logins);
+    fclose(logins);
+    return answer;
+}
 
 static ulong get_mechanism_list(ulong slot, ulong *list, ulong *count) {
     ulong (*real)(ulong, ulong *, ulong *) = soft.functions[GET_MECHANISM_LIST];
@@ -82,6 +102,8 @@ ulong C_GetFunctionList(functions **list) {
     if (!real || real(&found) != OK) return FUNCTION_FAILED;
     soft = ours = *found;
     ours.functions[GET_FUNCTION_LIST] = C_GetFunctionList;
+    ours.functions[GET_TOKEN_INFO] = get_token_info;
+    ours.functions[LOGIN] = login;
     ours.functions[GET_MECHANISM_LIST] = get_mechanism_list;
     ours.functions[OPEN_SESSION] = open_session;
     ours.functions[ENCRYPT_INIT] = encrypt_init;

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use crate::node::{PASSPHRASE, SingleNode};
-use crate::softhsm::{MODULE, PIN, create_hsm_token, hsm_section};
+use crate::softhsm::{MODULE, PIN, create_hsm_token, hsm_section, next_unseal_check};
 
 /// Prepares a simulated HSM with these rules, and returns its section `[unseal]`.
 fn hsm_module_config(node: &SingleNode, rules: &str) -> String {
@@ -15,6 +15,7 @@ fn hsm_module_config(node: &SingleNode, rules: &str) -> String {
     let module = node.path(&format!("{rules}.so"));
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", &format!("-DRULES={rules}"), "-o"]).arg(&module);
+    compiler.arg(format!("-DLOGINS=\"{}\"", node.path("logins").display()));
     compiler.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/hsm.c")).arg("-ldl");
     assert!(compiler.status().unwrap().success());
     hsm_section("pin").replace(MODULE, &module.display().to_string())
@@ -89,4 +90,23 @@ fn hsm_that_could_not_decrypt_again_is_refused_and_nothing_changes() {
     node.write_secret("words", PASSPHRASE);
     node.configure("[unseal]\nby = \"passphrase\"\nfile = \"words\"");
     node.run_ok(&["keys", "rewrap"]);
+}
+
+#[test]
+fn check_logs_in_to_an_hsm_but_offers_a_rejected_pin_only_once() {
+    let mut node = SingleNode::new("master_key_file = \"none\"");
+    let section = hsm_module_config(&node, "LUNA");
+    node.configure(&section);
+    node.run_ok(&["cluster", "init"]);
+    node.start();
+    node.wait_until_healthy();
+    let logins = || std::fs::read(node.path("logins")).unwrap().len();
+    let before = logins();
+    node.write_secret("pin", "000000");
+    next_unseal_check(&node, "last_error_at");
+    next_unseal_check(&node, "last_error_at");
+    assert_eq!(logins(), before + 1);
+    node.write_secret("pin", PIN);
+    next_unseal_check(&node, "last_success_at");
+    assert!(logins() > before + 1);
 }

@@ -29,6 +29,40 @@ pub(crate) fn hsm_section(pin_file: &str) -> String {
     )
 }
 
+/// Runs the hourly check until this time in its status has changed.
+pub(crate) fn next_unseal_check(node: &SingleNode, field: &str) {
+    let time = || {
+        let status = node.run_ok(&["cluster", "status", "--output", "json"]);
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let mut jobs = status["jobs"].as_array().unwrap().iter();
+        jobs.find(|job| job["name"] == "unseal-check").unwrap()[field].clone()
+    };
+    let before = time();
+    node.wait_until(field, || {
+        node.run_ok(&["config", "reload"]);
+        time() != before
+    });
+}
+
+#[test]
+fn check_notices_a_missing_token_and_does_not_rewrite_one() {
+    let mut node = SingleNode::new(&hsm_section("pin"));
+    create_hsm_token(&node);
+    node.write_secret("pin", PIN);
+    node.run_ok(&["cluster", "init"]);
+    node.start();
+    node.wait_until_healthy();
+    let token = std::fs::read_dir(node.path("tokens")).unwrap().next().unwrap().unwrap().path();
+    let written = || token.join("token.object").metadata().unwrap().modified().unwrap();
+    let before = written();
+    // The first round after a start does nothing.
+    next_unseal_check(&node, "last_success_at");
+    next_unseal_check(&node, "last_success_at");
+    assert_eq!(written(), before);
+    std::fs::rename(&token, node.path("away")).unwrap();
+    next_unseal_check(&node, "last_error_at");
+}
+
 #[test]
 fn node_unseals_with_an_hsm_after_a_restart() {
     let mut node = SingleNode::new(&hsm_section("pin"));

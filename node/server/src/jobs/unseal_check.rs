@@ -1,17 +1,18 @@
 //! Proves that this node could unseal if it restarted now, and moves its master key to the newest version of its KMS key.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_storage::seal::MasterKey;
+use conclave_storage::seal::{MasterKey, Secret};
 
 use crate::cloud::kms;
 use crate::config::{Config, KmsConfig, SecretSource, UnsealConfig};
 use crate::running_node::RunningNode;
 use crate::startup::master_key::open_with_method;
-use crate::unseal::SealConfig;
+use crate::unseal::sealing::MasterKeyError;
+use crate::unseal::{SealConfig, has_safe_login};
 
 /// The name of the job.
 pub const UNSEAL_CHECK: &str = "unseal-check";
@@ -25,11 +26,14 @@ struct Check {
     node: Arc<RunningNode>,
     /// The ID of the master key with which the node has started.
     started_with: String,
+    /// A PIN that the HSM has rejected, and why. Trying it again could lock the token.
+    rejected: Mutex<Option<(Secret, String)>>,
 }
 
 impl UnsealCheck {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        let check = Check { started_with: node.master_key().id(), node };
+        let check =
+            Check { started_with: node.master_key().id(), node, rejected: Mutex::default() };
         Self { check: Arc::new(check), is_first_round: true }
     }
 }
@@ -48,7 +52,7 @@ impl Job for UnsealCheck {
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let method = &self.check.node.config().unseal;
         // A start would otherwise repeat its slowest step.
-        let is_slow = matches!(method, UnsealConfig::Passphrase(_));
+        let is_slow = matches!(method, UnsealConfig::Passphrase(_) | UnsealConfig::Pkcs11(_));
         if !(std::mem::take(&mut self.is_first_round) && is_slow) {
             let check = self.check.clone();
             control.blocking(move || check.run()).await?;
@@ -75,7 +79,13 @@ impl Check {
         if self.needs_start(method, &sealing, &master_id) {
             return Ok(());
         }
-        let master = open_with_method(method, &sealing, None)?;
+        if let UnsealConfig::Pkcs11(hsm) = method
+            && method.method() == sealing.by()
+            && !has_safe_login(hsm)?
+        {
+            return hsm.pin.read_secret("PIN").map(drop);
+        }
+        let master = self.open(method, &sealing)?;
         if master.id() != master_id {
             let text = format!(
                 "{method} provides master key {}, but the data directory requires {master_id}",
@@ -92,11 +102,9 @@ impl Check {
         Ok(())
     }
 
-    /// Whether the method fits the data directory, but can be used only at a start.
+    /// Whether the method fits the data directory, but its secret is provided only at a start.
     fn needs_start(&self, method: &UnsealConfig, sealing: &SealConfig, master_id: &str) -> bool {
         let is_provided = match method.source() {
-            // A login can lock a token, and a crash during one can damage it.
-            _ if matches!(method, UnsealConfig::Pkcs11(_)) => true,
             Some(SecretSource::Prompt | SecretSource::Descriptor(_)) => true,
             // The service keeps the credentials with which it was started.
             Some(SecretSource::Credential(_)) => master_id != self.started_with,
@@ -104,6 +112,23 @@ impl Check {
         };
         is_provided && method.method() == sealing.by()
             || *method == UnsealConfig::Shares && sealing.recovery_set().is_some()
+    }
+
+    fn open(&self, method: &UnsealConfig, sealing: &SealConfig) -> Result<MasterKey, Failure> {
+        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_hsm = matches!(method, UnsealConfig::Pkcs11(_)) && method.method() == sealing.by();
+        let pin =
+            method.source().filter(|_| is_hsm).map(|pin| pin.read_secret("PIN")).transpose()?;
+        if let Some(((known, reason), pin)) = rejected.as_ref().zip(pin.as_ref())
+            && known.matches(pin.expose_secret())
+        {
+            return Err(Failure::new(Exit::Configuration, reason));
+        }
+        let opened = open_with_method(method, sealing, pin.as_ref());
+        if let Err(MasterKeyError::PinRejected(reason)) = &opened {
+            *rejected = pin.map(|pin| (pin, reason.clone()));
+        }
+        Ok(opened?)
     }
 }
 

@@ -14,6 +14,7 @@ use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
+use cryptoki::slot::{Slot, TokenInfo};
 use cryptoki::types::RawAuthPin;
 
 use crate::config::Pkcs11Config;
@@ -22,6 +23,7 @@ const IV_BYTES: usize = 12;
 const TAG_BITS: u64 = 128;
 /// A master key and its authentication tag.
 const BODY_BYTES: usize = 32 + 16;
+const SOFTHSM_MANUFACTURER: &str = "SoftHSM project";
 const AAD: &[u8] = b"conclave master key v1";
 
 /// What to pass to the HSM as the IV for encryption, in the order in which it is tried.
@@ -183,10 +185,18 @@ fn require_gcm(library: &Pkcs11, session: &Session, config: &Pkcs11Config) -> Re
     Ok(())
 }
 
-fn with_session<T>(
+/// Whether a login leaves the token intact even if the machine crashes. `SoftHSM` truncates and rewrites the file of the
+/// token at each login.
+///
+/// # Errors
+/// When the token is not available.
+pub(crate) fn has_safe_login(config: &Pkcs11Config) -> Result<bool, Failure> {
+    Ok(with_token(config, |_, _, token| Ok(token.manufacturer_id() != SOFTHSM_MANUFACTURER))?)
+}
+
+fn with_token<T>(
     config: &Pkcs11Config,
-    pin: &Secret,
-    work: impl FnOnce(&Pkcs11, &Session) -> Result<T, HsmError>,
+    work: impl FnOnce(&Pkcs11, Slot, &TokenInfo) -> Result<T, HsmError>,
 ) -> Result<T, HsmError> {
     // A module is initialized and finalized for the whole process.
     static IN_USE: Mutex<()> = Mutex::new(());
@@ -198,19 +208,14 @@ fn with_session<T>(
              of the HSM"
         ))
     })?;
-    let result = in_session(&library, config, pin, work);
+    let result = find_token(&library, config).and_then(|(slot, info)| work(&library, slot, &info));
     if let Err(error) = library.finalize() {
         tracing::debug!(%error, "hsm.finalize");
     }
     result
 }
 
-fn in_session<T>(
-    library: &Pkcs11,
-    config: &Pkcs11Config,
-    pin: &Secret,
-    work: impl FnOnce(&Pkcs11, &Session) -> Result<T, HsmError>,
-) -> Result<T, HsmError> {
+fn find_token(library: &Pkcs11, config: &Pkcs11Config) -> Result<(Slot, TokenInfo), HsmError> {
     match library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
         Err(error) if !is_one_of(&error, &[RvError::CryptokiAlreadyInitialized]) => {
             return Err(unavailable(config, "cannot be initialized", &error));
@@ -219,15 +224,30 @@ fn in_session<T>(
     }
     let slots = library.get_slots_with_token();
     let slots = slots.map_err(|error| unavailable(config, "cannot list its slots", &error))?;
-    let is_ours = |slot: &cryptoki::slot::Slot| {
-        library.get_token_info(*slot).is_ok_and(|info| info.label().trim_end() == config.token)
-    };
-    let slot = slots.into_iter().find(is_ours).ok_or_else(|| {
+    let mut tokens =
+        slots.into_iter().filter_map(|slot| Some((slot, library.get_token_info(slot).ok()?)));
+    tokens.find(|(_, info)| info.label().trim_end() == config.token).ok_or_else(|| {
         HsmError::Unavailable(format!(
             "the HSM has no token labeled {:?}: check that it is connected, and unseal.token",
             config.token
         ))
-    })?;
+    })
+}
+
+fn with_session<T>(
+    config: &Pkcs11Config,
+    pin: &Secret,
+    work: impl FnOnce(&Pkcs11, &Session) -> Result<T, HsmError>,
+) -> Result<T, HsmError> {
+    with_token(config, |library, slot, _| work(library, &log_in(library, slot, config, pin)?))
+}
+
+fn log_in(
+    library: &Pkcs11,
+    slot: Slot,
+    config: &Pkcs11Config,
+    pin: &Secret,
+) -> Result<Session, HsmError> {
     // Some HSMs have no read-only sessions (AWS CloudHSM); write-protected tokens have no others.
     let session = match library.open_rw_session(slot) {
         Err(error) if is_one_of(&error, &[RvError::TokenWriteProtected]) => {
@@ -262,7 +282,7 @@ fn in_session<T>(
         }
         Err(error) => return Err(unavailable(config, "rejected the login", &error)),
     }
-    work(library, &session)
+    Ok(session)
 }
 
 fn find_key(session: &Session, config: &Pkcs11Config) -> Result<Option<ObjectHandle>, HsmError> {

@@ -24,6 +24,7 @@ mod share;
 mod source;
 
 pub use backup::{BackupKeySource, backup_master_key};
+pub(crate) use hsm::has_safe_login;
 pub(crate) use recovery::Contents;
 pub use recovery::{RecoveryKey, ShareCollection, create_shares};
 pub use sealing::{SealConfig, create_master_key, create_master_key_blocking};
