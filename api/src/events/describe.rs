@@ -233,6 +233,7 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::Keys(KeyEvent::RecoverySetReplaced(record)) => {
             event_fields!("recovery-shares-replaced", set = record.set.id())
         }
+        Event::Keys(KeyEvent::RecoverySetRemoved) => event_fields!("recovery-shares-removed"),
         Event::Keys(KeyEvent::Dismissed(items)) => {
             event_fields!("exposure-dismissed", count = items.len())
         }

@@ -28,7 +28,7 @@ use serde_json::json;
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
 use super::connection::NodeArg;
-use super::recovery_shares;
+use super::inherited_set::{self, InheritedSetArg};
 use super::rehearsal;
 use super::share_arg::ShareArg;
 use super::stdout::{is_stdout, label};
@@ -157,6 +157,8 @@ pub struct RestoreArgs {
     #[arg(long)]
     rehearsal: bool,
     #[command(flatten)]
+    inherited: InheritedSetArg,
+    #[command(flatten)]
     passphrase: PassphraseArg,
     #[command(flatten)]
     selection: SelectionArgs,
@@ -173,10 +175,13 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     let config = args.config.load()?;
     restore::ensure_not_set_up(&config)?;
     let (backup, secret) = open_for_restore(&args, &config)?;
+    let set = backup.info.recovery_set.as_deref();
+    let keeps_shares = args.inherited.keeps(set, &config.unseal, args.rehearsal)?;
+    let choices = restore::Choices { rehearsal: args.rehearsal, keeps_shares };
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
     let path = backup.path.clone();
-    let restored = restore::restore(&config, backup, secret, args.rehearsal, read);
+    let restored = restore::restore(&config, backup, secret, choices, read);
     let restored = restored.await.map_err(|failure| match args.file {
         Some(_) => failure,
         None => args.selection.suggest_previous(&config, &path, failure),
@@ -190,7 +195,9 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         ))
         .then(format_args!("Node {} ({}) is the only member.", restored.node_id, restored.name))
         .then(restored.trust.to_text(&restored.root_certificate))
-        .then(recovery_shares::inherited(backup.recovery_set.as_ref()))
+        .then(Text::lines(
+            backup.recovery_set.iter().map(|id| inherited_set::outcome(id, keeps_shares)),
+        ))
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })

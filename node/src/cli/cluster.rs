@@ -444,12 +444,18 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     } else {
         print_note(account.to_text());
     }
+    if let Ok(set) = NodeDir::new(&config.node.data).recovery_set() {
+        print_note(format_args!(
+            "This node has the recovery shares of the set {}. If it has missed their replacement, run `conclave \
+             keys recovery create` after the recovery.",
+            set.id()
+        ));
+    }
     if let Some(warning) = &survivor.root_warning {
         print_note(Text::line(warning));
     }
     confirm_cluster_id(args.confirm.as_deref(), &account.cluster_id, "the old cluster")?;
     let recovered = recover::recover(survivor).await?;
-    let set = NodeDir::new(&config.node.data).recovery_set().ok().map(|set| set.id());
     output.show(&recovered, || {
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
         Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
@@ -460,6 +466,5 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
                 "Wipe the data directories of all other nodes and join them again with new seeds."
             })
             .then(recovered.trust.to_text(&recovered.root_certificate))
-            .then(super::recovery_shares::inherited(set.as_ref()))
     })
 }

@@ -189,16 +189,6 @@ fn coverage(uncovered: &[String]) -> String {
     )
 }
 
-/// For a cluster that was created from earlier data, and therefore has the set of that time.
-pub(super) fn inherited(id: Option<&String>) -> Text {
-    Text::lines(id.map(|id| {
-        format!(
-            "The new cluster has the recovery shares of the set {id}. If that set was replaced or is lost, run \
-             `conclave keys recovery create` as soon as the node is running."
-        )
-    }))
-}
-
 /// The line of `keys status`.
 pub(super) fn summary(shares: Option<&RecoveryShares>) -> String {
     let Some(RecoveryShares { id, shares, threshold, uncovered, .. }) = shares else {

@@ -29,7 +29,7 @@ use conclave_server::config::{Config, LoadPurpose};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::runtime::lifecycle;
 use conclave_server::setup::rehearsal::{Contents, examine};
-use conclave_server::setup::restore::restore;
+use conclave_server::setup::restore::{Choices, restore};
 use conclave_storage::seal::Secret;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
@@ -160,7 +160,8 @@ pub(super) async fn restore_in(
     let config = node_config(directory, &certificate_name(production))?;
     let passphrase = new_api_key().context(Exit::Fault, "randomness")?;
     let secret = Secret::new(passphrase.as_bytes().to_vec());
-    let backup = restore(&config, backup, Some(secret), true, |_, _| {}).await?.backup;
+    let choices = Choices { rehearsal: true, keeps_shares: true };
+    let backup = restore(&config, backup, Some(secret), choices, |_, _| {}).await?.backup;
     let passphrase = PrivateText::new(passphrase.to_string());
     let handover = Handover { passphrase, file, backup, age, ahead, restore_time: began.elapsed() };
     let mut bytes = Zeroizing::new(Vec::with_capacity(HANDOVER_BYTES));

@@ -11,6 +11,9 @@ use crate::node::{MASTER_KEY_SETTING, SingleNode, random_hex_key};
 
 const BY_SHARES: &str = "[unseal]\nby = \"shares\"\n";
 const REFUSED: i32 = Exit::Refused as i32;
+const USAGE: i32 = Exit::Usage as i32;
+const KEEP: &str = "--recovery-shares=keep";
+const DISCARD: &str = "--recovery-shares=discard";
 
 fn running_node(more: &str) -> SingleNode {
     let mut node = SingleNode::new(MASTER_KEY_SETTING);
@@ -123,18 +126,41 @@ fn shares_open_the_backups_that_were_created_while_their_set_was_current() {
     other.run_err(&with_shares(&["backup", "verify", &before], &shares), REFUSED);
     other.run_err(&with_shares(&["restore", &new], &shares[..2]), REFUSED);
     let mixed = [&shares[..2], &old_shares[..1], &shares[1..3]].concat();
-    other.run_ok(&with_shares(&["restore", &new], &mixed));
+    other.run_ok(&with_shares(&["restore", &new, KEEP], &mixed));
     other.start();
     other.share_login_of(&node);
     assert_serves_the_secret(&other);
+    other.run_ok(&with_shares(&["keys", "recovery", "verify"], &shares[..1]));
 
     node.run_ok(&with_shares(&["backup", "rehearse"], &shares[2..]));
     let mut by_shares = SingleNode::new(BY_SHARES);
-    by_shares.run_ok(&with_shares(&["restore", "--from", store], &shares[..3]));
+    by_shares.run_err(&with_shares(&["restore", "--from", store, DISCARD], &shares[..3]), USAGE);
+    by_shares.run_ok(&with_shares(&["restore", "--from", store, KEEP], &shares[..3]));
     start_sealed(&mut by_shares);
     by_shares.run_ok(&with_shares(&["unseal"], &shares[2..]));
     by_shares.share_login_of(&node);
     assert_serves_the_secret(&by_shares);
+}
+
+#[test]
+fn restore_brings_back_no_replaced_set_unless_it_is_told_to() {
+    let node = running_node("");
+    let replaced = create_shares(&node);
+    node.run_ok(&["backup", "create", "--out", "old.backup"]);
+    let old = node.path("old.backup").to_str().unwrap().to_owned();
+
+    let mut other = SingleNode::new(MASTER_KEY_SETTING);
+    other.run_err(&with_shares(&["restore", &old], &replaced), USAGE);
+    assert!(!other.path("data").exists());
+    other.run_ok(&with_shares(&["restore", &old, DISCARD], &replaced));
+    other.start();
+    other.share_login_of(&node);
+    assert_serves_the_secret(&other);
+    other.run_ok(&["backup", "create", "--out", "new.backup"]);
+    other.run_err(&with_shares(&["backup", "verify", "new.backup"], &replaced), REFUSED);
+    other.kill();
+    let sealing = fs::read_to_string(other.path("data/unseal.json")).unwrap_or_default();
+    assert!(!sealing.contains("recovery"), "{sealing}");
 }
 
 #[test]

@@ -86,7 +86,7 @@ def third_share_unseals_every_node(site):
 def three_shares_restore_a_backup_on_a_new_machine(site):
     node = Node("restored", GoogleKms())
     node.run("restore", BACKUP, *options(site.shares[3:]), code=REFUSED)
-    node.run("restore", BACKUP, *options(site.shares[::2]))
+    node.run("restore", BACKUP, "--recovery-shares", "keep", *options(site.shares[::2]))
     node.admin = site.members[0].admin
     node.start().assert_serves_the_secret()
     node.kill()

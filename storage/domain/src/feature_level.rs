@@ -156,7 +156,9 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         {
             BALANCER_CERTIFICATES
         }
-        (Command::Keys(KeyCommand::ReplaceRecoverySet(_)), _) => RECOVERY_SHARES,
+        (Command::Keys(KeyCommand::ReplaceRecoverySet(_) | KeyCommand::RemoveRecoverySet), _) => {
+            RECOVERY_SHARES
+        }
         (Command::Keys(_), _) => KEY_ROTATION,
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         (Command::Journal(_), _) => JOURNAL,

@@ -151,6 +151,8 @@ pub enum KeyCommand {
     },
     /// Replaces the set of recovery shares.
     ReplaceRecoverySet(RecoveryRecord),
+    /// Removes the set of recovery shares that a restore has brought back.
+    RemoveRecoverySet,
 }
 
 /// What a [`KeyCommand`] has changed.
@@ -170,6 +172,8 @@ pub enum KeyEvent {
     PasswordRemoved(RoleId),
     /// The cluster has a new set of recovery shares.
     RecoverySetReplaced(RecoveryRecord),
+    /// The cluster no longer has recovery shares.
+    RecoverySetRemoved,
 }
 
 impl KeyEvent {
@@ -186,7 +190,10 @@ impl KeyEvent {
             Self::SigningKeyRotated(_, key) => key.private.0.clear(),
             Self::RecoveryStarted(exposed) => exposed.clear(),
             Self::RecoverySetReplaced(record) => record.authentication_key = [0; 32],
-            Self::RecoveryCompleted | Self::Dismissed(_) | Self::PasswordRemoved(_) => {}
+            Self::RecoveryCompleted
+            | Self::Dismissed(_)
+            | Self::PasswordRemoved(_)
+            | Self::RecoverySetRemoved => {}
         }
         event
     }

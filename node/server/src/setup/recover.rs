@@ -222,7 +222,8 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
         ),
         error: None,
     };
-    let trust = reinitialize_cluster(&config, &folder, &datadir, &master, &node, event).await?;
+    let trust =
+        reinitialize_cluster(&config, &folder, &datadir, &master, &node, None, event).await?;
     folder.finish_recovery(&node)?;
     let root_certificate = folder.root_certificate();
     Ok(Recovered {

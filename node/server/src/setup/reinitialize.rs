@@ -67,7 +67,7 @@ pub fn new_root_warning(state: &State) -> Option<String> {
 }
 
 /// Runs the node until it is the only member of its cluster. Can be repeated. The data directory
-/// then has the new certificate, and the spool the audit record.
+/// then has the new certificate, and the spool the audit record. `first` is committed before anything is issued.
 ///
 /// # Errors
 /// When a step fails; the other files in the directory are unchanged then.
@@ -77,6 +77,7 @@ pub async fn reinitialize_cluster(
     datadir: &Datadir,
     master: &MasterKey,
     node: &NodeFile,
+    first: Option<Command>,
     event: ClusterAuditEvent,
 ) -> Result<ClientTrust, Failure> {
     let former_roots = folder.root_pem()?;
@@ -92,6 +93,9 @@ pub async fn reinitialize_cluster(
             .context(Exit::Failed, "first election")?;
         let member = voter_in_log(info);
         core.control.commit(Command::RefoundCluster { node: id, member }).await?;
+        if let Some(command) = first {
+            core.control.commit(command).await?;
+        }
         let now = SystemClock.now();
         let replaces_root = core.state.read(|view| repair::replaces_root(view.state, now));
         let certificate = issue_cluster_certificate(config, &core, &node.cluster_id, now).await?;

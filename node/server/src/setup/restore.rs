@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
+use conclave_domain::command::Command;
+use conclave_domain::keys::KeyCommand;
 use conclave_raft::{NodeKey, reinitialize as refound_disk};
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
@@ -40,8 +42,19 @@ pub struct Restored {
     /// What has changed for clients.
     #[serde(flatten)]
     pub trust: ClientTrust,
+    /// The ID of the recovery shares that it has kept.
+    pub recovery_set: Option<String>,
     /// The backup it was created from.
     pub backup: BackupInfo,
+}
+
+/// What the operator has decided about the new cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Choices {
+    /// Whether it is a rehearsal. The backup of a rehearsal becomes one anyway.
+    pub rehearsal: bool,
+    /// Whether it keeps the backup's recovery shares, which would then open its disks and backups.
+    pub keeps_shares: bool,
 }
 
 /// Refuses a directory that already contains a node.
@@ -63,8 +76,7 @@ pub fn ensure_not_set_up(config: &Config) -> Result<(), Failure> {
 
 /// Restores a backup into the configured, empty data directory as the first node of a new cluster.
 /// `secret` is the new node's own secret, if
-/// it was read already. `read` is called with the number of bytes read. The backup of a rehearsal
-/// becomes a rehearsal even without `rehearsal`.
+/// it was read already. `read` is called with the number of bytes read.
 ///
 /// # Errors
 /// When the directory is not empty, the backup cannot be opened or is damaged, or a step fails. An
@@ -73,7 +85,7 @@ pub async fn restore(
     config: &Config,
     backup: OpenBackup,
     secret: Option<Secret>,
-    rehearsal: bool,
+    choices: Choices,
     read: impl FnMut(&BackupInfo, usize),
 ) -> Result<Restored, Failure> {
     let data = &config.node.data;
@@ -86,7 +98,7 @@ pub async fn restore(
         (UnsealConfig::Shares, Some(shares)) => create_master_key_for_shares(shares)?,
         _ => unseal::create_master_key(config, secret).await?,
     };
-    let rehearsal = rehearsal || is_rehearsal(&backup.info.cluster_id);
+    let rehearsal = choices.rehearsal || is_rehearsal(&backup.info.cluster_id);
     let cluster_id = marked_if(rehearsal, new_cluster_id()?);
     let described = backup.info.clone();
     // It reads and writes the whole state.
@@ -111,7 +123,11 @@ pub async fn restore(
         ),
         error: None,
     };
-    let trust = reinitialize_cluster(config, &folder, &datadir, &master, &node, event).await?;
+    let kept_set = described.recovery_set.clone().filter(|_| choices.keeps_shares);
+    let discard = (kept_set != described.recovery_set)
+        .then_some(Command::Keys(KeyCommand::RemoveRecoverySet));
+    let trust =
+        reinitialize_cluster(config, &folder, &datadir, &master, &node, discard, event).await?;
     folder.write_node(&node)?;
     let root_certificate = folder.root_certificate();
     Ok(Restored {
@@ -121,6 +137,7 @@ pub async fn restore(
         name,
         root_certificate,
         trust,
+        recovery_set: kept_set,
         backup: described,
     })
 }

@@ -35,6 +35,7 @@ pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<Event>, 
         KeyCommand::ReplaceRecoverySet(set) => {
             Ok(vec![Event::Keys(KeyEvent::RecoverySetReplaced(set.clone()))])
         }
+        KeyCommand::RemoveRecoverySet => Ok(vec![Event::Keys(KeyEvent::RecoverySetRemoved)]),
         KeyCommand::RemovePassword(role) => Ok(vec![remove_password(state, role)?]),
         KeyCommand::ResetAdmin { account, api_key, api_key_digest, signing_key } => {
             let role = admin_role(account);

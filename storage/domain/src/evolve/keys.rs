@@ -52,6 +52,7 @@ pub(super) fn evolve(
             vec![Effect::put(Row::Credential(role.clone(), credential))]
         }
         KeyEvent::RecoverySetReplaced(set) => vec![Effect::put(Row::RecoverySet(set.clone()))],
+        KeyEvent::RecoverySetRemoved => vec![Effect::Delete(RowKey::RecoverySet)],
         KeyEvent::RecoveryCompleted => {
             update_compromise(state, |compromise| compromise.completed_at = Some(at))
         }

@@ -111,11 +111,11 @@ variants!(LEASE_EVENTS, lease_event_name, LeaseEvent, "Lease":
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
-    ReplaceRecoverySet,
+    ReplaceRecoverySet, RemoveRecoverySet,
 );
 variants!(KEY_EVENTS, key_event_name, KeyEvent, "Keys":
     RootRotated, SigningKeyRotated, RecoveryStarted, RecoveryCompleted, Dismissed, PasswordRemoved,
-    RecoverySetReplaced,
+    RecoverySetReplaced, RecoverySetRemoved,
 );
 variants!(CA_COMMANDS, ca_command_name, CaCommand:
     PublishGeneration, Configure, ReplaceIntermediate, RemoveGeneration, Issue,
@@ -440,6 +440,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             RejectedRotation { inputs: [6; 32], error: "too short".into() },
         )])
         .chain([Command::Keys(KeyCommand::ReplaceRecoverySet(keys::recovery_set()))])
+        .chain([Command::Keys(KeyCommand::RemoveRecoverySet)])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -571,6 +572,7 @@ pub(crate) fn events() -> Vec<Event> {
     events
         .extend([Event::SecretIdsAdded(new_secret_ids()), Event::SecretIdRevoked(secret_id_key())]);
     events.push(Event::Keys(KeyEvent::RecoverySetReplaced(keys::recovery_set())));
+    events.push(Event::Keys(KeyEvent::RecoverySetRemoved));
     events
 }
 
