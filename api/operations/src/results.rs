@@ -245,6 +245,9 @@ pub struct RecoveryShares {
     pub set: String,
     /// The members that have not confirmed that these shares can unseal them.
     pub uncovered: Vec<String>,
+    /// The members whose master key was also encrypted to a replaced set, and has not changed since.
+    #[serde(default)]
+    pub exposed: Vec<String>,
 }
 
 /// How far a sealed node has come with recovery shares.

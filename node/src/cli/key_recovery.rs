@@ -168,6 +168,6 @@ fn next_steps(status: &KeysStatus) -> Text {
         .then("4. Create a new backup. Restoring an older one also restores the old keys.")
         .then(Text::lines(status.recovery_shares.iter().map(|_| {
             "Before step 4, create new recovery shares, because the stolen node had the key that authenticates \
-             their backups. If shares were stolen too, then run `conclave keys rewrap` on every member."
+             their backups. Then run `conclave keys rewrap` on each member that `conclave keys status` lists."
         })))
 }

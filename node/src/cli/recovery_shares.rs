@@ -130,7 +130,8 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             .then(Text::lines(replaced.iter().map(|earlier| {
                 format!(
                     "The replaced set {earlier} still opens earlier backups, members that are not covered yet, and \
-                     earlier copies of their disks. If it was exposed, run `conclave keys rewrap` on every member."
+                     earlier copies of their disks. Such a copy reveals the member's master key, so run `conclave keys \
+                     rewrap` on every member. `conclave keys status` lists those that remain."
                 )
             })))
     })
@@ -191,7 +192,7 @@ fn coverage(uncovered: &[String]) -> String {
 
 /// The line of `keys status`.
 pub(super) fn summary(shares: Option<&RecoveryShares>) -> String {
-    let Some(RecoveryShares { id, shares, threshold, uncovered, .. }) = shares else {
+    let Some(RecoveryShares { id, shares, threshold, uncovered, exposed, .. }) = shares else {
         return "none".to_owned();
     };
     let coverage = if uncovered.is_empty() {
@@ -199,7 +200,11 @@ pub(super) fn summary(shares: Option<&RecoveryShares>) -> String {
     } else {
         format!("not covered yet, or unreachable: {}", uncovered.join(", "))
     };
-    format!("set {id}, {threshold} of {shares} required; {coverage}")
+    let line = format!("set {id}, {threshold} of {shares} required; {coverage}");
+    if exposed.is_empty() {
+        return line;
+    }
+    format!("{line}; master key unchanged since a replaced set: {}", exposed.join(", "))
 }
 
 async fn verify(args: &VerifyArgs, output: OutputFormat) -> Result<(), Failure> {

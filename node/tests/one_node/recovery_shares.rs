@@ -164,6 +164,27 @@ fn restore_brings_back_no_replaced_set_unless_it_is_told_to() {
 }
 
 #[test]
+fn member_is_listed_until_it_changes_the_master_key_that_a_replaced_set_knew() {
+    let mut node = running_node("");
+    let exposed = |node: &SingleNode| {
+        let status = node.run_ok(&["keys", "status", "--output", "json"]);
+        let status: Value = serde_json::from_str(&status).unwrap();
+        status["recovery_shares"]["exposed"].as_array().unwrap().len()
+    };
+    create_shares(&node);
+    assert_eq!(exposed(&node), 0);
+    create_shares(&node);
+    assert_eq!(exposed(&node), 1);
+    node.kill();
+    node.start();
+    node.wait_until_healthy();
+    node.wait_until("the list after a restart", || exposed(&node) == 1);
+    node.configure("master_key_file = \"new.key\"");
+    node.run_ok(&["keys", "rewrap"]);
+    node.wait_until("an empty list", || exposed(&node) == 0);
+}
+
+#[test]
 fn rewrap_repairs_a_damaged_file_and_keeps_the_node_covered() {
     let mut node = running_node("");
     let shares = create_shares(&node);

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin::cluster_history::{ClusterHistory, Election, Sample};
 use crate::admin::health::Problem;
 use crate::admin::protocol::{BackupStatus, JobStatus};
+use crate::unseal::Coverage;
 
 /// A member that was not heard for this long is silent.
 const SILENT_AFTER_MS: u128 = 3000;
@@ -51,9 +52,9 @@ pub struct Observation {
     /// The problems of its jobs, and on the leader's own entry those that no other member can know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// The ID of the recovery shares that can unseal it.
+    /// The recovery shares that can unseal it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub recovery_set: Option<String>,
+    pub coverage: Option<Coverage>,
 }
 
 impl Observation {

@@ -39,6 +39,7 @@ use crate::cluster_ca::inventory::CertificateReports;
 use crate::config::Config;
 use crate::data_dir::disk_space::ClusterDiskSpace;
 use crate::keys::KeyProvider;
+use crate::unseal::Coverage;
 
 /// Asks the leader to transfer leadership. Body: id of the target (u64, big-endian; 0 for any).
 /// Response: id of the new leader.
@@ -107,9 +108,9 @@ pub struct PeerStatus {
     /// The cluster settings in its file; older versions do not send them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<SettingValues>,
-    /// The ID of the recovery shares that can unseal it.
+    /// The recovery shares that can unseal it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recovery_set: Option<String>,
+    pub coverage: Option<Coverage>,
 }
 
 /// Handles calls of other nodes.
@@ -129,8 +130,8 @@ pub struct PeerService {
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
     pub(crate) backups: BackupSchedule,
-    /// Becomes [`PeerStatus::recovery_set`].
-    pub(crate) recovery_set: ArcSwapOption<String>,
+    /// Becomes [`PeerStatus::coverage`].
+    pub(crate) coverage: ArcSwapOption<Coverage>,
     pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
 }
@@ -163,7 +164,7 @@ impl PeerService {
             certificate_reports: reports,
             disk_space: disks,
             backups: BackupSchedule::default(),
-            recovery_set: ArcSwapOption::empty(),
+            coverage: ArcSwapOption::empty(),
             scrubber,
         })
     }
@@ -307,7 +308,7 @@ impl PeerService {
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
             backup: self.backups.status(self.control.now()),
-            recovery_set: self.recovery_set.load().as_deref().cloned(),
+            coverage: self.coverage.load().as_deref().cloned(),
         })
     }
 

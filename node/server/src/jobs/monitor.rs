@@ -119,14 +119,7 @@ async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) 
 
 fn from_response(response: Option<PeerStatus>) -> Observation {
     let Some(PeerStatus {
-        version,
-        level,
-        unhealthy_reason,
-        disk,
-        backup,
-        problems,
-        recovery_set,
-        ..
+        version, level, unhealthy_reason, disk, backup, problems, coverage, ..
     }) = response
     else {
         return Observation::default();
@@ -139,7 +132,7 @@ fn from_response(response: Option<PeerStatus>) -> Observation {
         disk,
         backup,
         problems,
-        recovery_set,
+        coverage,
         ..Observation::default()
     }
 }

@@ -14,27 +14,20 @@ const REREAD_AFTER: Duration = Duration::from_mins(1);
 
 pub(super) struct RecoveryShares {
     node: Arc<RunningNode>,
-    /// The set in `unseal.json`.
-    covered: Option<RecoverySet>,
-    /// The uptime at which that file was read.
+    /// The uptime at which `unseal.json` was read.
     read_at: Option<Duration>,
 }
 
 impl RecoveryShares {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, covered: None, read_at: None }
+        Self { node, read_at: None }
     }
 
+    /// The current set, unless it covers this member.
     fn other_set(&self, control: &Control) -> Option<RecoverySet> {
-        control.state().read(|view| {
-            view.state.recovery_set().filter(|set| Some(*set) != self.covered.as_ref()).cloned()
-        })
-    }
-
-    fn publish(&mut self, covered: Option<RecoverySet>) {
-        let id = covered.as_ref().map(|set| Arc::new(set.id()));
-        self.node.core.peer_service.recovery_set.store(id);
-        self.covered = covered;
+        let coverage = self.node.core.peer_service.coverage.load();
+        let is_other = |set: &&RecoverySet| coverage.as_ref().is_none_or(|own| own.set != set.id());
+        control.state().read(|view| view.state.recovery_set().filter(is_other).cloned())
     }
 }
 
@@ -55,9 +48,8 @@ impl Job for RecoveryShares {
         if self.read_at.is_none_or(|at| now >= at + REREAD_AFTER)
             || self.other_set(control).is_some()
         {
-            let read = control.blocking(move || Ok(node.dir.seal_config()?.recovery_set())).await;
-            self.publish(read.as_ref().ok().cloned().flatten());
-            self.read_at = read.map(|_| Some(now))?;
+            control.blocking(move || node.publish_coverage()).await?;
+            self.read_at = Some(now);
         }
         // While it replays the log, a member passes through replaced sets, which must not get its key.
         if self.other_set(control).is_none() || !control.barrier().await {
@@ -73,9 +65,9 @@ impl Job for RecoveryShares {
                 node.dir.replace_seal_config(&sealing)
             })?;
             tracing::info!(set = set.id(), "keys.recovery_shares");
-            Ok(Some(set))
+            node.publish_coverage()
         };
-        self.publish(control.blocking(cover).await?);
+        control.blocking(cover).await?;
         Ok(Next::Idle)
     }
 }

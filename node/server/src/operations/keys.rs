@@ -150,12 +150,18 @@ async fn recovery_shares(node: &RunningNode) -> Option<RecoveryShares> {
     let state = node.core.state.read(|view| view.state.clone());
     let set = state.recovery_set()?;
     let (id, observations) = (set.id(), survey(node, &node.core.raft.status()).await);
-    let uncovered = state.cluster_members().iter().filter(|(member, _)| {
-        observations.get(member).is_none_or(|seen| seen.recovery_set.as_ref() != Some(&id))
-    });
-    let uncovered = uncovered.map(|(_, member)| member.name.clone()).collect();
+    let (mut uncovered, mut exposed) = (Vec::new(), Vec::new());
+    for (number, member) in state.cluster_members() {
+        let coverage = observations.get(number).and_then(|seen| seen.coverage.as_ref());
+        if coverage.is_none_or(|own| own.set != id) {
+            uncovered.push(member.name.clone());
+        }
+        if coverage.is_some_and(|own| own.exposed || own.set != id) {
+            exposed.push(member.name.clone());
+        }
+    }
     let (shares, threshold) = (set.digests.len(), set.threshold);
-    Some(RecoveryShares { id, shares, threshold, set: set.to_hex(), uncovered })
+    Some(RecoveryShares { id, shares, threshold, set: set.to_hex(), uncovered, exposed })
 }
 
 async fn recovery_status(node: &RunningNode) -> Option<RecoveryStatus> {

@@ -81,7 +81,10 @@ async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result
                 None => sealing,
             };
             node.dir.reseal(old, new, &sealing)
-        })
+        })?;
+        // The key has changed either way, and the job reports a file that cannot be read.
+        drop(node.publish_coverage());
+        Ok::<_, Failure>(())
     })?;
     node.reconfigure(None, |now| Some(now.with_unsealing_of(&written)))?;
     Ok(written.unseal.to_string())

@@ -133,6 +133,16 @@ impl RunningNode {
         self.config.subscribe()
     }
 
+    /// Reads `unseal.json`, and tells the other members which recovery shares cover this one.
+    pub(crate) fn publish_coverage(&self) -> Result<(), Failure> {
+        self.with_master_key(|_| {
+            let read = self.dir.seal_config().map(|sealing| sealing.coverage());
+            let coverage = read.as_ref().ok().cloned().flatten();
+            self.core.peer_service.coverage.store(coverage.map(Arc::new));
+            read.map(drop)
+        })
+    }
+
     /// Applies the settings that the cluster has stored.
     pub(crate) fn apply_stored_settings(&self) -> Result<(), Failure> {
         // Read under the lock, so that older values cannot replace newer ones.

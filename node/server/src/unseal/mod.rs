@@ -27,5 +27,6 @@ pub use backup::{BackupKeySource, backup_master_key};
 pub(crate) use hsm::has_safe_login;
 pub(crate) use recovery::Contents;
 pub use recovery::{RecoveryKey, ShareCollection, create_shares};
+pub use seal_config::Coverage;
 pub use sealing::{SealConfig, create_master_key, create_master_key_blocking};
 pub use share::{Share, ShareError};

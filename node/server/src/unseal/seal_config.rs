@@ -23,6 +23,18 @@ pub struct SealConfig {
     method: SealMethod,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery: Option<Envelope>,
+    /// Whether an earlier copy of this file gives the same master key to a replaced set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    exposed: bool,
+}
+
+/// Which recovery shares lead to a member's master key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The ID of the set that can unseal the member.
+    pub set: String,
+    /// Whether a replaced set obtains the same master key from an earlier copy of the disk.
+    pub exposed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +94,12 @@ impl SealConfig {
             method,
             SealMethod::Key | SealMethod::Passphrase { .. } | SealMethod::Pkcs11 { .. }
         );
-        Self { version: if is_old { VERSION_1 } else { VERSION }, method, recovery: None }
+        Self {
+            version: if is_old { VERSION_1 } else { VERSION },
+            method,
+            recovery: None,
+            exposed: false,
+        }
     }
 
     pub(super) const fn method(&self) -> &SealMethod {
@@ -115,7 +132,14 @@ impl SealConfig {
         contents: Contents,
         key: &Secret,
     ) -> Result<Self, Failure> {
-        Ok(Self { version: VERSION, recovery: Some(Envelope::seal(set, contents, key)?), ..self })
+        let is_replaced = self.recovery.is_some() && self.recovery_set().as_ref() != Some(set);
+        let recovery = Some(Envelope::seal(set, contents, key)?);
+        Ok(Self { version: VERSION, recovery, exposed: self.exposed || is_replaced, ..self })
+    }
+
+    /// What the other members are told about the shares that cover this one.
+    pub(crate) fn coverage(&self) -> Option<Coverage> {
+        Some(Coverage { set: self.recovery_set()?.id(), exposed: self.exposed })
     }
 
     pub(crate) fn without_recovery(self) -> Self {
