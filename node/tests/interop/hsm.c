@@ -7,6 +7,7 @@
  * CLOUDHSM      AWS CloudHSM: needs a zeroed buffer, into which it writes its IV; no read-only sessions
  * YUBIHSM       YubiHSM 2: no AES-GCM
  * SILENT        generates an IV and does not return it; no such HSM is known, but it must do no harm
+ * HARDWARE      names another manufacturer; a node that is killed during its hourly login can destroy this token
  */
 #include <dlfcn.h>
 #include <stddef.h>
@@ -14,7 +15,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-enum { LUNA = 1, LUNA_STRICT, CLOUDHSM, YUBIHSM, SILENT };
+enum { LUNA = 1, LUNA_STRICT, CLOUDHSM, YUBIHSM, SILENT, HARDWARE };
 
 typedef unsigned long ulong;
 typedef struct { ulong type; void *parameter; ulong length; } mechanism;
@@ -34,7 +35,7 @@ static unsigned char iv[16], *iv_of_caller;
 static ulong get_token_info(ulong slot, char *info) {
     ulong (*real)(ulong, char *) = soft.functions[GET_TOKEN_INFO];
     ulong answer = real(slot, info);
-    if (answer == OK) memset(info + 32, 'x', 32);
+    if (RULES == HARDWARE && answer == OK) memset(info + 32, 'x', 32);
     return answer;
 }
 
@@ -65,7 +66,7 @@ static ulong open_session(ulong slot, ulong flags, void *app, void *notify, ulon
 
 static ulong encrypt_init(ulong session, mechanism *asked, ulong key) {
     ulong (*real)(ulong, mechanism *, ulong) = soft.functions[ENCRYPT_INIT];
-    if (asked->type != AES_GCM) return real(session, asked, key);
+    if (RULES == HARDWARE || asked->type != AES_GCM) return real(session, asked, key);
     if (RULES == YUBIHSM) return MECHANISM_INVALID;
     gcm params = *(gcm *)asked->parameter;
     if (RULES == LUNA_STRICT && params.iv_len) return MECHANISM_PARAM_INVALID;

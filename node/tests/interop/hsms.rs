@@ -95,7 +95,7 @@ fn hsm_that_could_not_decrypt_again_is_refused_and_nothing_changes() {
 #[test]
 fn check_logs_in_to_an_hsm_but_offers_a_rejected_pin_only_once() {
     let mut node = SingleNode::new("master_key_file = \"none\"");
-    let section = hsm_module_config(&node, "LUNA");
+    let section = hsm_module_config(&node, "HARDWARE");
     node.configure(&section);
     node.run_ok(&["cluster", "init"]);
     node.start();
