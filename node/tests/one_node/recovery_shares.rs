@@ -156,6 +156,9 @@ fn restore_brings_back_no_replaced_set_unless_it_is_told_to() {
     other.start();
     other.share_login_of(&node);
     assert_serves_the_secret(&other);
+    for event in ["recovery-shares-replaced", "recovery-shares-removed"] {
+        assert!(other.run_ok(&["history", "--event", event]).contains(event));
+    }
     other.run_ok(&["backup", "create", "--out", "new.backup"]);
     other.run_err(&with_shares(&["backup", "verify", "new.backup"], &replaced), REFUSED);
     other.kill();

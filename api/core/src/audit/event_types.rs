@@ -49,6 +49,8 @@ pub const EVENT_TYPES: &[&str] = &[
     "permission-added",
     "permission-removed",
     "policy-loaded",
+    "recovery-shares-removed",
+    "recovery-shares-replaced",
     "resource-added",
     "resource-removed",
     "restriction-changed",
