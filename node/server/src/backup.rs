@@ -137,9 +137,11 @@ pub(crate) async fn prepare(
     let recovery = node.core.state.read(|view| view.state.recovery_record().cloned());
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
+        let own = node.dir.seal_config();
         let (master, mut sealing) = match store_key {
-            Some(key) => (key, SealConfig::by_key()),
-            None => (master, node.dir.seal_config()?.without_recovery()),
+            // A damaged file must not stop the backups that do not depend on it.
+            Some(key) => (key, own.iter().fold(SealConfig::by_key(), SealConfig::succeeding)),
+            None => (master, own?.without_recovery()),
         };
         if let Some(RecoveryRecord { set, authentication_key }) = &recovery {
             let contents = Contents::BackupKeys(*authentication_key);
@@ -298,6 +300,8 @@ pub struct OpenBackup {
     pub info: BackupInfo,
     /// Reads its state.
     pub reader: BackupReader<BufReader<Box<dyn Read + Send>>>,
+    /// Its copy of `unseal.json`, unless that is unreadable.
+    pub(crate) sealing: Option<SealConfig>,
     /// The key of the recovery shares that have opened it.
     pub(crate) shares: Option<RecoveryKey>,
 }
@@ -399,7 +403,8 @@ impl OpenBackup {
             }
         };
         let reader = reader.map_err(failed)?;
-        Ok(Self { path, info: describe(reader.header(), &reader), reader, shares })
+        let sealing = seal_config_in(reader.header()).ok();
+        Ok(Self { path, info: describe(reader.header(), &reader), reader, sealing, shares })
     }
 
     /// Reads the whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.

@@ -127,10 +127,10 @@ fn shares_open_the_backups_that_were_created_while_their_set_was_current() {
     other.run_err(&with_shares(&["restore", &new], &shares[..2]), REFUSED);
     let mixed = [&shares[..2], &old_shares[..1], &shares[1..3]].concat();
     other.run_ok(&with_shares(&["restore", &new, KEEP], &mixed));
+    other.run_ok(&with_shares(&["keys", "recovery", "verify"], &shares[..1]));
     other.start();
     other.share_login_of(&node);
     assert_serves_the_secret(&other);
-    other.run_ok(&with_shares(&["keys", "recovery", "verify"], &shares[..1]));
 
     node.run_ok(&with_shares(&["backup", "rehearse"], &shares[2..]));
     let mut by_shares = SingleNode::new(BY_SHARES);
@@ -167,24 +167,38 @@ fn restore_brings_back_no_replaced_set_unless_it_is_told_to() {
 }
 
 #[test]
-fn member_is_listed_until_it_changes_the_master_key_that_a_replaced_set_knew() {
+fn member_is_listed_while_it_has_a_master_key_that_a_replaced_set_knew() {
     let mut node = running_node("");
-    let exposed = |node: &SingleNode| {
-        let status = node.run_ok(&["keys", "status", "--output", "json"]);
-        let status: Value = serde_json::from_str(&status).unwrap();
-        status["recovery_shares"]["exposed"].as_array().unwrap().len()
+    let wait_for_exposed = |node: &SingleNode, count: usize| {
+        node.wait_until("the number of exposed members", || {
+            let status = node.run_ok(&["keys", "status", "--output", "json"]);
+            let shares = &serde_json::from_str::<Value>(&status).unwrap()["recovery_shares"];
+            let length = |list: &str| shares[list].as_array().unwrap().len();
+            (length("uncovered"), length("exposed")) == (0, count)
+        });
     };
     create_shares(&node);
-    assert_eq!(exposed(&node), 0);
+    wait_for_exposed(&node, 0);
+    node.run_ok(&["backup", "create", "--out", "old.backup"]);
     create_shares(&node);
-    assert_eq!(exposed(&node), 1);
+    wait_for_exposed(&node, 1);
     node.kill();
     node.start();
     node.wait_until_healthy();
-    node.wait_until("the list after a restart", || exposed(&node) == 1);
-    node.configure("master_key_file = \"new.key\"");
-    node.run_ok(&["keys", "rewrap"]);
-    node.wait_until("an empty list", || exposed(&node) == 0);
+    wait_for_exposed(&node, 1);
+    for (setting, count) in [("master_key_file = \"new.key\"", 0), (MASTER_KEY_SETTING, 1)] {
+        node.configure(setting);
+        node.run_ok(&["keys", "rewrap"]);
+        wait_for_exposed(&node, count);
+    }
+
+    node.kill();
+    fs::remove_dir_all(node.path("data")).unwrap();
+    node.run_ok(&["restore", "old.backup", DISCARD]);
+    node.start();
+    node.wait_until_healthy();
+    create_shares(&node);
+    wait_for_exposed(&node, 1);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::recovery_set::RecoverySet;
 
 use crate::running_node::RunningNode;
-use crate::unseal::Contents;
 
 const REREAD_AFTER: Duration = Duration::from_mins(1);
 
@@ -59,10 +58,7 @@ impl Job for RecoveryShares {
         let node = self.node.clone();
         let cover = move || {
             node.with_master_key(|master| {
-                let sealing = node.dir.seal_config()?;
-                let sealing =
-                    sealing.with_recovery(&set, Contents::MasterKey, &master.to_secret())?;
-                node.dir.replace_seal_config(&sealing)
+                node.dir.replace_seal_config(&node.dir.seal_config()?.covered_by(&set, master)?)
             })?;
             tracing::info!(set = set.id(), "keys.recovery_shares");
             node.publish_coverage()

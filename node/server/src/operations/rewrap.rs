@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::config::{Config, UnsealConfig};
 use crate::running_node::RunningNode;
 use crate::unseal::sealing::{create_master_key, create_master_key_for_shares};
-use crate::unseal::{Contents, RecoveryKey, ShareCollection};
+use crate::unseal::{RecoveryKey, SealConfig, ShareCollection};
 
 /// A node must be able to change its method while the others are sealed.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(2);
@@ -59,8 +59,8 @@ async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result
     };
     if master.id() == node.master_key().id() {
         let text = format!(
-            "{} provides the current master key ({}); configure a different key in the [unseal] \
-             section first",
+            "{} provides the current master key ({}); configure a different key in \
+             node.master_key_file or [unseal] first",
             file.display(),
             master.id()
         );
@@ -74,10 +74,11 @@ async fn change(node: &RunningNode, Rewrap { secret, shares }: Rewrap) -> Result
         node.replace_master_key(master, |old, new| {
             let of_state = node.core.state.read(|view| view.state.recovery_set().cloned());
             // This operation also repairs a damaged file.
-            let of_file = node.dir.recovery_set().ok();
+            let earlier = node.dir.seal_config().unwrap_or_else(|_| SealConfig::by_key());
+            let (of_file, sealing) = (earlier.recovery_set(), sealing.succeeding(&earlier));
             let set = if is_current { of_state.or(of_file) } else { of_file.or(of_state) };
             let sealing = match set {
-                Some(set) => sealing.with_recovery(&set, Contents::MasterKey, &new.to_secret())?,
+                Some(set) => sealing.covered_by(&set, new)?,
                 None => sealing,
             };
             node.dir.reseal(old, new, &sealing)

@@ -94,10 +94,16 @@ pub async fn restore(
     let secret = become_node_user(config, secret)?;
     folder.begin_setup()?;
     let datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
-    let (master, sealing) = match (&config.unseal, &backup.shares) {
+    let (master, mut sealing) = match (&config.unseal, &backup.shares) {
         (UnsealConfig::Shares, Some(shares)) => create_master_key_for_shares(shares)?,
         _ => unseal::create_master_key(config, secret).await?,
     };
+    if let Some(earlier) = &backup.sealing {
+        sealing = sealing.succeeding(earlier);
+        if let Some(set) = earlier.recovery_set().filter(|_| choices.keeps_shares) {
+            sealing = sealing.covered_by(&set, &master)?;
+        }
+    }
     let rehearsal = choices.rehearsal || is_rehearsal(&backup.info.cluster_id);
     let cluster_id = marked_if(rehearsal, new_cluster_id()?);
     let described = backup.info.clone();

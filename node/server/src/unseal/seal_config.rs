@@ -2,7 +2,7 @@
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::recovery_set::RecoverySet;
-use conclave_storage::seal::Secret;
+use conclave_storage::seal::{MasterKey, Secret};
 use serde::{Deserialize, Serialize};
 
 use super::recovery::{Contents, Envelope, RecoveryKey};
@@ -13,6 +13,8 @@ use crate::config::{KmsConfig, KmsService};
 const VERSION: u32 = 2;
 /// A file keeps this version while it uses nothing that release 0.1.0 lacks.
 const VERSION_1: u32 = 1;
+/// The header of a backup, which is limited to 4 KiB, contains them all.
+const COVERED_KEYS_MAX: usize = 8;
 
 /// `unseal.json`: how a data directory is sealed. It contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,9 +25,17 @@ pub struct SealConfig {
     method: SealMethod,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery: Option<Envelope>,
-    /// Whether an earlier copy of this file gives the same master key to a replaced set.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    exposed: bool,
+    /// The latest master keys of this node and of the one that it was restored from, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    covered: Vec<CoveredKey>,
+}
+
+/// A master key and the first set that it was encrypted to, by their IDs. A key file can come back into use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CoveredKey {
+    key: String,
+    set: String,
 }
 
 /// Which recovery shares lead to a member's master key.
@@ -98,7 +108,7 @@ impl SealConfig {
             version: if is_old { VERSION_1 } else { VERSION },
             method,
             recovery: None,
-            exposed: false,
+            covered: Vec::new(),
         }
     }
 
@@ -132,18 +142,38 @@ impl SealConfig {
         contents: Contents,
         key: &Secret,
     ) -> Result<Self, Failure> {
-        let is_replaced = self.recovery.is_some() && self.recovery_set().as_ref() != Some(set);
-        let recovery = Some(Envelope::seal(set, contents, key)?);
-        Ok(Self { version: VERSION, recovery, exposed: self.exposed || is_replaced, ..self })
+        Ok(Self { version: VERSION, recovery: Some(Envelope::seal(set, contents, key)?), ..self })
+    }
+
+    /// The same method, with the master key encrypted to a set of recovery shares.
+    pub(crate) fn covered_by(
+        mut self,
+        set: &RecoverySet,
+        master: &MasterKey,
+    ) -> Result<Self, Failure> {
+        let key = master.id();
+        let known = self.covered.iter().position(|one| one.key == key);
+        let entry =
+            known.map_or_else(|| CoveredKey { key, set: set.id() }, |at| self.covered.remove(at));
+        self.covered.push(entry);
+        self.covered.drain(..self.covered.len().saturating_sub(COVERED_KEYS_MAX));
+        self.with_recovery(set, Contents::MasterKey, &master.to_secret())
+    }
+
+    /// The same, with the record of the keys that `earlier` has encrypted to shares.
+    pub(crate) fn succeeding(self, earlier: &Self) -> Self {
+        let version = if earlier.covered.is_empty() { self.version } else { VERSION };
+        Self { version, covered: earlier.covered.clone(), ..self }
     }
 
     /// What the other members are told about the shares that cover this one.
     pub(crate) fn coverage(&self) -> Option<Coverage> {
-        Some(Coverage { set: self.recovery_set()?.id(), exposed: self.exposed })
+        let set = self.recovery_set()?.id();
+        Some(Coverage { exposed: self.covered.last().is_some_and(|first| first.set != set), set })
     }
 
     pub(crate) fn without_recovery(self) -> Self {
-        Self::new(self.method)
+        Self::new(self.method.clone()).succeeding(&self)
     }
 
     /// The shares that can take the place of the method.
