@@ -117,6 +117,8 @@ pub(crate) async fn prepare(
     is_current: bool,
 ) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
     let root_key = node.core.keys.current()?.root;
+    let current_set = || node.core.state.read(|view| view.state.recovery_record().cloned());
+    let recovery = current_set();
     node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
     let snapshot = node.core.state.current_snapshot();
     let snapshot =
@@ -127,6 +129,11 @@ pub(crate) async fn prepare(
             "the root key was rotated during the backup; try again",
         ));
     }
+    // A restore shows the set in the header, so the snapshot must have the same one.
+    if current_set() != recovery {
+        let text = "the recovery shares were replaced during the backup; try again";
+        return Err(Failure::new(Exit::Unavailable, text));
+    }
     let cluster = unhex(&node.identity.cluster_id)
         .ok_or_else(|| Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits"))?;
     let made_at = node.core.control.clock().last_agreed_time();
@@ -134,7 +141,6 @@ pub(crate) async fn prepare(
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();
     let keys = BackupKeys::generate(&root_key).context(Exit::Fault, "backup")?;
-    let recovery = node.core.state.read(|view| view.state.recovery_record().cloned());
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
         let own = node.dir.seal_config();
