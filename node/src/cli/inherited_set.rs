@@ -58,7 +58,8 @@ fn ask(id: &str) -> Result<Action, Failure> {
     print_note(question);
     // Several people may just have entered their shares, so a typing error must not end the command.
     for _ in 0..3 {
-        if let Ok(action) = Action::from_str(&input::read_line("Type keep or discard: ")?, true) {
+        let answer = input::read_line("Type keep or discard: ").unwrap_or_default();
+        if let Ok(action) = Action::from_str(&answer, true) {
             return Ok(action);
         }
     }
