@@ -1,5 +1,6 @@
 /* Simulates HSMs that are not available in tests: SoftHSM with their rules for the IV of AES-GCM and for sessions.
- * Each login adds a byte to the file LOGINS. RULES selects the HSM:
+ * Each login adds a byte to the file LOGINS. While LOGINS.final exists, one attempt remains.
+ * RULES selects the HSM:
  *
  * LUNA          Thales Luna in FIPS mode: generates a 16-byte IV, ignores that of the caller, and
  *               appends its own to the ciphertext
@@ -14,6 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 enum { LUNA = 1, LUNA_STRICT, CLOUDHSM, YUBIHSM, SILENT, HARDWARE };
 
@@ -26,16 +28,17 @@ typedef struct { unsigned char version[2]; void *functions[68]; } functions;
 enum { GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, OPEN_SESSION = 12, LOGIN = 18,
        ENCRYPT_INIT = 29, ENCRYPT = 30 };
 enum { OK = 0, FUNCTION_FAILED = 6, MECHANISM_INVALID = 0x70, MECHANISM_PARAM_INVALID = 0x71 };
-enum { AES_GCM = 0x1087, READ_WRITE = 2 };
+enum { AES_GCM = 0x1087, READ_WRITE = 2, USER_PIN_FINAL_TRY = 0x20000 };
 
 static functions soft, ours;
 static unsigned char iv[16], *iv_of_caller;
 
-/* CK_TOKEN_INFO begins with the label and the manufacturer, of 32 bytes each. */
+/* CK_TOKEN_INFO begins with the label and the manufacturer, of 32 bytes each. The flags are at byte 96. */
 static ulong get_token_info(ulong slot, char *info) {
     ulong (*real)(ulong, char *) = soft.functions[GET_TOKEN_INFO];
     ulong answer = real(slot, info);
     if (RULES == HARDWARE && answer == OK) memset(info + 32, 'x', 32);
+    if (access(LOGINS ".final", F_OK) == 0) *(ulong *)(info + 96) |= USER_PIN_FINAL_TRY;
     return answer;
 }
 

@@ -93,7 +93,7 @@ fn hsm_that_could_not_decrypt_again_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn check_logs_in_to_an_hsm_but_offers_a_rejected_pin_only_once() {
+fn check_logs_in_to_an_hsm_but_never_locks_it() {
     let mut node = SingleNode::new("master_key_file = \"none\"");
     let section = hsm_module_config(&node, "HARDWARE");
     node.configure(&section);
@@ -109,4 +109,10 @@ fn check_logs_in_to_an_hsm_but_offers_a_rejected_pin_only_once() {
     node.write_secret("pin", PIN);
     next_unseal_check(&node, "last_success_at");
     assert!(logins() > before + 1);
+
+    std::fs::write(node.path("logins.final"), "").unwrap();
+    next_unseal_check(&node, "last_error_at");
+    let before = logins();
+    next_unseal_check(&node, "last_error_at");
+    assert_eq!(logins(), before);
 }

@@ -26,8 +26,15 @@ struct Check {
     node: Arc<RunningNode>,
     /// The ID of the master key with which the node has started.
     started_with: String,
-    /// A PIN that the HSM has rejected, and why. Trying it again could lock the token.
-    rejected: Mutex<Option<(Secret, String)>>,
+    rejected: Mutex<Option<RejectedPin>>,
+}
+
+/// Trying it again could lock the token. A rewrap, which logs in itself, or other settings end that.
+struct RejectedPin {
+    pin: Secret,
+    method: UnsealConfig,
+    master_id: String,
+    reason: String,
 }
 
 impl UnsealCheck {
@@ -85,7 +92,7 @@ impl Check {
         {
             return hsm.pin.read_secret("PIN").map(drop);
         }
-        let master = self.open(method, &sealing)?;
+        let master = self.open(method, &sealing, &master_id)?;
         if master.id() != master_id {
             let text = format!(
                 "{method} provides master key {}, but the data directory requires {master_id}",
@@ -114,19 +121,27 @@ impl Check {
             || *method == UnsealConfig::Shares && sealing.recovery_set().is_some()
     }
 
-    fn open(&self, method: &UnsealConfig, sealing: &SealConfig) -> Result<MasterKey, Failure> {
+    fn open(
+        &self,
+        method: &UnsealConfig,
+        sealing: &SealConfig,
+        master_id: &str,
+    ) -> Result<MasterKey, Failure> {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
         let is_hsm = matches!(method, UnsealConfig::Pkcs11(_)) && method.method() == sealing.by();
         let pin =
             method.source().filter(|_| is_hsm).map(|pin| pin.read_secret("PIN")).transpose()?;
-        if let Some(((known, reason), pin)) = rejected.as_ref().zip(pin.as_ref())
-            && known.matches(pin.expose_secret())
+        if let Some((known, pin)) = rejected.as_ref().zip(pin.as_ref())
+            && known.pin.matches(pin.expose_secret())
+            && (&known.method, known.master_id.as_str()) == (method, master_id)
         {
-            return Err(Failure::new(Exit::Configuration, reason));
+            return Err(Failure::new(Exit::Configuration, &known.reason));
         }
         let opened = open_with_method(method, sealing, pin.as_ref());
         if let Err(MasterKeyError::PinRejected(reason)) = &opened {
-            *rejected = pin.map(|pin| (pin, reason.clone()));
+            let (method, master_id, reason) =
+                (method.clone(), master_id.to_owned(), reason.clone());
+            *rejected = pin.map(|pin| RejectedPin { pin, method, master_id, reason });
         }
         Ok(opened?)
     }

@@ -189,9 +189,19 @@ fn require_gcm(library: &Pkcs11, session: &Session, config: &Pkcs11Config) -> Re
 /// token at each login.
 ///
 /// # Errors
-/// When the token is not available.
+/// When the token is not available, or a wrong PIN would lock it. Other members may have used up its attempts.
 pub(crate) fn has_safe_login(config: &Pkcs11Config) -> Result<bool, Failure> {
-    Ok(with_token(config, |_, _, token| Ok(token.manufacturer_id() != SOFTHSM_MANUFACTURER))?)
+    let checked = with_token(config, |_, _, token| {
+        if token.user_pin_final_try() || token.user_pin_locked() {
+            return Err(HsmError::Misconfigured(format!(
+                "the HSM token {:?} is locked, or would be after one more wrong PIN: reset its \
+                 count of failed logins, and check the PIN of every member",
+                config.token
+            )));
+        }
+        Ok(token.manufacturer_id() != SOFTHSM_MANUFACTURER)
+    });
+    Ok(checked?)
 }
 
 fn with_token<T>(
