@@ -114,6 +114,12 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
             role = role.to_string(),
             restricted_to = nets(restricted_to),
         ),
+        Event::UserDisabled { role, disabled: true } => {
+            event_fields!("user-disabled", role = role.to_string())
+        }
+        Event::UserDisabled { role, disabled: false } => {
+            event_fields!("user-enabled", role = role.to_string())
+        }
         Event::ApiKeyRotated { role, .. } => {
             event_fields!("api-key-rotated", role = role.to_string())
         }

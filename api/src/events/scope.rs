@@ -69,6 +69,7 @@ pub(super) fn resource_of(event: &Event) -> Option<&ResourceId> {
         | Event::CredentialCreated { role, .. }
         | Event::RestrictionChanged { role, .. }
         | Event::ApiKeyRotated { role, .. }
+        | Event::UserDisabled { role, .. }
         | Event::Keys(KeyEvent::PasswordRemoved(role))
         | Event::PasswordChanged { role, .. } => Some(role),
         Event::SecretIdsAdded(new) => Some(&new.host),

@@ -194,6 +194,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { .. }
         | Event::ServiceCa(_) => return None,
     })
 }

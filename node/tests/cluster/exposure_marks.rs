@@ -46,6 +46,7 @@ fn api_key_is_exposed_although_it_seems_to_be_newer() {
     let host: Id = "demo:host:web".parse().unwrap();
     let resource = Resource { owner: host.clone(), created_at: NOW, policy: None };
     let key = Credential {
+        disabled: false,
         api_key: Sealed(Vec::new()),
         api_key_digest: Digest([1; 32]),
         rotated_at: LATER,

@@ -22,7 +22,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 23;
+pub const NEWEST: u32 = 24;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -117,6 +117,9 @@ pub const REJECTED_ROTATIONS: u32 = 22;
 /// The state has a set of recovery shares, to which members encrypt their master keys and their backups.
 pub const RECOVERY_SHARES: u32 = 23;
 
+/// Users can be invited and disabled, and disabling a role in any way ends its tokens and sessions for good.
+pub const DISABLED_USERS: u32 = 24;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -178,6 +181,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
         (Command::RecordRejectedRotation(..), _) => REJECTED_ROTATIONS,
+        (Command::User(_), _) => DISABLED_USERS,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,
     })

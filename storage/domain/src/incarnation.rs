@@ -1,9 +1,11 @@
 //! Tells a role from earlier and later ones of the same name.
 
 use crate::command::{Actor, Command, Envelope};
-use crate::feature_level::REVOCATION;
+use crate::effect::{Effect, Row};
+use crate::feature_level::{DISABLED_USERS, REVOCATION};
 use crate::id::RoleId;
 use crate::outcome::Rejection;
+use crate::records::Role;
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -14,6 +16,30 @@ impl State {
         let role = self.role(id).filter(|_| self.feature_level() >= REVOCATION);
         role.map(|role| role.created_at)
     }
+}
+
+/// Starts a new incarnation of each role that an entry has disabled. Its tokens and sessions name the old one, so
+/// enabling the role again restores none of them.
+pub(crate) fn renewals(
+    before: &State,
+    after: &State,
+    at: Timestamp,
+    effects: &[Effect],
+) -> Vec<Effect> {
+    if after.feature_level() < DISABLED_USERS {
+        return Vec::new();
+    }
+    let renewal = |effect: &Effect| {
+        let Effect::Put(row) = effect else { return None };
+        let Row::Credential(id, credential) = &**row else { return None };
+        if !credential.is_disabled() || before.credential(id)?.is_disabled() {
+            return None;
+        }
+        let role = after.role(id)?;
+        let created_at = at.max(Timestamp(role.created_at.0.saturating_add(1)));
+        Some(Effect::put(Row::Role(id.clone(), Role { created_at, ..role.clone() })))
+    };
+    effects.iter().filter_map(renewal).collect()
 }
 
 impl Envelope {

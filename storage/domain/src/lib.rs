@@ -59,6 +59,8 @@ pub mod spelling;
 pub mod state;
 pub mod text;
 pub mod time;
+pub mod user;
+pub mod user_types;
 
 #[doc(hidden)]
 pub use cluster_ca as certificates;

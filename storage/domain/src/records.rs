@@ -161,7 +161,8 @@ pub struct SigningKey {
 /// A user, host, group or other role that can have permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Role {
-    /// When it was created, or when an undo restored this user or host. It identifies the incarnation.
+    /// When it was created, or when this user or host was last disabled, or restored by an undo. It identifies the
+    /// incarnation.
     pub created_at: Timestamp,
     /// The policy that declared it; `None` if it was created through the API.
     pub policy: Option<ResourceId>,
@@ -238,13 +239,15 @@ pub struct Credential {
     pub password_hash: Option<String>,
     /// Addresses from which the role may authenticate; empty means any.
     pub restricted_to: Vec<IpNet>,
+    /// Whether an administrator has disabled the user. Use [`Self::is_disabled`] to check a login.
+    pub disabled: bool,
 }
 
 impl Credential {
-    /// Whether a role is disabled: LDAP Sync disables people by allowing no address at all. Logins and
+    /// Whether a role is disabled, also by allowing no address at all, as LDAP Sync does. Logins and
     /// tokens without an address check of their own must check this too.
     pub fn is_disabled(&self) -> bool {
-        allows_no_address(&self.restricted_to)
+        self.disabled || allows_no_address(&self.restricted_to)
     }
 }
 

@@ -28,7 +28,7 @@ use conclave_domain::time::LogIndex;
 /// | 13 | membership | role NUL member NUL ownership (1 byte) | `MembershipV1` |
 /// | 14 | permission | resource NUL role NUL privilege | `PermissionV1` |
 /// | 15 | annotation | resource NUL name | `AnnotationV1` |
-/// | 16 | credential | id | `CredentialV1` |
+/// | 16 | credential | id | `CredentialV1`, or `CredentialV2` |
 /// | 17 | secret | id NUL place (1 byte) part (1 byte) | part 0: `SecretVersionV2`; part 1: version (u32), sealed bytes |
 /// | 18 | secret value (version 1) | id NUL version (u32) | sealed bytes |
 /// | 19 | policy version | id NUL version (u32) | `PolicyVersionV1` |

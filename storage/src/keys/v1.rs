@@ -483,6 +483,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
                     restricted_to: restricted_to
                         .collect::<Result<_, _>>()
                         .map_err(|_| parser.damaged("it contains an invalid address"))?,
+                    disabled: false,
                 },
             )
         }

@@ -1,13 +1,13 @@
 //! Version 2 of the rows: audit records in blocks, one for each append to the chain; versions of secrets
 //! with their version number, because the key has only their slot; join tokens that are limited to
-//! addresses; and host factory tokens with a limited number of uses.
+//! addresses; host factory tokens with a limited number of uses; and the credentials of disabled users.
 
 use std::str::FromStr;
 
 use conclave_domain::audit::{AuditBlock, AuditTexts};
 use conclave_domain::effect::Row;
 use conclave_domain::records::{
-    Digest, Fingerprint, HostFactoryToken, JoinToken, Sealed, SecretVersion, Version,
+    Credential, Digest, Fingerprint, HostFactoryToken, JoinToken, Sealed, SecretVersion, Version,
 };
 use conclave_domain::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -61,12 +61,29 @@ struct LimitedHostFactoryTokenV2<'a> {
     uses_left: u32,
 }
 
-/// Whether rows of a table have a version 2.
-pub(super) const fn has_table(table: Table) -> bool {
-    matches!(table, Table::AuditBlock | Table::Secret | Table::JoinToken | Table::HostFactoryToken)
+#[derive(Serialize, Deserialize)]
+struct CredentialV2<'a> {
+    api_key: &'a [u8],
+    api_key_digest: [u8; 32],
+    rotated_at: i64,
+    password_hash: Option<&'a str>,
+    restricted_to: Vec<String>,
+    disabled: bool,
 }
 
-/// Whether a row is written in this version. Tokens are only if version 1 cannot represent them, so that
+/// Whether rows of a table have a version 2.
+pub(super) const fn has_table(table: Table) -> bool {
+    matches!(
+        table,
+        Table::AuditBlock
+            | Table::Credential
+            | Table::Secret
+            | Table::JoinToken
+            | Table::HostFactoryToken
+    )
+}
+
+/// Whether a row is written in this version. Tokens and credentials are only if version 1 cannot represent them, so that
 /// older members can still read all others.
 pub(super) fn is_written_as_v2(row: &Row) -> bool {
     if let Row::JoinToken(_, token) = row {
@@ -74,6 +91,9 @@ pub(super) fn is_written_as_v2(row: &Row) -> bool {
     }
     if let Row::HostFactoryToken(_, token) = row {
         return token.uses_left.is_some();
+    }
+    if let Row::Credential(_, credential) = row {
+        return credential.disabled;
     }
     matches!(row, Row::AuditBlock(..) | Row::SecretVersion(..) | Row::SecretValue(..))
 }
@@ -96,6 +116,16 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         let hashes: Vec<u8> = hashes.iter().flat_map(|hash| hash.0).collect();
         let (node, sequence) = (*node, *sequence);
         put(out, &AuditBlockV2 { node, sequence, hashes: &hashes, texts: texts.as_bytes() })
+    } else if let Row::Credential(_, credential) = row {
+        let body = CredentialV2 {
+            api_key: &credential.api_key.0,
+            api_key_digest: credential.api_key_digest.0,
+            rotated_at: credential.rotated_at.0,
+            password_hash: credential.password_hash.as_deref(),
+            restricted_to: credential.restricted_to.iter().map(ToString::to_string).collect(),
+            disabled: credential.disabled,
+        };
+        put(out, &body)
     } else if let Row::JoinToken(_, token) = row {
         let body = BoundJoinTokenV2 {
             name: &token.name,
@@ -125,6 +155,8 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
     let table = parser.table;
     if table == Table::Secret {
         decode_secret(parser, key, body)
+    } else if table == Table::Credential {
+        decode_credential(parser, key, body)
     } else if table == Table::JoinToken {
         decode_join_token(parser, key, body)
     } else if table == Table::HostFactoryToken {
@@ -132,6 +164,19 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
     } else {
         decode_audit_block(parser, key, body)
     }
+}
+
+fn decode_credential(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
+    let body: CredentialV2<'_> = parser.body(body)?;
+    let credential = Credential {
+        api_key: Sealed(body.api_key.to_vec()),
+        api_key_digest: Digest(body.api_key_digest),
+        rotated_at: Timestamp(body.rotated_at),
+        password_hash: body.password_hash.map(str::to_owned),
+        restricted_to: parse_ranges(parser, &body.restricted_to)?,
+        disabled: body.disabled,
+    };
+    Ok(Row::Credential(parser.id(key)?, credential))
 }
 
 fn decode_join_token(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {

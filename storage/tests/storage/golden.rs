@@ -131,6 +131,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
                     rotated_at: at,
                     password_hash: Some("$argon2id$x".to_owned()),
                     restricted_to: vec!["10.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()],
+                    disabled: false,
                 },
             ),
             RowKey::Credential(user.clone()),
@@ -374,7 +375,21 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         Row::RecoverySet(RecoveryRecord { set, authentication_key: [4; 32] }),
         RowKey::RecoverySet,
     ));
+    rows.push(disabled_user_row());
     rows
+}
+
+fn disabled_user_row() -> (Row, RowKey) {
+    let user = || "demo:user:bob".parse().unwrap();
+    let credential = Credential {
+        api_key: Sealed(vec![6; 3]),
+        api_key_digest: Digest([7; 32]),
+        rotated_at: Timestamp(8),
+        password_hash: Some("$argon2id$x".to_owned()),
+        restricted_to: vec!["10.0.0.0/8".parse().unwrap()],
+        disabled: true,
+    };
+    (Row::Credential(user(), credential), RowKey::Credential(user()))
 }
 
 fn revocation_and_rotation_rows() -> [(Row, RowKey); 2] {

@@ -432,6 +432,7 @@ impl LdapUser {
             call.with_unauthenticated_view(|view| Ok(view.state.credential(&role).cloned()))?;
         let refused = match &credential {
             None => Some(format!("CONJ00007E '{role}' not found")),
+            Some(one) if one.disabled => Some("the user is disabled".to_owned()),
             Some(one) if one.is_disabled() || !is_address_allowed(one, from) => {
                 Some(ORIGIN_NOT_ALLOWED.to_owned())
             }

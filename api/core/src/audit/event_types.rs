@@ -87,4 +87,6 @@ pub const EVENT_TYPES: &[&str] = &[
     "site-switched",
     "sites-changed",
     "token-key-rotated",
+    "user-disabled",
+    "user-enabled",
 ];

@@ -177,8 +177,12 @@ impl Conditions {
             let response = if is_token { ApiError::FORBIDDEN } else { ApiError::UNAUTHENTICATED };
             return Err((response, "the role does not exist"));
         }
+        let stored = state.credential(&caller.role);
+        if stored.is_some_and(|stored| stored.disabled) {
+            return refused("the user is disabled");
+        }
         if caller.is_of_earlier_incarnation(state) {
-            return refused("the role has been deleted since the login");
+            return refused("the role has been deleted or disabled since the login");
         }
         let acme = state.service_cas().acme();
         if caller.revocation_ids().any(|id| acme.is_spent(id)) {
@@ -190,7 +194,6 @@ impl Conditions {
         if caller.source.as_ref().is_some_and(|source| source.is_revoked(state, &caller.role)) {
             return refused("the login through the authenticator has been revoked");
         }
-        let stored = state.credential(&caller.role);
         let is_current = match &self.basis {
             Basis::None => true,
             Basis::ApiKey(key) => stored.is_some_and(|stored| stored.api_key_digest == *key),

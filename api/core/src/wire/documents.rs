@@ -379,8 +379,10 @@ pub fn role(state: &State, viewer: Subject<'_>, id: &RoleId) -> Option<RoleDocum
     let record = state.role(id)?;
     let on_folders = state.permissions_of_role_on(id, Some(ResourceKind::Folder)).into_iter();
     let on_folders = on_folders.filter(|(key, _)| rbac::is_visible(state, viewer, &key.resource));
+    // The time of the role changes with its incarnation.
+    let created_at = state.resource(id).map_or(record.created_at, |resource| resource.created_at);
     Some(RoleDocument {
-        created_at: time::with_offset(record.created_at),
+        created_at: time::with_offset(created_at),
         id: id.clone(),
         policy: record.policy.clone(),
         members: members(state, id).into_iter().map(MembershipDocument::from).collect(),

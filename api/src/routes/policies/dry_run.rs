@@ -193,6 +193,7 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { .. }
         | Event::ServiceCa(_) => {}
     }
 }

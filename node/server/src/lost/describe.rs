@@ -99,6 +99,7 @@ fn is_revocation(event: &Event) -> bool {
         | Event::PasswordChanged { .. }
         | Event::HostFactoryTokenRevoked { .. }
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { disabled: true, .. }
         | Event::AuthenticatorToggled { enabled: false, .. }
         | Event::IssuerRemoved { .. }
         | Event::MemberRemoved { .. }

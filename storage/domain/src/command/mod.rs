@@ -30,6 +30,7 @@ use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
+use crate::user_types::UserCommand;
 
 /// Who sent the command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -400,6 +401,8 @@ pub enum Command {
     RevokeSecretId(SecretIdKey),
     /// Records that the database has rejected all new passwords for a variable.
     RecordRejectedRotation(ResourceId, RejectedRotation),
+    /// Invites, disables or enables a user.
+    User(UserCommand),
 }
 
 impl Command {

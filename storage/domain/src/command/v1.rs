@@ -26,6 +26,7 @@ use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
+use crate::user_types::UserCommand;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct EnvelopeV1 {
@@ -240,6 +241,7 @@ enum CommandV1 {
     AddSecretIds(NewSecretIds),
     RevokeSecretId(SecretIdKey),
     RecordRejectedRotation(ResourceId, RejectedRotation),
+    User(UserCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -434,6 +436,7 @@ impl From<&Command> for CommandV1 {
             Command::RecordRejectedRotation(id, rejection) => {
                 Self::RecordRejectedRotation(id.clone(), rejection.clone())
             }
+            Command::User(command) => Self::User(command.clone()),
             Command::RevokeSecretId(key) => Self::RevokeSecretId(key.clone()),
             Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
@@ -605,6 +608,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::RecordRejectedRotation(id, rejection) => {
                 Self::RecordRejectedRotation(id, rejection)
             }
+            CommandV1::User(command) => Self::User(command),
             CommandV1::RevokeSecretId(key) => Self::RevokeSecretId(key),
             CommandV1::WriteFolder(write) => Self::WriteFolder(write),
             CommandV1::Lease(now, command) => Self::Lease { now, command },

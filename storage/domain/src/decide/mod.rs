@@ -35,7 +35,7 @@ use crate::id::ResourceId;
 use crate::outcome::{Outcome, Rejection, reason};
 use crate::state::State;
 use crate::time::LogIndex;
-use crate::{folder_write, kv, lease, secret_id};
+use crate::{folder_write, kv, lease, secret_id, user};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -87,6 +87,10 @@ impl DecisionContext<'_> {
             }
             Command::RevokeSecretId(key) => {
                 Ok((secret_id::revoke(self.state, envelope.subject(), key)?, Outcome::Done))
+            }
+            Command::User(command) => {
+                let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;
+                Ok((user::decide(self.state, actor, command)?, Outcome::Done))
             }
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),

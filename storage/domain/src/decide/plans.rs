@@ -259,6 +259,7 @@ fn check_policy_change(
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { .. }
         | Event::ServiceCa(_) => {
             return Err(reason::not_a_policy_change());
         }
@@ -339,6 +340,7 @@ fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Res
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { .. }
         | Event::ServiceCa(_) => {
             return Err(reason::not_an_api_change());
         }

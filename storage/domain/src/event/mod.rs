@@ -160,6 +160,8 @@ pub enum Event {
     SecretIdsAdded(NewSecretIds),
     /// A secret ID was revoked.
     SecretIdRevoked(SecretIdKey),
+    /// A user was disabled, or enabled again.
+    UserDisabled { role: RoleId, disabled: bool },
 }
 
 impl Event {

@@ -238,6 +238,10 @@ pub(crate) enum EventV1 {
     Cluster(Box<ClusterEvent>),
     SecretIdsAdded(NewSecretIds),
     SecretIdRevoked(SecretIdKey),
+    UserDisabled {
+        role: crate::id::RoleId,
+        disabled: bool,
+    },
 }
 
 impl EventV1 {
@@ -415,6 +419,9 @@ impl EventV1 {
             Event::Lease(event) => Self::Lease(event.clone()),
             Event::Sites(event) => Self::Sites(event.clone()),
             Event::SecretIdsAdded(new) => Self::SecretIdsAdded(new.clone()),
+            Event::UserDisabled { role, disabled } => {
+                Self::UserDisabled { role: role.clone(), disabled: *disabled }
+            }
             Event::SecretIdRevoked(key) => Self::SecretIdRevoked(key.clone()),
             Event::Cluster(event) => Self::Cluster(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
@@ -575,6 +582,7 @@ impl TryFrom<EventV1> for Event {
             EventV1::Lease(event) => Self::Lease(event),
             EventV1::Sites(event) => Self::Sites(event),
             EventV1::SecretIdsAdded(new) => Self::SecretIdsAdded(new),
+            EventV1::UserDisabled { role, disabled } => Self::UserDisabled { role, disabled },
             EventV1::SecretIdRevoked(key) => Self::SecretIdRevoked(key),
             EventV1::Cluster(event) => Self::Cluster(event),
             EventV1::Keys(event) => Self::Keys(event),

@@ -273,6 +273,12 @@ impl EffectWriter<'_> {
                     self.put(Row::Credential(role.clone(), record));
                 }
             }
+            Event::UserDisabled { role, disabled } => {
+                if let Some(credential) = self.state.credential(role) {
+                    let record = Credential { disabled: *disabled, ..credential.clone() };
+                    self.put(Row::Credential(role.clone(), record));
+                }
+            }
             Event::ApiKeyRotated { role, key } => self.api_key_set(role, key, None),
             Event::SecretIdsAdded(new) => {
                 self.effects.extend(secret_id::addition_effects(new, self.at));
@@ -619,6 +625,7 @@ impl EffectWriter<'_> {
             rotated_at: self.at,
             password_hash: before.and_then(|before| before.password_hash.clone()),
             restricted_to: restricted_to.map_or_else(existing, <[_]>::to_vec),
+            disabled: before.is_some_and(|before| before.disabled),
         };
         self.put(Row::Credential(role.clone(), record));
         let secret_ids = self.state.secret_ids().of_host(role);

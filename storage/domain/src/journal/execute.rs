@@ -23,7 +23,7 @@ use crate::rbac::Subject;
 use crate::records::Fingerprint;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
-use crate::{lease, login_revocation};
+use crate::{incarnation, lease, login_revocation};
 
 /// As [`evolve::execute`], and also returns the writes to the archive.
 ///
@@ -45,6 +45,7 @@ pub fn execute<A: Archive>(
             command,
             Command::ToggleAuthenticator { .. }
                 | Command::Cluster(_)
+                | Command::User(_)
                 | Command::RemoveMemberNode { .. }
         );
     let before = (changes_access && is_active(state)).then(|| state.clone());
@@ -84,12 +85,9 @@ pub fn execute<A: Archive>(
         }
     }
     if let Some(before) = before.filter(|_| state.feature_level() >= feature_level::LOGIN_EPOCHS) {
-        let ended = login_revocation::consequences(
-            &before,
-            state,
-            (index, envelope.at),
-            &execution.effects,
-        );
+        let (at, effects) = (envelope.at, &execution.effects);
+        let mut ended = login_revocation::consequences(&before, state, (index, at), effects);
+        ended.extend(incarnation::renewals(&before, state, at, effects));
         for effect in &ended {
             state.apply(effect);
         }

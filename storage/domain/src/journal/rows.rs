@@ -26,6 +26,7 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
                 rotated_at: Timestamp(0),
                 password_hash: None,
                 restricted_to: state.credential(id)?.restricted_to.clone(),
+                disabled: false,
             };
             Row::Credential(id.clone(), restriction)
         }

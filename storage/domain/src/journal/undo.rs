@@ -394,6 +394,7 @@ impl<'a> Planner<'a> {
                 }
                 Row::Credential(role, credential) => {
                     credential.password_hash.take_if(|_| is_exposed);
+                    credential.disabled |= base.credential(role).is_some_and(|now| now.disabled);
                     let is_replaced =
                         self.delta.attached.contains(&Attachment::Credential(role.clone()));
                     base.credential(role)

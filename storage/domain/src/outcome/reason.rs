@@ -154,6 +154,11 @@ reasons! {
     value_unchanged(resource) => "{resource} already has that value", was
         "{resource} has that value already";
     not_a_user(role) => "{role} is not a user";
+    own_user() => "you cannot invite, disable or enable yourself; ask another administrator";
+    admin_user() => "admin cannot be invited or disabled; rotate its API key instead";
+    user_disabled(user) => "{user} is disabled; enable the user first";
+    user_has_password(user) =>
+        "{user} already has a password; to reset it, rotate the user's API key and give them the new one";
     not_a_webservice(webservice) => "{webservice} is not a webservice";
     invalid_kind(kind) => "Invalid resource kind: {kind}";
     tokens_expired() => "the token expiration must be in the future", was

@@ -30,6 +30,7 @@ use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest, S
 use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
+use conclave_domain::user_types::{UserAction, UserCommand};
 
 pub(crate) mod acme;
 pub(crate) mod certificates;
@@ -67,7 +68,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation,
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -80,7 +81,7 @@ variants!(EVENTS, event_name, Event:
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
     Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
-    SecretIdsAdded, SecretIdRevoked,
+    SecretIdsAdded, SecretIdRevoked, UserDisabled,
 );
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
@@ -441,6 +442,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         )])
         .chain([Command::Keys(KeyCommand::ReplaceRecoverySet(keys::recovery_set()))])
         .chain([Command::Keys(KeyCommand::RemoveRecoverySet)])
+        .chain(user_commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -573,7 +575,16 @@ pub(crate) fn events() -> Vec<Event> {
         .extend([Event::SecretIdsAdded(new_secret_ids()), Event::SecretIdRevoked(secret_id_key())]);
     events.push(Event::Keys(KeyEvent::RecoverySetReplaced(keys::recovery_set())));
     events.push(Event::Keys(KeyEvent::RecoverySetRemoved));
+    events.push(Event::UserDisabled { role: id("user:bob"), disabled: true });
     events
+}
+
+fn user_commands() -> [Command; 3] {
+    let key = || NewApiKey { sealed: Sealed(vec![1, 2]), digest: Digest([3; 32]) }.into();
+    let password_hash = "$argon2id$x".to_owned();
+    let accept = UserAction::AcceptInvitation { invited_with: [4; 32], key: key(), password_hash };
+    [UserAction::SetDisabled(true), UserAction::Invite(key()), accept]
+        .map(|action| Command::User(UserCommand { user: id("user:bob"), action }))
 }
 
 fn new_secret_ids() -> NewSecretIds {
@@ -686,6 +697,7 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::UserDisabled { .. }
         | Event::LevelRaised { .. } => {}
     }
     event

@@ -556,7 +556,7 @@ impl<'a> Planner<'a> {
             LoadMode::Append
                 if !current.is_empty()
                     && !record.restricted_to.is_empty()
-                    && credential.is_disabled() != allows_no_address(&record.restricted_to) =>
+                    && allows_no_address(current) != allows_no_address(&record.restricted_to) =>
             {
                 return self.ignore_restriction(&record.id);
             }
