@@ -5,7 +5,8 @@ use conclave_domain::time::Timestamp;
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
-use super::session::{Session, signed, verified};
+use super::session::Session;
+use crate::credentials::signed::{signed, verified};
 use crate::error::ApiError;
 use crate::ports::Cipher;
 
@@ -35,8 +36,7 @@ pub fn verify(
     now: Timestamp,
 ) -> Result<bool, ApiError> {
     let Some(proof) = headers.get(HEADER) else { return Ok(false) };
-    let claims = proof.to_str().ok().and_then(|proof| verified(cipher, PURPOSE, proof));
-    let claims = claims.and_then(|claims| serde_json::from_value::<Claims>(claims).ok());
+    let claims = proof.to_str().ok().and_then(|proof| verified::<Claims>(cipher, PURPOSE, proof));
     let is_valid = claims
         .is_some_and(|claims| claims.session == session.id && now.seconds() < claims.expires_at);
     if is_valid { Ok(true) } else { Err(ApiError::ReauthenticationRequired) }

@@ -8,7 +8,6 @@ use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use conclave_outbound::rehearsal;
 use http::HeaderMap;
 use http::header::{COOKIE, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
@@ -18,9 +17,10 @@ use super::ways::webservice;
 use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::login_source::LoginSource;
 use crate::credentials::random::fill_random;
+pub use crate::credentials::signed::signed;
+use crate::credentials::signed::{credentials_digest, scoped, verified};
 use crate::error::ApiError;
 use crate::ports::Cipher;
-use crate::wire::base64;
 
 /// A header that only the console's own pages send, since other sites may not.
 pub(crate) const PAGE_HEADER: HeaderName = HeaderName::from_static("x-conclave-console");
@@ -35,7 +35,6 @@ const LIFE_SECONDS: i64 = 8 * 3600;
 pub(super) const CHECK_SECONDS: i64 = 8 * 60;
 /// Seconds of use after which the cookie is written anew.
 const RENEWAL_SECONDS: i64 = 60;
-const PURPOSE: &str = "console session";
 
 /// What the cookie says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,30 +64,10 @@ pub fn is_from_page(headers: &HeaderMap) -> bool {
     headers.contains_key(PAGE_HEADER) && headers.get(SITE_HEADER).is_none_or(is_same)
 }
 
-/// A rehearsal has the keys of its original, which must not accept its cookies.
-fn scoped(what: &str) -> String {
-    if rehearsal::is_active() { format!("rehearsal {what}") } else { what.to_owned() }
-}
-
 /// The names of cookies differ between clusters, which may share a host.
 fn cookie_name(cipher: &Cipher, what: &str) -> String {
     let tag = cipher.hmac_tag("console cookie", &[scoped(what).as_bytes()]);
     format!("__Host-conclave-{}", hex(&tag[..4]))
-}
-
-/// A value that only the cluster can have written.
-pub fn signed(cipher: &Cipher, what: &str, value: &impl Serialize) -> String {
-    let text = serde_json::to_vec(value).unwrap_or_default();
-    let tag = cipher.hmac_tag(PURPOSE, &[scoped(what).as_bytes(), &text]);
-    format!("{}.{}", base64::encode_url(&text), base64::encode_url(&*tag))
-}
-
-pub(super) fn verified(cipher: &Cipher, what: &str, value: &str) -> Option<Value> {
-    let (text, tag) = value.split_once('.')?;
-    let (text, tag) = (base64::decode_url(text)?, base64::decode_url(tag)?);
-    let expected = cipher.hmac_tag(PURPOSE, &[scoped(what).as_bytes(), &text]);
-    aws_lc_rs::constant_time::verify_slices_are_equal(&tag, &*expected).ok()?;
-    serde_json::from_slice(&text).ok()
 }
 
 /// The header that sets a cookie for so many seconds; 0 removes it.
@@ -106,12 +85,6 @@ pub fn read_cookie(cipher: &Cipher, what: &str, headers: &HeaderMap) -> Option<V
     let mut pairs = texts.flat_map(|text| text.split(';')).filter_map(|one| one.split_once('='));
     let (_, value) = pairs.find(|(known, _)| known.trim() == name)?;
     verified(cipher, what, value.trim())
-}
-
-fn credentials_digest(cipher: &Cipher, credential: &Credential) -> String {
-    let password = credential.password_hash.as_deref().unwrap_or_default();
-    let tag = cipher.hmac_tag(PURPOSE, &[&credential.api_key_digest.0, password.as_bytes()]);
-    hex(&tag[..16])
 }
 
 impl Session {

@@ -9,6 +9,7 @@ pub mod passwords;
 pub mod random;
 pub mod resealing;
 pub mod seal_labels;
+pub(crate) mod signed;
 pub mod signing_keys;
 pub mod token_service;
 pub(crate) mod work_queue;
