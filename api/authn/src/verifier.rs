@@ -16,6 +16,7 @@ use conclave_api_core::console::session::Session;
 use conclave_api_core::console::ways::{PASSWORD, ways_in, webservice};
 use conclave_api_core::credentials::access_token::{TokenError, VerifiedToken};
 use conclave_api_core::credentials::api_keys::{api_key_digest, matches_digest};
+use conclave_api_core::credentials::invitation::Invitation;
 use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
@@ -87,6 +88,7 @@ impl Verifier {
             }
             Credential::SecretId { key, path } => identify_secret_id(state, key, path, call.now)?,
             Credential::Session(session) => self.identify_session(call, state, session)?,
+            Credential::Invitation(invitation) => identify_invitation(call, state, invitation)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
             Credential::Proven { role, .. } => (caller_of(state, role)?, Basis::None),
         };
@@ -203,9 +205,10 @@ impl Verifier {
             }
             Credential::Proven { may_be_api_key, .. } => *may_be_api_key,
             Credential::AcmeAccount { .. } | Credential::SecretId { .. } => false,
-            Credential::Token { .. } | Credential::ApiKey { .. } | Credential::Password { .. } => {
-                true
-            }
+            Credential::Token { .. }
+            | Credential::ApiKey { .. }
+            | Credential::Password { .. }
+            | Credential::Invitation(_) => true,
         };
         if needs_recheck {
             self.ldap.recheck.check(call, &caller.role, &self.enabled.load_full()).await?;
@@ -410,6 +413,23 @@ async fn identify_password(
         }
         None => Err(denied),
     }
+}
+
+fn identify_invitation(
+    call: &RequestContext,
+    state: &State,
+    invitation: &Invitation,
+) -> Result<Identity, Denied> {
+    let (role, cipher) = (&invitation.role, call.services.cipher()?);
+    if call.now >= invitation.expires_at {
+        return Err(Denied::new("the invitation has expired").for_role(role));
+    }
+    let stored = state.credential(role).filter(|stored| invitation.is_based_on(&cipher, stored));
+    let stored = stored
+        .ok_or_else(|| Denied::new("the invitation has been used or replaced").for_role(role))?;
+    let mut caller = caller_of(state, role)?;
+    Arc::make_mut(&mut caller).incarnation = invitation.incarnation;
+    Ok((caller, Basis::of(Kind::Invitation, stored)))
 }
 
 fn identify_acme_account(state: &State, id: &AcmeId, request: &Jws) -> Result<Identity, Denied> {

@@ -18,6 +18,7 @@ mod operation;
 mod secret_ids;
 mod undo;
 mod untyped;
+mod users;
 
 use schemars::Schema;
 use schemars::transform::RecursiveTransform;
@@ -45,6 +46,7 @@ fn operations() -> Vec<Operation> {
         leases::operations(),
         secret_ids::operations(),
         undo::operations(),
+        users::operations(),
         console::operations(),
         cluster::operations(),
     ]

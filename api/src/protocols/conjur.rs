@@ -107,6 +107,8 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/audit", Token Read, "audit" "list", "audit.list" => routes::audit::list::show),
     route!(GET "/audit/records", Token Read, "audit" "list", "audit.records"
         => routes::audit::records::show),
+    route!(GET "/offboarding/:account/*id", Token Read, "audit" "list", "audit.offboarding"
+        => routes::audit::offboarding::show),
     route!(GET "/history", Token Read, "audit" "list", "audit.history"
         => routes::audit::history::show),
     route!(GET "/audit/resources/*id", Token Read, "audit" "list", "audit.resources"
@@ -208,6 +210,12 @@ pub(super) static ROUTES: &[Route] = &[
         "secret_ids.add" => @logins routes::secret_ids::add),
     route!(DELETE "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "secret-id" "revoke",
         "secret_ids.revoke" => routes::secret_ids::revoke),
+    route!(PATCH "/users/:account/*id", Token Write, "user" "change", "users.change"
+        => routes::users::change::update),
+    route!(POST "/invitations/:account/*id", Token Write, "user" "invite", "users.invite"
+        => @logins routes::users::invite::create),
+    route!(POST "/invitations", Login Write, "user" "accept-invitation", "invitations.accept"
+        => @logins routes::users::accept::create),
     route!(GET "/ldap-sync/policy", Token Read, "ldap-sync" "show", "ldap_sync.policy"
         => routes::ldap_sync::policy),
     route!(GET "/ldap-sync/:account/:name", Token Read, "ldap-sync" "show", "ldap_sync.show"

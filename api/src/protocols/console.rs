@@ -45,6 +45,7 @@ const MOUNTED: &[&str] = &[
     "roles.",
     "secrets.",
     "undo.",
+    "users.",
     "v2.branches.list",
     "whoami.",
 ];
@@ -124,6 +125,8 @@ pub(super) static ROUTES: &[Route] = &[
         => @logins routes::console::log_in::create, Console),
     route!(DELETE "/ui/session", Login ExternalEffect Local, "authn" "logout", "console.log_out"
         => routes::console::log_out::delete, Console),
+    route!(POST "/ui/invitation", Login Write, "user" "accept-invitation", "console.accept_invitation"
+        => @logins routes::users::accept::create, Console),
     route!(GET "/ui", Open Read, "status" "show", "console.page" => routes::console::files::page, Console),
     route!(GET "/ui/:name/*id", Open Read, "status" "show", "console.file"
         => routes::console::files::show, Console),

@@ -32,5 +32,6 @@ pub(crate) mod seeds;
 pub(crate) mod spiffe;
 pub(crate) mod status;
 pub(crate) mod undo;
+pub(crate) mod users;
 pub(crate) mod v2;
 pub(crate) mod vault;

@@ -24,5 +24,6 @@ pub mod resources;
 pub mod secret_ids;
 pub mod status;
 pub mod undo;
+pub mod users;
 pub mod v2;
 pub mod vault;

@@ -12,6 +12,8 @@ pub enum Kind {
     VaultToken,
     /// A session of the web console.
     ConsoleSession,
+    /// An invitation to set a user's first password.
+    Invitation,
     /// A token that enrolls hosts. Its role is the host factory, not its creator.
     HostFactoryToken,
     /// A secret ID with which a host logs in through Vault's AppRole method.
@@ -39,7 +41,7 @@ pub enum Kind {
 /// What a derived credential can depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Source {
-    /// Its role, until that is deleted.
+    /// Its role, until that is deleted. Disabling a user ends the same credentials.
     Role,
     /// The role's API key, until that is replaced.
     ApiKey,
@@ -70,10 +72,11 @@ pub enum Recovery {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::AccessToken,
         Self::VaultToken,
         Self::ConsoleSession,
+        Self::Invitation,
         Self::HostFactoryToken,
         Self::SecretId,
         Self::OwnAcmeBinding,
@@ -93,7 +96,9 @@ impl Kind {
         match self {
             Self::AccessToken => matches!(source, Role | TokenKey),
             Self::VaultToken => matches!(source, Role | ApiKey | TokenKey),
-            Self::ConsoleSession => matches!(source, Role | ApiKey | Password | RootKey),
+            Self::ConsoleSession | Self::Invitation => {
+                matches!(source, Role | ApiKey | Password | RootKey)
+            }
             Self::SecretId | Self::OwnAcmeBinding | Self::OwnAcmeAccount => {
                 matches!(source, Role | ApiKey)
             }
@@ -111,6 +116,7 @@ impl Kind {
             Self::AccessToken
             | Self::VaultToken
             | Self::ConsoleSession
+            | Self::Invitation
             | Self::Seed
             | Self::Lease => Recovery::Ended,
             Self::HostFactoryToken
@@ -134,6 +140,7 @@ impl Kind {
             Self::AccessToken
             | Self::VaultToken
             | Self::ConsoleSession
+            | Self::Invitation
             | Self::HostFactoryToken
             | Self::Seed
             | Self::Lease
@@ -149,6 +156,7 @@ impl Kind {
             Self::AccessToken => "access tokens",
             Self::VaultToken => "Vault tokens",
             Self::ConsoleSession => "console sessions",
+            Self::Invitation => "invitations",
             Self::HostFactoryToken => "host factory tokens",
             Self::SecretId => "secret IDs",
             Self::OwnAcmeBinding => "self-created ACME bindings",

@@ -10,6 +10,7 @@ use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::{Attachment, JournalCommand};
 use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::user_types::UserAction;
 
 /// Whether a command changes how roles log in. Disabling an authenticator does not count: it is the way out
 /// when a broken provider prevents reauthentication.
@@ -17,6 +18,7 @@ use conclave_domain::lease_types::LeaseCommand;
 pub(crate) fn changes_login(command: &Command) -> bool {
     match command {
         Command::ToggleAuthenticator { enabled, .. } => *enabled,
+        Command::User(command) => command.action != UserAction::SetDisabled(true),
         Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. } => {
             configures_login(resource)
         }

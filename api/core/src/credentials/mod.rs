@@ -4,6 +4,7 @@ pub mod access_token;
 pub mod address_rules;
 pub mod api_keys;
 pub mod error;
+pub mod invitation;
 pub mod login_source;
 pub mod passwords;
 pub mod random;

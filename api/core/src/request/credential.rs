@@ -16,6 +16,7 @@ use crate::acme::problem::unauthorized;
 use crate::console::session::Session;
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
+use crate::credentials::invitation::Invitation;
 use crate::error::ApiError;
 use crate::wire::base64;
 
@@ -60,6 +61,8 @@ pub enum Credential {
     },
     /// A session of the web console, from a cookie that the cluster has signed.
     Session(Session),
+    /// An invitation that the cluster has signed. It only sets a user's first password.
+    Invitation(Invitation),
     /// A request that claims to be signed by an ACME account.
     AcmeAccount {
         /// The account.

@@ -68,6 +68,9 @@ pub struct ResourceDocument {
     layers: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restricted_to: Option<Vec<String>>,
+    /// Present and true if an administrator has disabled the user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disabled: Option<bool>,
     /// The caller's privileges on the resource. Returned only with `details=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     privileges: Option<Vec<&'static str>>,
@@ -252,6 +255,7 @@ pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<Resourc
         layers: (id.kind() == ResourceKind::HostFactory)
             .then(|| ids(&host_factory::layers(state, id))),
         restricted_to: id.kind().has_credentials().then(|| restricted_to(state, id)),
+        disabled: state.credential(id).is_some_and(|one| one.disabled).then_some(true),
         privileges: None,
         policy_privileges: None,
     })

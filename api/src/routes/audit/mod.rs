@@ -2,6 +2,7 @@
 
 pub(crate) mod history;
 pub(crate) mod list;
+pub(crate) mod offboarding;
 mod predecessor;
 pub(crate) mod records;
 mod request;

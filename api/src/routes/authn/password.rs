@@ -62,15 +62,14 @@ pub(crate) async fn update(
     if proven.role.kind() != ResourceKind::User {
         return Err(ApiError::FORBIDDEN);
     }
-    let weak = || ApiError::InvalidField { field: "password", message: WEAK_PASSWORD.to_owned() };
     let password = match call.take_body(PASSWORD_BYTES_MAX).await {
         Ok(password) => password,
-        Err(ApiError::BodyTooLarge { .. }) => return Err(weak()),
+        Err(ApiError::BodyTooLarge { .. }) => return Err(weak_password()),
         Err(refusal) => return Err(refusal),
     };
-    let text = std::str::from_utf8(&password).map_err(|_not_text| weak())?;
+    let text = std::str::from_utf8(&password).map_err(|_not_text| weak_password())?;
     if !is_strong_password(text) {
-        return Err(weak());
+        return Err(weak_password());
     }
     let id = call.command_id(&sha256(&password))?;
     let password_hash = call.services.passwords.hash(password).await?;
@@ -81,6 +80,10 @@ pub(crate) async fn update(
     };
     call.propose(id, Actor::Role(proven.role), command).await??;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+pub(crate) fn weak_password() -> ApiError {
+    ApiError::InvalidField { field: "password", message: WEAK_PASSWORD.to_owned() }
 }
 
 /// The credentials that the user of a console session has just entered again.

@@ -43,6 +43,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             authorize::require_privilege(view.state, caller.as_subject(), "execute", &factory)
         })
         .await?;
+    call.add_audit_detail(&factory, "expiration", &time::whole_seconds(request.expires_at));
     let cipher = call.services.cipher()?;
     let mut fresh = Vec::with_capacity(request.count);
     let mut tokens = Vec::with_capacity(request.count);

@@ -1,0 +1,37 @@
+//! Describes the routes for users who join and leave.
+
+use conclave_api_types::users::{
+    InvitationAcceptance, InvitedUser, IssuedInvitation, OffboardingPage, UserChange, UserStatus,
+};
+
+use super::operation::BodyType::Empty;
+use super::operation::ParameterType::Number;
+use super::operation::{Operation, json, operation};
+
+pub(super) fn operations() -> Vec<Operation> {
+    let accept = |name, about| {
+        operation(name, about)
+            .accepts(json::<InvitationAcceptance>(), "The invitation and the password")
+            .responds(200, json::<InvitedUser>(), "The password is set")
+            .responds(401, Empty, "The invitation is invalid, has expired, or has been used")
+            .errors([422])
+    };
+    vec![
+        operation("users.change", "Disable or enable a user")
+            .accepts(json::<UserChange>(), "The new state")
+            .responds(200, json::<UserStatus>(), "The state of the user")
+            .errors([403, 404, 422]),
+        operation("users.invite", "Invite a user to set a first password, and replace the API key")
+            .responds(200, json::<IssuedInvitation>(), "The invitation")
+            .errors([403, 404, 422]),
+        accept("invitations.accept", "Set a first password with an invitation"),
+        accept("console.accept_invitation", "Set a first password in the web console"),
+        operation(
+            "audit.offboarding",
+            "List the secrets that a user has seen and that have not changed since",
+        )
+        .query("before", Number, "The value of `next` from the previous page")
+        .responds(200, json::<OffboardingPage>(), "One page, from the newest records to the oldest")
+        .errors([403, 404, 422]),
+    ]
+}

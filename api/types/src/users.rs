@@ -1,0 +1,95 @@
+//! Users who join and leave.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::field::SecretText;
+
+/// The state that a user is to have.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+pub struct UserChange {
+    /// If true, the user cannot log in, and all of their tokens and sessions end.
+    pub disabled: bool,
+}
+
+/// The state of a user after a change.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct UserStatus {
+    /// The ID of the user.
+    pub role: String,
+    /// Whether an administrator has disabled the user.
+    pub disabled: bool,
+    /// Whether `restricted_to` allows no address, which also disables the user.
+    pub disabled_by_policy: bool,
+}
+
+/// A new invitation.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedInvitation {
+    /// The ID of the user.
+    pub role: String,
+    /// The invitation. The console accepts it at `/ui/#/invitation/INVITATION`.
+    pub invitation: SecretText,
+    /// The time at which it expires.
+    pub expires_at: String,
+}
+
+/// An invitation, and the password that its user has chosen.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct InvitationAcceptance {
+    /// The invitation.
+    pub invitation: SecretText,
+    /// The first password.
+    pub password: SecretText,
+}
+
+/// The user who has accepted an invitation.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct InvitedUser {
+    /// The account.
+    pub account: String,
+    /// The name with which the user logs in.
+    pub login: String,
+}
+
+/// What a user may still know, according to one section of the audit trail.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OffboardingPage {
+    /// The secrets that have not changed since. Another page can repeat one.
+    pub items: Vec<KnownSecret>,
+    /// The value of `before` for the next page, or null if this is the last one.
+    pub next: Option<u64>,
+    /// Whether records in this section were lost.
+    pub has_gaps: bool,
+    /// On the last page, the time of the oldest retained record, if the user existed before it.
+    pub audited_since: Option<String>,
+}
+
+/// A secret that a user has seen.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct KnownSecret {
+    /// What it is.
+    pub kind: KnownSecretKind,
+    /// The ID of its variable, host, user or host factory.
+    pub id: String,
+    /// When the user last saw it.
+    pub seen_at: String,
+}
+
+/// The kind of a secret that a user has seen. Credentials come first, because they give access to variables.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum KnownSecretKind {
+    /// Tokens of a host factory.
+    HostFactoryToken,
+    /// Secret IDs of a host.
+    SecretId,
+    /// The API key or the invitation of another user.
+    UserApiKey,
+    /// The API key of a host.
+    HostApiKey,
+    /// The value of a variable.
+    Variable,
+}
