@@ -146,6 +146,15 @@ impl ClientRequest {
         self
     }
 
+    /// Sets a JSON body, which may contain secrets.
+    pub(crate) fn json(self, value: &impl serde::Serialize) -> Result<Self, Failure> {
+        // Large enough that growing leaves no copy behind.
+        let mut body = Zeroizing::new(Vec::with_capacity(16 << 10));
+        serde_json::to_writer(&mut *body, value)
+            .context(Exit::Failed, "cannot encode the request")?;
+        Ok(self.body("application/json", body))
+    }
+
     /// Sends these fields as a URL-encoded form.
     #[must_use]
     pub fn form(mut self, fields: &[(&str, &str)]) -> Self {
@@ -402,6 +411,12 @@ impl HttpsClient {
         let key = Zeroizing::new(api_key.as_bytes().to_vec());
         self.request_token(ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always))
             .await
+    }
+
+    /// The address of the web console, with a trailing slash.
+    pub(crate) fn console_url(&self) -> String {
+        let url = self.url().trim_end_matches('/');
+        format!("{}/ui/", url.strip_suffix("/api").unwrap_or(url))
     }
 
     /// Sends a login request and returns the access token of its response.

@@ -141,11 +141,7 @@ async fn add(session: &Session, args: &AppAddArgs, output: OutputFormat) -> Resu
         format!("  CONJUR_AUTHN_LOGIN={}", shell_word(&host.to_login())),
     ];
     output::print_note(Text::lines(settings.into_iter().chain(ca_setting)));
-    output::print_note(format_args!(
-        "Note: `conclave policy replace -b {}` deletes this host and its permits unless the file \
-         declares them. To get the statements for that file, repeat this command with --print.",
-        shell_word(load.branch())
-    ));
+    output::print_note(load.replacement_note("this host and its permits"));
     output::print_note(
         "Set CONJUR_AUTHN_API_KEY to the new API key, which is displayed only once.",
     );

@@ -18,27 +18,6 @@ use crate::environment::ClientEnvironment;
 use crate::output::{self, OutputFormat};
 use crate::secret_ids::{self, SecretIdCommand};
 
-/// Manage the credentials of users.
-#[derive(Debug, Subcommand)]
-pub enum UserCommand {
-    /// Rotate an API key. The old key stops working immediately.
-    #[command(after_help = "\
-Examples:
-  conclave user rotate-api-key                  # Rotate your own key and stay logged in
-  conclave user rotate-api-key alice            # Requires the update privilege on the user
-  conclave user rotate-api-key alice --key-file alice.key")]
-    RotateApiKey(RotateArgs),
-    /// Change your own password.
-    #[command(after_help = "\
-A password must have 12 to 128 characters, with at least two uppercase letters, two lowercase letters, one digit
-and one special character.
-
-Examples:
-  conclave user change-password                             # Prompt for the new password
-  conclave user change-password --password-file new         # Read the new password from a file")]
-    ChangePassword(ChangePasswordArgs),
-}
-
 /// Manage the credentials of hosts.
 #[derive(Debug, Subcommand)]
 pub enum HostCommand {
@@ -74,17 +53,6 @@ pub struct ChangePasswordArgs {
     password_file: Option<PathBuf>,
 }
 
-/// `conclave user …`.
-///
-/// # Errors
-/// When the server refuses.
-pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Failure> {
-    match command {
-        UserCommand::RotateApiKey(args) => rotate("user", args, output).await,
-        UserCommand::ChangePassword(args) => change_password(&args, output).await,
-    }
-}
-
 /// `conclave host …`.
 ///
 /// # Errors
@@ -96,7 +64,11 @@ pub async fn host(command: HostCommand, output: OutputFormat) -> Result<(), Fail
     }
 }
 
-async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(super) async fn rotate(
+    kind: &str,
+    args: RotateArgs,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let environment = ClientEnvironment::read();
     let settings = Settings::load(&environment)?;
     let from_environment = environment.login.is_some();
@@ -217,7 +189,10 @@ fn update_saved_key(
     )
 }
 
-async fn change_password(args: &ChangePasswordArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(super) async fn change_password(
+    args: &ChangePasswordArgs,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let environment = ClientEnvironment::read();
     let settings = Settings::load(&environment)?;
     let entry = session::credentials(environment, &settings)?;

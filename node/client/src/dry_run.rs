@@ -25,6 +25,12 @@ pub(super) fn summary(branch: &str, preview: &Value) -> Text {
     text.then(access)
 }
 
+/// The records that a deletion would remove, as a preview before its confirmation.
+pub(super) fn deletions(preview: &Value) -> Text {
+    Text::line("This command makes the following changes:")
+        .then(table(&["ACTION", "RESOURCE", "DETAILS"], record_rows(preview)))
+}
+
 /// Appends the roles that would gain or lose privileges.
 pub(super) fn with_access_changes(mut text: Text, access: &Value) -> Text {
     let changes = access_rows(items(&access["changes"]));

@@ -103,6 +103,17 @@ pub fn read_secret_line(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<S
     }
 }
 
+/// Requires `--yes`, or the same answer from the terminal.
+///
+/// # Errors
+/// When neither is given.
+pub fn confirm_yes(yes: bool) -> Result<(), Failure> {
+    if yes || std::io::stdin().is_terminal() && read_line("To continue, type yes: ")? == "yes" {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
+}
+
 /// Reads a text that contains secrets from a file (`-` for standard input), or else one line from a prompt without
 /// echo.
 ///

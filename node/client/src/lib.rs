@@ -27,6 +27,7 @@ pub mod events;
 mod folders;
 pub mod follow;
 mod grants;
+mod groups;
 mod host_factories;
 mod id_hints;
 mod ids;
@@ -65,6 +66,7 @@ mod status;
 pub mod time_arg;
 mod tls;
 mod undo;
+mod users;
 mod variable_create;
 mod variable_delete;
 mod variable_destroy;
@@ -77,9 +79,10 @@ pub use access::{AccessArgs, access};
 pub use apps::{AppCommand, app};
 pub use authenticators::{AuthenticatorArgs, AuthenticatorCommand, authenticator};
 pub use connect::{CA_EXAMPLES, CaArgs, CaCommand, ConnectCommand, ca, connect, print_key_token};
-pub use credentials::{ChangePasswordArgs, HostCommand, RotateArgs, UserCommand, host, user};
+pub use credentials::{ChangePasswordArgs, HostCommand, RotateArgs, host};
 pub use diff::{DiffArgs, diff};
 pub use grants::{PrivilegeArgs, grant, revoke};
+pub use groups::{GroupCommand, group};
 pub use host_factories::{
     HostCreateArgs, HostfactoryCommand, HostsCommand, TokenArg, TokenCreateArgs, TokenRevokeArgs,
     TokensCommand, hostfactory,
@@ -103,5 +106,6 @@ pub use run::{RunArgs, run};
 pub use secret_ids::{SecretIdAddArgs, SecretIdCommand};
 pub use status::status;
 pub use undo::{UndoArgs, undo};
+pub use users::{UserCommand, user};
 pub use variables::{VariableCommand, VariableGetArgs, variable};
 pub use watch::{WatchArgs, watch};

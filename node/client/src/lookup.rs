@@ -15,6 +15,8 @@ use crate::session::Session;
 /// The metadata of a resource.
 #[derive(Deserialize)]
 pub(super) struct Resource {
+    /// The policy that declared it.
+    pub(super) policy: Option<Id>,
     pub(super) permissions: Vec<Permission>,
     #[serde(default)]
     secrets: Vec<SecretVersion>,

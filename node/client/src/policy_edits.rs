@@ -150,6 +150,15 @@ impl Load {
         self.policy.identifier()
     }
 
+    /// Warns that a file for the same branch would remove `what` again.
+    pub(super) fn replacement_note(&self, what: &str) -> String {
+        format!(
+            "Note: `conclave policy replace -b {}` deletes {what} unless the file declares them. To get the \
+             statements for that file, repeat this command with --print.",
+            shell_word(self.branch())
+        )
+    }
+
     /// Loads the text, prints the warnings, and returns the response, which contains any new API keys.
     pub(super) async fn apply(&self, session: &Session) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let body = self.send(session, false).await?;

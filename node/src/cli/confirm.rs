@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use conclave_client::input;
+pub(super) use conclave_client::input::confirm_yes;
 use conclave_common::exit::{Exit, Failure};
 
 /// Requires the cluster's ID, from `--confirm` or from the terminal. Messages refer to the cluster as `cluster`.
@@ -26,14 +27,4 @@ pub(super) fn confirm_cluster_id(
         return Err(Failure::new(Exit::Usage, format!("nothing was changed: {text}")));
     }
     Ok(())
-}
-
-/// Requires `--yes`, or the same answer from the terminal.
-pub(super) fn confirm_yes(yes: bool) -> Result<(), Failure> {
-    if yes
-        || std::io::stdin().is_terminal() && input::read_line("To continue, type yes: ")? == "yes"
-    {
-        return Ok(());
-    }
-    Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
 }

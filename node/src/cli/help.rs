@@ -13,13 +13,13 @@ const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Access control commands",
         &[
-            "app", "grant", "revoke", "policy", "undo", "role", "resource", "access", "diff",
-            "check", "lease",
+            "user", "group", "app", "grant", "revoke", "policy", "undo", "role", "resource",
+            "access", "diff", "check", "lease",
         ],
     ),
     (
         "Authentication commands",
-        &["user", "host", "hostfactory", "authenticator", "ldap-sync", "authenticate", "pubkeys"],
+        &["host", "hostfactory", "authenticator", "ldap-sync", "authenticate", "pubkeys"],
     ),
     ("Certificate commands", &["cert", "mesh"]),
     (

@@ -317,9 +317,12 @@ Examples:
   conclave role exists user:alice"
     )]
     Role(client::RoleCommand),
-    /// Rotate user API keys and change passwords.
+    /// Add, disable and offboard users, and change their credentials.
     #[command(subcommand)]
     User(client::UserCommand),
+    /// Create groups of users and hosts.
+    #[command(subcommand)]
+    Group(client::GroupCommand),
     /// Rotate host API keys and manage AppRole secret IDs.
     #[command(subcommand)]
     Host(client::HostCommand),
@@ -476,6 +479,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::App(command) => client::app(command, output).await?,
         Command::Role(command) => client::role(command, output).await?,
         Command::User(command) => client::user(command, output).await?,
+        Command::Group(command) => client::group(command, output).await?,
         Command::Host(command) => client::host(command, output).await?,
         Command::Hostfactory(command) => client::hostfactory(command, output).await?,
         Command::Pubkeys(command) => client::pubkeys(command, output).await?,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::records::NO_ADDRESS;
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use serde::Deserialize;
@@ -36,6 +37,8 @@ struct ResourceDocument {
     annotations: Vec<Annotation>,
     #[serde(default)]
     restricted_to: BTreeSet<String>,
+    #[serde(default)]
+    disabled: bool,
     #[serde(default)]
     layers: Vec<String>,
     #[serde(default)]
@@ -248,7 +251,12 @@ fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &s
         owner: LocalId::parse(&document.owner, account),
         policy: policy_or_root(policy.as_deref(), account),
         annotations: document.annotations.into_iter().map(|one| (one.name, one.value)).collect(),
-        restricted_to: document.restricted_to,
+        // Policy can disable a user only in this way.
+        restricted_to: if document.disabled {
+            [NO_ADDRESS.to_owned()].into()
+        } else {
+            document.restricted_to
+        },
         layers: document.layers.iter().map(|layer| LocalId::parse(layer, account)).collect(),
         public_keys: Vec::new(),
         version_numbers: document.secrets.iter().map(|one| one.version).collect(),

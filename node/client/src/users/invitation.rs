@@ -1,0 +1,80 @@
+//! `user invite` and `user accept-invitation`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_api_types::field::SecretText;
+use conclave_api_types::users::{InvitationAcceptance, InvitedUser, IssuedInvitation};
+use conclave_common::exit::{Exit, Failure};
+use conclave_domain::id::Id;
+use reqwest::{Method, StatusCode};
+use serde::Serialize;
+
+use super::route;
+use crate::api::{Caller, ClientRequest, parse_response};
+use crate::input;
+use crate::output::{self, OutputFormat, print_note, shell_word};
+use crate::retry::Retry;
+use crate::session::{self, Session};
+
+/// Arguments of `user accept-invitation`.
+#[derive(Debug, Args)]
+pub struct AcceptArgs {
+    /// Read the invitation from this file (`-` for standard input) instead of prompting for it.
+    #[arg(long, value_name = "FILE")]
+    invitation_file: Option<PathBuf>,
+    /// Read the new password from this file (`-` for standard input) instead of prompting for it.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+struct WithUrl {
+    #[serde(flatten)]
+    issued: IssuedInvitation,
+    url: SecretText,
+}
+
+pub(super) async fn invite(name: &str, output: OutputFormat) -> Result<(), Failure> {
+    let session = Session::open().await?;
+    create(&session, &route::user_id(&session, name)?, output).await
+}
+
+pub(super) async fn create(
+    session: &Session,
+    user: &Id,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    let issued: IssuedInvitation =
+        route::send(session, route::request(Method::POST, "invitations", user)).await?;
+    let url = [&session.api.console_url(), "#/invitation/", &issued.invitation.0].concat().into();
+    let result = WithUrl { issued, url };
+    if output == OutputFormat::Json {
+        return output.show(&result, String::new);
+    }
+    print_note(format_args!(
+        "Send this link to {} over a private channel. It sets the first password, works once, and expires at {}.",
+        user.identifier(),
+        result.issued.expires_at
+    ));
+    output::print_verbatim_line(result.url.0.as_bytes())
+}
+
+pub(super) async fn accept(args: &AcceptArgs, output: OutputFormat) -> Result<(), Failure> {
+    let api = session::anonymous()?;
+    let link = input::read_secret_line(args.invitation_file.as_deref(), "Invitation: ")?;
+    let invitation = link.trim().rsplit('/').next().unwrap_or_default().to_owned().into();
+    let password = input::read_new_secret_line(args.password_file.as_deref(), "New password: ")?;
+    let acceptance = InvitationAcceptance { invitation, password: SecretText(password) };
+    let request = ClientRequest::new(Method::POST, "/invitations").retry(Retry::UnlessSent);
+    let response = api.send(Caller::Anonymous, request.json(&acceptance)?).await?;
+    if response.status == StatusCode::UNAUTHORIZED {
+        let message = "the invitation is incomplete, has expired, or has been used; if you have not set a \
+                       password yet, ask an administrator for a new one";
+        return Err(Failure::new(Exit::Unauthenticated, message));
+    }
+    let user: InvitedUser = parse_response(&response.success()?)?;
+    output.show(&user, || {
+        format!("Password set. To log in, run `conclave login {}`.", shell_word(&user.login))
+    })
+}
