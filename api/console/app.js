@@ -40,6 +40,7 @@ const PAGES = [
   { name: 'new-certificate', title: 'Issue certificate', of: 'certificates', load: async () => (await import('./forms/new-certificate.js')).NewCertificate },
   { name: 'new-application', title: 'Add application', of: 'identities', load: async () => (await import('./pages/new-application.js')).NewApplication },
   { name: 'account', title: 'Account', load: async () => (await import('./pages/account.js')).Account },
+  { name: 'invitation', title: 'Invitation', load: async () => (await import('./pages/invitation.js')).Invitation },
   { name: 'enable-monitoring', title: 'Enable monitoring', of: 'overview', load: async () => (await import('./forms/enable-monitoring.js')).EnableMonitoring },
   { name: 'new-secret', title: 'Create secret', of: 'secrets', load: async () => (await import('./pages/new-secret.js')).NewSecret },
   { name: 'import-secrets', title: 'Import secrets', of: 'secrets', load: async () => (await import('./pages/import-secrets.js')).ImportSecrets },
@@ -87,7 +88,7 @@ function Current() {
     if (page) document.querySelector('main')?.querySelector('h1')?.focus({ preventScroll: true });
     isMenuOpen.value = false;
     scrollTo(0, 0);
-    void loadHealth();
+    if (stage.value !== 'out') void loadHealth();
   }, [now.page, now.rest, page]);
   if (!known) {
     return html`<h1 tabindex="-1">Page not found</h1>
@@ -211,7 +212,7 @@ function App() {
   }
   if (now === 'out') {
     return html`<header class="top"><span class="brand">Conclave</span>${h(Theme, {})}</header>
-      <main class="alone">${h(LogIn, { isCover: false })}</main>`;
+      <main class="alone">${address.value.page === 'invitation' ? h(Current, {}) : h(LogIn, { isCover: false })}</main>`;
   }
   return html`<a class="skip" href="#main" onClick=${skip}>Skip to content</a>
     ${h(Header, {})}

@@ -15,7 +15,7 @@ export function ApiKey({ apiKey }) {
 }
 
 /** Only its button closes it, so that a stray click does not lose the key. @param {{id: string, apiKey: string, close: () => void}} props */
-export function ApiKeyDialog({ id, apiKey, close }) {
+function ApiKeyDialog({ id, apiKey, close }) {
   const [kind, name] = split(id);
   return h(Dialog, { label: 'New API key', isLarge: true }, html`<h2>New API key for ${name}</h2>
     ${h(ApiKey, { apiKey })}

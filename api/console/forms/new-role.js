@@ -8,8 +8,8 @@ import { IdLink, Trouble, split } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
 import { account, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
-import { ApiKeyDialog } from './api-key.js';
 import { useReauthentication } from './reauthentication.js';
+import { InvitationDialog, invite } from './user.js';
 
 /** The policies to create roles in. `root` covers all others. @param {AbortSignal} signal */
 async function loadBranches(signal) {
@@ -40,9 +40,16 @@ export function useNewRole(kind, moreEdits = () => []) {
   const hasKey = kind === 'user' || kind === 'host';
   const reauthentication = useReauthentication();
 
-  /** Returns the API key, if the role has one. */
+  /** Returns the API key of a host, or the invitation of a user. */
   async function create() {
-    const [loaded] = await change.apply(hasKey ? await reauthentication.confirm() : undefined);
+    const proof = hasKey ? await reauthentication.confirm() : {};
+    const [loaded] = await change.apply(proof);
+    if (kind === 'user') {
+      discard();
+      return invite(identifier, proof).catch((error) => {
+        throw formError(`The user was created, but the invitation failed: ${error.message} Invite the user from their page.`);
+      });
+    }
     const apiKey = loaded.created_roles[id]?.api_key ?? '';
     if (hasKey && !apiKey) throw formError(`The policy was applied, but no API key was returned. Rotate the key on the page of the ${kind}.`);
     discard();
@@ -53,7 +60,7 @@ export function useNewRole(kind, moreEdits = () => []) {
   const fields = html`${error && h(Trouble, { error, again })}
     ${h(Field, { label: 'Name', required: true, value: draft.name, onChange: (name) => update({ name }) })}
     ${exists && html`<p class="callout warn" role="alert"><span>The ${h(IdLink, { id })} already exists.
-      ${hasKey ? ' Choose another name, or rotate the API key on its page.' : ' Choose another name.'}</span></p>`}
+      ${kind === 'host' ? ' Choose another name, or rotate the API key on its page.' : ' Choose another name.'}</span></p>`}
     ${branch && branch !== 'root' && h(Field, { label: 'Policy', options, value: branch, onChange: (name) => update({ branch: name }) })}
     ${h(Field, { label: 'Description (optional)', value: draft.description, onChange: (description) => update({ description }) })}`;
   return { id, fields, confirmation: hasKey && reauthentication.field, change, isReady: change.isReady && !exists, create };
@@ -63,12 +70,12 @@ export function useNewRole(kind, moreEdits = () => []) {
 export function NewRole({ kind, close }) {
   const action = useAction();
   const { id, fields, confirmation, change, isReady, create } = useNewRole(kind);
-  const [created, setCreated] = useState({ id: '', apiKey: '' });
+  const [created, setCreated] = useState({ id: '', url: '' });
   const openPage = (/** @type {string} */ role) => go(link('identity', split(role).join('/')));
-  if (created.apiKey) return h(ApiKeyDialog, { ...created, close: () => openPage(created.id) });
+  if (created.url) return h(InvitationDialog, { name: split(created.id)[1], url: created.url, close: () => openPage(created.id) });
   async function submit() {
-    const apiKey = await create();
-    if (apiKey) setCreated({ id, apiKey });
+    const url = await create();
+    if (url) setCreated({ id, url });
     else openPage(id);
   }
   const dialog = { title: `Create ${kind}`, text: 'Create', staysOpen: true, action, isReady, submit, close };

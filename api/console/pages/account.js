@@ -8,7 +8,7 @@ import { Card, EmptyState, Icon, PageHeader, Result, shown, split } from '../lib
 import { account, replaceSession, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
-const RULES = 'Use 12 to 128 characters, with at least 2 uppercase letters, 2 lowercase letters, 1 digit and 1 special character.';
+export const RULES = 'Use 12 to 128 characters, with at least 2 uppercase letters, 2 lowercase letters, 1 digit and 1 special character.';
 
 export function Account() {
   const { login, way, role = '' } = session.value ?? {};

@@ -4,11 +4,13 @@ import { RotateApiKey } from '../forms/api-key.js';
 import { DeleteButton } from '../forms/delete.js';
 import { Members } from '../forms/members.js';
 import { NewRole } from '../forms/new-role.js';
+import { Offboarding, UserActions } from '../forms/user.js';
 import { go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import {
   About, Card, Command, EmptyState, Filters, Icon, IdLink, PAGE, PageHeader, Pages, Tag, Time, annotation, quoted, shown, split, table, useFirst,
 } from '../lib/parts.js';
+import { hasPolicyPrivilege } from '../lib/secrets.js';
 import { account, session } from '../lib/session.js';
 import { Snippets } from '../lib/snippets.js';
 import { h, html, useEffect, useState } from '../lib/ui.js';
@@ -70,8 +72,9 @@ function identityTable(rows, isComplete) {
   return table('Identities', columns, rows, cells, (row) => row.id);
 }
 
-/** From where it may log in; a role is disabled by allowing no address. @param {Resource} identity */
+/** From where it may log in; a policy disables a role by allowing no address. @param {Resource} identity */
 function restriction(identity) {
+  if (identity.disabled) return html`${h(Tag, { tone: 'bad' }, 'disabled')} by an administrator`;
   const ranges = identity.restricted_to ?? [];
   if (!ranges.length) return null;
   if (!ranges.every((range) => ['0.0.0.0/32', '::/128'].includes(range))) return `Restricted to ${ranges.join(', ')}`;
@@ -94,6 +97,8 @@ export function Identity({ address }) {
   const isSelf = id === session.value?.role;
   const hasKey = kind === 'user' || kind === 'host';
   const canRotate = hasKey && !isSelf && found.data?.[0].privileges?.includes('update');
+  const record = found.data?.[0];
+  const canManage = kind === 'user' && !isSelf && name !== 'admin' && record && (canRotate || ['create', 'update'].some((one) => hasPolicyPrivilege(record, one)));
   // Most users have no privileges on their own record.
   const isOwnHidden = isSelf && found.error?.isForRights;
   useEffect(() => {
@@ -110,11 +115,13 @@ export function Identity({ address }) {
       ${!hasKey && h(Members, { group: identity, path })}
       ${h(Card, { title: 'Details' }, h(About, { of: identity }, login, key))}
       ${h(Card, { title: 'Memberships' }, h(Roles, { ids: held.filter((role) => role !== id) }), command)}
+      ${identity.disabled && session.value?.sees.audit && h(Offboarding, { name })}
       ${h(Secrets, { address, id, held })}
     </div>`;
   }
   const crumbs = [['Identities', link('identities')], [KINDS[kind]?.title ?? kind, link('identities', kind)]];
-  const actions = html`${session.value?.sees.audit && html`<a class="button" href=${link('audit', '', { about: id })}>View in audit log</a>`}
+  const actions = html`${session.value?.sees.audit && html`<a class="button" href=${link('audit', '', kind === 'user' ? { user: id } : { about: id })}>View in audit log</a>`}
+    ${canManage && h(UserActions, { name, isDisabled: Boolean(record.disabled) })}
     ${canRotate && html`<button type="button" onClick=${() => setRotating(true)}>${h(Icon, { name: 'sync' })}Rotate API key</button>`}
     ${!isSelf && address.rest !== 'user/admin' && h(DeleteButton, { resource: found.data?.[0] })}`;
   return html`${h(PageHeader, { title: name, crumbs }, actions)}

@@ -33,6 +33,7 @@ interface Resource {
   policy_versions?: PolicyVersion[];
   /** Of users and hosts only. */
   restricted_to?: string[];
+  disabled?: boolean;
   /** Of the caller, with `details=true`. */
   privileges?: string[];
 }
