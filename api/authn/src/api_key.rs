@@ -1,20 +1,35 @@
-//! The default authenticator: the request body is the role's API key.
+//! The default authenticator: the request body is the role's API key, or a session key.
 
 use std::sync::Arc;
 
 use conclave_api_core::authenticator_names::DEFAULT;
+use conclave_api_core::console::session::Session;
+use conclave_api_core::console::session_key::{self, KEY_BYTES_MAX};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
+use conclave_api_types::authn::SESSION_KEY_PREFIX;
 use conclave_domain::id::RoleId;
+use conclave_domain::pki::acme::records::SpentId;
 use futures::future::BoxFuture;
 
 use super::attempt::{Attempt, AuthnOutcome, Denied};
 use super::authenticator::Authenticator;
 use super::verifier::Verifier;
 
-/// Largest body that is read, in bytes; a key has about 56.
-const KEY_BYTES_MAX: usize = 1024;
+/// An extension of the requests whose handler ties its token to a [`SessionKeyLogin`]. For any other, a session key is
+/// a wrong API key, so it cannot be exchanged for a credential that outlasts it.
+#[derive(Debug, Clone, Copy)]
+pub struct AcceptsSessionKeys;
+
+/// An extension of the requests that have logged in with a session key.
+#[derive(Debug, Clone)]
+pub struct SessionKeyLogin {
+    /// The ID under which the log records the key's revocation.
+    pub revocation_id: SpentId,
+    /// When the key expires, in seconds.
+    pub expires_at: i64,
+}
 
 pub(crate) struct ApiKeyAuthenticator(pub(super) Arc<Verifier>);
 
@@ -57,7 +72,27 @@ async fn check(
     let (Some(account), Some(login)) = (attempt.account.clone(), attempt.login.clone()) else {
         return Err(Denied::new(INVALID_CREDENTIALS));
     };
+    if call.extensions.get::<AcceptsSessionKeys>().is_some()
+        && key.starts_with(SESSION_KEY_PREFIX.as_bytes())
+        && let Some(session) = session_key::parse(&*call.services.cipher()?, &key)
+        && RoleId::from_login(&account, &login).is_ok_and(|role| role.to_text() == session.role)
+    {
+        return check_session_key(verifier, call, session).await;
+    }
     let (caller, _) = verifier.verify(call, &Credential::ApiKey { account, login, key }).await?;
+    Ok(caller.role.clone())
+}
+
+async fn check_session_key(
+    verifier: &Verifier,
+    call: &mut RequestContext,
+    session: Session,
+) -> Result<RoleId, Denied> {
+    let (caller, _) = verifier.verify(call, &Credential::SessionKey(session)).await?;
+    let revocation_id =
+        caller.revocation_id.clone().ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
+    call.extensions.insert(SessionKeyLogin { revocation_id, expires_at: caller.expires_at });
+    call.token_groups.clone_from(&caller.groups);
     Ok(caller.role.clone())
 }
 

@@ -29,6 +29,7 @@ mod spiffe;
 mod variables;
 mod verifier;
 
+pub use api_key::{AcceptsSessionKeys, SessionKeyLogin};
 pub use attempt::{Attempt, Denied, StatusError, UNKNOWN_ROLE};
 pub use authenticator::Authenticator;
 pub use basic_auth::basic_credentials;

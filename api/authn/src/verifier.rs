@@ -87,7 +87,12 @@ impl Verifier {
                 identify_password(call, state, account, login, password).await?
             }
             Credential::SecretId { key, path } => identify_secret_id(state, key, path, call.now)?,
-            Credential::Session(session) => self.identify_session(call, state, session)?,
+            Credential::Session(session) => {
+                self.identify_session(call, state, session, Kind::ConsoleSession)?
+            }
+            Credential::SessionKey(session) => {
+                self.identify_session(call, state, session, Kind::SessionKey)?
+            }
             Credential::Invitation(invitation) => identify_invitation(call, state, invitation)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
             Credential::Proven { role, .. } => (caller_of(state, role)?, Basis::None),
@@ -145,6 +150,7 @@ impl Verifier {
         call: &RequestContext,
         state: &State,
         session: &Session,
+        kind: Kind,
     ) -> Result<Identity, Denied> {
         let role: RoleId = session.role.parse().map_err(|_| Denied::new(INVALID_CREDENTIALS))?;
         let refused = |reason| Denied::new(reason).for_role(&role);
@@ -158,7 +164,7 @@ impl Verifier {
             return Err(refused("the session's login method is no longer available to the role"));
         }
         let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
-        Ok((Arc::new(caller), Basis::of(Kind::ConsoleSession, stored)))
+        Ok((Arc::new(caller), Basis::of(kind, stored)))
     }
 
     /// Whether the role could still sign in to the console as it did for this session.
@@ -195,7 +201,7 @@ impl Verifier {
         caller: &mut Arc<VerifiedToken>,
     ) -> Result<(), Denied> {
         let needs_recheck = match credential {
-            Credential::Session(session) => {
+            Credential::Session(session) | Credential::SessionKey(session) => {
                 if let Some((LDAP, service)) = session.way.split_once('/') {
                     let groups =
                         self.directory_groups(call, session, service, &caller.role).await?;

@@ -142,7 +142,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 Json("Parameters"),
                 "Either `login` and `password`, `start` (to begin an OIDC login), or `code` and \
              `state` (to complete it). Set `reauthenticate` to true to authenticate again within \
-             the current session",
+             the current session, and `code_challenge` to receive a `login_code`",
             )
             .responds(200, json::<ConsoleReauthentication>(), "The proof of reauthentication")
             .responds(200, json::<ConsoleSession>(), "The session")

@@ -1,5 +1,6 @@
-//! Describes the routes for users who join and leave.
+//! Describes the routes for users who join and leave, and for their session keys.
 
+use conclave_api_types::authn::{IssuedSessionKey, LoginCode};
 use conclave_api_types::users::{
     InvitationAcceptance, InvitedUser, IssuedInvitation, OffboardingPage, UserChange, UserStatus,
 };
@@ -17,6 +18,20 @@ pub(super) fn operations() -> Vec<Operation> {
             .errors([422])
     };
     vec![
+        operation(
+            "session_keys.create",
+            "Exchange the code of a login in the web console for a session key",
+        )
+        .accepts(json::<LoginCode>(), "The code and its verifier")
+        .responds(200, json::<IssuedSessionKey>(), "The session key")
+        .responds(401, Empty, "The code is invalid or has expired")
+        .errors([422, 502, 504]),
+        operation(
+            "session_keys.revoke",
+            "Revoke the session key that is the password of Basic authentication",
+        )
+        .responds(204, Empty, "The key and its access tokens are revoked, or have expired")
+        .responds(401, Empty, "The key is invalid"),
         operation("users.change", "Disable or enable a user")
             .accepts(json::<UserChange>(), "The new state")
             .responds(200, json::<UserStatus>(), "The state of the user")

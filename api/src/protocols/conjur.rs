@@ -149,6 +149,10 @@ pub(super) static ROUTES: &[Route] = &[
         "authn.authenticate_service" => @logins routes::authn::authenticate::create),
     route!(PUT "/authn/:account/password", Optional Write, "password" "change", "authn.password"
         => @logins routes::authn::password::update),
+    route!(POST "/authn/:account/session_key", Login Read, "authn" "login", "session_keys.create"
+        => @logins routes::authn::session_key::create),
+    route!(DELETE "/authn/:account/session_key", Login Write, "authn" "logout", "session_keys.revoke"
+        => routes::authn::session_key::delete),
     route!(PUT "/:authn/:account/api_key", Optional Write, "api-key" "rotate", "authn.rotate"
         => @logins routes::authn::api_key::rotate),
     route!(GET "/:authn/:account/api_key", Optional Read, "api-key" "show", "authn.key_age"

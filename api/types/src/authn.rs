@@ -7,6 +7,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::field::SecretText;
 
+/// How a session key begins. No API key contains a period.
+pub const SESSION_KEY_PREFIX: &str = "session.";
+
+/// The proof of a login in the web console, on behalf of another client.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LoginCode {
+    /// The code that the console has passed to the client.
+    pub code: SecretText,
+    /// The text whose SHA-256 digest the client has sent to the console as the challenge.
+    pub code_verifier: SecretText,
+}
+
+/// A key that `authenticate` accepts in place of the API key, until it expires or is revoked.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedSessionKey {
+    /// The login of its role.
+    pub login: String,
+    /// The key.
+    pub session_key: SecretText,
+    /// The time at which it expires.
+    pub expires_at: String,
+}
+
 /// A new account.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Account {

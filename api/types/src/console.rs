@@ -46,6 +46,9 @@ pub struct ConsoleLogOut {
 pub struct ConsoleReauthentication {
     /// Seconds until the proof expires.
     pub expires_in: i64,
+    /// If the login had a `code_challenge`, the code that a client can exchange for a session key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_code: Option<String>,
     /// The value for the `X-Conclave-Reauthentication` header. It is valid only with this session.
     pub proof: SecretText,
 }
@@ -83,6 +86,9 @@ pub struct ConsoleSession {
     pub leader_url: Option<String>,
     /// The user's login name.
     pub login: String,
+    /// If the login had a `code_challenge`, the code that a client can exchange for a session key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_code: Option<String>,
     /// The ID of the user.
     pub role: String,
     /// The console pages available to the user.

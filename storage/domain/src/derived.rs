@@ -12,6 +12,8 @@ pub enum Kind {
     VaultToken,
     /// A session of the web console.
     ConsoleSession,
+    /// The key that a client stores after a login in the browser.
+    SessionKey,
     /// An invitation to set a user's first password.
     Invitation,
     /// A token that enrolls hosts. Its role is the host factory, not its creator.
@@ -72,10 +74,11 @@ pub enum Recovery {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::AccessToken,
         Self::VaultToken,
         Self::ConsoleSession,
+        Self::SessionKey,
         Self::Invitation,
         Self::HostFactoryToken,
         Self::SecretId,
@@ -96,7 +99,7 @@ impl Kind {
         match self {
             Self::AccessToken => matches!(source, Role | TokenKey),
             Self::VaultToken => matches!(source, Role | ApiKey | TokenKey),
-            Self::ConsoleSession | Self::Invitation => {
+            Self::ConsoleSession | Self::SessionKey | Self::Invitation => {
                 matches!(source, Role | ApiKey | Password | RootKey)
             }
             Self::SecretId | Self::OwnAcmeBinding | Self::OwnAcmeAccount => {
@@ -116,6 +119,7 @@ impl Kind {
             Self::AccessToken
             | Self::VaultToken
             | Self::ConsoleSession
+            | Self::SessionKey
             | Self::Invitation
             | Self::Seed
             | Self::Lease => Recovery::Ended,
@@ -140,6 +144,7 @@ impl Kind {
             Self::AccessToken
             | Self::VaultToken
             | Self::ConsoleSession
+            | Self::SessionKey
             | Self::Invitation
             | Self::HostFactoryToken
             | Self::Seed
@@ -156,6 +161,7 @@ impl Kind {
             Self::AccessToken => "access tokens",
             Self::VaultToken => "Vault tokens",
             Self::ConsoleSession => "console sessions",
+            Self::SessionKey => "session keys",
             Self::Invitation => "invitations",
             Self::HostFactoryToken => "host factory tokens",
             Self::SecretId => "secret IDs",

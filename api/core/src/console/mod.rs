@@ -4,4 +4,5 @@ pub mod directory_checks;
 pub mod login_changes;
 pub mod reauthentication;
 pub mod session;
+pub mod session_key;
 pub mod ways;

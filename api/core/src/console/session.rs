@@ -129,6 +129,11 @@ impl Session {
         (self.used + IDLE_SECONDS).min(self.began + LIFE_SECONDS) - now.seconds()
     }
 
+    /// The same session, except that it does not end for lack of use.
+    pub(super) fn without_idle_limit(self) -> Self {
+        Self { used: self.began + LIFE_SECONDS, ..self }
+    }
+
     /// Whether a token from its log-in would still be valid.
     pub fn is_new(&self, now: Timestamp) -> bool {
         now.seconds() < self.began + CHECK_SECONDS

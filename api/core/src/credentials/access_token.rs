@@ -7,7 +7,7 @@
 //!  payload   = {"iat":N,"sub":"<login>","exp":N[,"aud":"/v1"][,"cidr":[…]][,"groups":["<id>",…]]}
 //!  signature = RS256 over protected "." payload
 //! ```
-//! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
+//! A child token, and a token from a session key, also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
 //! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
 //! A token that was obtained with a secret ID has `"sid":"<accessor>"`, and so have its children.
 //! A Vault token and its children name their [`LoginSource`] in `"via"`, once all members know that claim.

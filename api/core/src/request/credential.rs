@@ -61,6 +61,8 @@ pub enum Credential {
     },
     /// A session of the web console, from a cookie that the cluster has signed.
     Session(Session),
+    /// The session of a session key that the cluster has signed.
+    SessionKey(Session),
     /// An invitation that the cluster has signed. It only sets a user's first password.
     Invitation(Invitation),
     /// A request that claims to be signed by an ACME account.

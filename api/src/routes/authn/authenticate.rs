@@ -9,7 +9,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
-use conclave_authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
+use conclave_authn::{
+    AcceptsSessionKeys, Attempt, Denied, Registry, SessionKeyLogin, UNKNOWN_ROLE,
+};
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
@@ -32,6 +34,7 @@ pub(crate) async fn create(
         account: call.params.account.clone(),
         login: call.params.login.take(),
     };
+    call.extensions.insert(AcceptsSessionKeys);
     let role = authenticate_attempt(call, logins, &attempt).await?;
     let token = issue_token(call, &role).await?;
     Ok(token_response(call, &token))
@@ -142,12 +145,22 @@ async fn issue_token(
         call.services.settings().host_token_seconds
     };
     let life = call.token_lifetime_seconds.unwrap_or(usual);
-    if call.token_lifetime_seconds.is_some() || !call.token_groups.is_empty() {
+    let session_key = call.extensions.get::<SessionKeyLogin>();
+    if call.token_lifetime_seconds.is_some()
+        || !call.token_groups.is_empty()
+        || session_key.is_some()
+    {
         // A cached token of this second may have another lifetime or no groups.
         let now = call.now.seconds();
-        let life = (now, now + i64::from(life));
-        let bounds =
-            TokenRestrictions { provenance, groups: &call.token_groups, ..Default::default() };
+        let life =
+            (now, session_key.map_or(i64::MAX, |key| key.expires_at).min(now + i64::from(life)));
+        let parents = session_key.map(|key| std::slice::from_ref(&key.revocation_id));
+        let bounds = TokenRestrictions {
+            provenance,
+            groups: &call.token_groups,
+            parents,
+            ..Default::default()
+        };
         return call
             .services
             .tokens

@@ -7,6 +7,7 @@ pub(crate) mod ldap_users;
 pub(crate) mod login;
 pub(crate) mod password;
 pub(crate) mod providers;
+pub(crate) mod session_key;
 pub(crate) mod status;
 pub(crate) mod toggle;
 

@@ -1,9 +1,11 @@
 //! `POST /ui/session` logs in with a password, at a directory, or by an OpenID provider. The browser gets a
-//! session, and no key or token. With `reauthenticate`, the same checks yield a proof for the current session.
+//! session, and no key or token. With `reauthenticate`, the same checks yield a proof for the current session. With
+//! `code_challenge`, they also yield the code for a session key, which a stolen cookie alone therefore cannot get.
 
 use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
 use conclave_api_core::console::reauthentication;
 use conclave_api_core::console::session::{Session, read_cookie, set_cookie, signed};
+use conclave_api_core::console::session_key::{self, Challenge};
 use conclave_api_core::console::ways::{OIDC, PASSWORD, webservice};
 use conclave_api_core::credentials::api_keys::matches_digest;
 use conclave_api_core::error::ApiError;
@@ -11,7 +13,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
-use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect};
+use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect, ConsoleSession};
 use conclave_authn::oidc::code_flow::{ConsoleRedirectUri, EarliestAuthTime, OidcCodeConfig};
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{ResourceId, RoleId};
@@ -46,6 +48,7 @@ struct Body {
     code: Option<String>,
     state: Option<String>,
     reauthenticate: bool,
+    code_challenge: Option<String>,
 }
 
 pub(crate) async fn create(
@@ -57,6 +60,13 @@ pub(crate) async fn create(
     let mut body: Body = serde_json::from_slice(&body)
         .map_err(|_no_json| ApiError::Empty(StatusCode::BAD_REQUEST))?;
     let password = Zeroizing::new(std::mem::take(&mut body.password));
+    let challenge = body.code_challenge.as_deref().map(|text| {
+        Challenge::parse(text).filter(|_| body.start.is_none()).ok_or_else(|| {
+            let text = "'code_challenge' must be a SHA-256 digest in URL-safe base64, and requires a password or a code";
+            ApiError::Unprocessable(text.to_owned())
+        })
+    });
+    let challenge = challenge.transpose()?;
     let account = account(call)?;
     call.params.account = Some(account.clone());
     let session =
@@ -106,10 +116,22 @@ pub(crate) async fn create(
         }
         (role, way)
     };
+    let login_code = challenge.map(|challenge| {
+        let (session, cipher) = (new_session(call, &role, &way)?, call.services.cipher()?);
+        Ok::<_, ApiError>(session_key::issue_code(&cipher, session, challenge, call.now))
+    });
+    let login_code = login_code.transpose()?;
     match session {
-        Some(session) => issue_proof(call, &session, &role),
-        None => begin(call, logins, &role, &way).await,
+        Some(session) => issue_proof(call, &session, &role, login_code),
+        None => begin(call, logins, &role, &way, login_code).await,
     }
+}
+
+fn new_session(call: &mut RequestContext, role: &RoleId, way: &str) -> Result<Session, ApiError> {
+    let (cipher, now, groups) = (call.services.cipher()?, call.now, call.token_groups.clone());
+    call.with_unauthenticated_view(|view| {
+        Session::begin(&cipher, view.state, role, &groups, way.to_owned(), now)
+    })
 }
 
 async fn current_session(
@@ -127,6 +149,7 @@ fn issue_proof(
     call: &mut RequestContext,
     session: &Session,
     authenticated: &RoleId,
+    login_code: Option<String>,
 ) -> Result<ApiResponse, ApiError> {
     if authenticated.to_string() != session.role {
         call.audit_reason = Some(format!("the session belongs to {}", session.role).into());
@@ -135,6 +158,7 @@ fn issue_proof(
     let cipher = call.services.cipher()?;
     Ok(ApiResponse::secret_json(&ConsoleReauthentication {
         expires_in: reauthentication::TTL_SECONDS,
+        login_code,
         proof: reauthentication::issue(&cipher, session, call.now).into(),
     }))
 }
@@ -170,15 +194,14 @@ async fn begin(
     logins: &Registry,
     role: &RoleId,
     way: &str,
+    login_code: Option<String>,
 ) -> Result<ApiResponse, ApiError> {
-    let (cipher, now, groups) = (call.services.cipher()?, call.now, call.token_groups.clone());
-    let session = call.with_unauthenticated_view(|view| {
-        Session::begin(&cipher, view.state, role, &groups, way.to_owned(), now)
-    })?;
-    let mut response = ApiResponse::json(&document(call, logins, &session).await?);
+    let (cipher, now, count) = (call.services.cipher()?, call.now, call.token_groups.len());
+    let session = new_session(call, role, way)?;
+    let document = document(call, logins, &session).await?;
+    let mut response = ApiResponse::json(&ConsoleSession { login_code, ..document });
     let cookie = session.cookie(&cipher, now).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
     let cookie = cookie.ok_or_else(|| {
-        let count = groups.len();
         ApiError::Unprocessable(format!(
             "{count} groups do not fit into a cookie; configure the provider to send fewer groups"
         ))

@@ -8,15 +8,11 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::console::ConsoleLogOut;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::RoleId;
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::command::CaCommand;
 use http::header::SET_COOKIE;
 use tokio::time::Instant;
 
 use super::session::require_page;
+use crate::routes::authn::session_key::revoke;
 
 /// How long somebody who wants to leave waits for a leader.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -26,6 +22,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let cipher = call.services.cipher()?;
     let mut reason = None;
     if let Some(session) = Session::read(&cipher, &call.headers, call.now) {
+        call.deadline = call.deadline.min(Instant::now() + WAIT_MAX);
         reason = revoke(call, &session).await.err().map(|error| error.reason().into_owned());
         let limit = if reason.is_some() { ", in the browser only" } else { "" };
         call.audit_events.push(AuditEvent {
@@ -41,19 +38,4 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let removed = set_cookie(&cipher, Session::COOKIE, "", 0);
     response.headers.extend(removed.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)
-}
-
-async fn revoke(call: &mut RequestContext, session: &Session) -> Result<(), ApiError> {
-    let role: RoleId = session.role.parse()?;
-    let id = session.spent_id(role.account()).ok_or(ApiError::UNAUTHENTICATED)?;
-    if call.with_unauthenticated_view(|view| Ok(view.state.service_cas().acme().is_spent(&id)))? {
-        return Ok(());
-    }
-    call.services.check_takes_writes()?;
-    let request_id = call.command_id(&sha256(&id.value))?;
-    let command = AcmeCommand::SpendToken { id, expires_at: session.end() };
-    let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
-    call.deadline = call.deadline.min(Instant::now() + WAIT_MAX);
-    call.propose(request_id, Actor::Role(role), command).await??;
-    Ok(())
 }

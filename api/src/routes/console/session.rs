@@ -121,6 +121,7 @@ pub(super) async fn document(
     Ok(ConsoleSession {
         account: caller.account.to_string(),
         login: caller.role.to_login(),
+        login_code: None,
         role: session.role.clone(),
         way: session.way.clone(),
         ends_in: session.seconds_left(call.now),
