@@ -42,6 +42,7 @@ mod leases;
 mod load_error;
 mod load_warnings;
 mod login;
+mod login_callback;
 mod lookup;
 pub mod loopback;
 mod members;
