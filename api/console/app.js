@@ -40,6 +40,7 @@ const PAGES = [
   { name: 'new-certificate', title: 'Issue certificate', of: 'certificates', load: async () => (await import('./forms/new-certificate.js')).NewCertificate },
   { name: 'new-application', title: 'Add application', of: 'identities', load: async () => (await import('./pages/new-application.js')).NewApplication },
   { name: 'account', title: 'Account', load: async () => (await import('./pages/account.js')).Account },
+  { name: 'cli-login', title: 'Command line login', load: async () => (await import('./pages/cli-login.js')).CliLogin },
   { name: 'invitation', title: 'Invitation', load: async () => (await import('./pages/invitation.js')).Invitation },
   { name: 'enable-monitoring', title: 'Enable monitoring', of: 'overview', load: async () => (await import('./forms/enable-monitoring.js')).EnableMonitoring },
   { name: 'new-secret', title: 'Create secret', of: 'secrets', load: async () => (await import('./pages/new-secret.js')).NewSecret },

@@ -1,6 +1,6 @@
 // Who is logged in, and how that begins and ends. The session itself is a cookie that scripts cannot read.
 
-import { go } from './address.js';
+import { address, go } from './address.js';
 import { signal } from './ui.js';
 
 /**
@@ -19,10 +19,21 @@ export const trouble = signal('');
 /** Seconds left, once the page has to ask; otherwise 0. */
 export const endsSoon = signal(0);
 
+/** What the last login on the page `cli-login` has yielded for the command line. */
+export const loginCode = signal({ challenge: '', code: '', expiresAt: 0 });
+
+/** The challenge of the command line that waits for this page, or an empty string. */
+export function waitingChallenge() {
+  const challenge = address.value.page === 'cli-login' && address.value.query.get('challenge');
+  return challenge && /^[\w-]{42}[AEIMQUYcgkosw048]$/.test(challenge) ? challenge : '';
+}
+
 /** Whether there is any place where the user can add a secret. */
 export const addsSecrets = () => Boolean(session.value?.sees.creates || session.value?.folders?.some((folder) => folder.can_create));
 
 const WARNING_MS = 120_000;
+/** A little less than the server allows. */
+const LOGIN_CODE_MS = 270_000;
 
 /** Requests that wait until somebody has logged in again. @type {(() => void)[]} */
 let waiting = [];
@@ -45,11 +56,13 @@ export const HEADERS = { 'X-Conclave-Console': '1' };
 /** Such a request does not prolong the session: nobody has done anything. */
 export const REFRESH = { 'X-Conclave-Console': 'refresh' };
 
-/** @param {string} method @param {unknown} [body] @param {Record<string, string>} [own] */
+/** @param {string} method @param {object} [body] @param {Record<string, string>} [own] */
 export async function ask(method, body, own = HEADERS) {
   const headers = body ? { ...own, 'Content-Type': 'application/json', 'X-Conclave-Console-Url': ROOT } : own;
-  const answer = await fetch(`${ROOT}session`, { method, headers, body: body ? JSON.stringify(body) : undefined });
+  const challenge = body && !('start' in body) ? waitingChallenge() : '';
+  const answer = await fetch(`${ROOT}session`, { method, headers, body: body && JSON.stringify({ ...body, code_challenge: challenge || undefined }) });
   const json = await answer.json().catch(() => ({}));
+  if (json.login_code) loginCode.value = { challenge, code: json.login_code, expiresAt: Date.now() + LOGIN_CODE_MS };
   const reason = json.error?.message ?? answer.headers.get('x-conclave-reason') ?? `The server returned HTTP ${answer.status}.`;
   return { status: answer.status, json, reason };
 }

@@ -89,6 +89,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/authenticators.js",
     "pages/certificate.js",
     "pages/certificates.js",
+    "pages/cli-login.js",
     "pages/cluster.js",
     "pages/compare.js",
     "pages/folder.js",

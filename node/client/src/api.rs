@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_api_types::authn::SESSION_KEY_PREFIX;
 use conclave_common::exit::{Context, Exit, Failure};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, WARNING};
@@ -406,11 +407,21 @@ impl HttpsClient {
         login: &str,
         api_key: &str,
     ) -> Result<Token, Failure> {
+        let is_session_key = api_key.starts_with(SESSION_KEY_PREFIX);
+        // A directory would take a session key for a password.
+        let route = if is_session_key { "authn" } else { route };
         let account = escape_segment(&self.account);
         let path = format!("/{route}/{account}/{}/authenticate", escape_segment(login));
         let key = Zeroizing::new(api_key.as_bytes().to_vec());
-        self.request_token(ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always))
-            .await
+        let request = ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always);
+        self.request_token(request).await.map_err(|failure| {
+            if !is_session_key || failure.exit != Exit::Unauthenticated {
+                return failure;
+            }
+            let message =
+                "your login has expired or has been revoked; run `conclave login --browser`";
+            Failure::new(failure.exit, message)
+        })
     }
 
     /// The address of the web console, with a trailing slash.

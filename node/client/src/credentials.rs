@@ -17,6 +17,7 @@ use super::{input, netrc, session};
 use crate::environment::ClientEnvironment;
 use crate::output::{self, OutputFormat};
 use crate::secret_ids::{self, SecretIdCommand};
+use crate::session_key::is_session_key;
 
 /// Manage the credentials of hosts.
 #[derive(Debug, Subcommand)]
@@ -94,6 +95,7 @@ pub(super) async fn rotate(
     // Nobody else has the new key, so make sure that it can be written before it is created.
     let key_file = args.key_file.as_deref().map(PrivateFile::open).transpose()?;
     let key = if target == me {
+        require_api_key(&entry)?;
         // To rotate its own key, a role must authenticate with the key; a token is not enough.
         let caller = Caller::Basic(&own_login, &entry.api_key);
         api.send(caller, ask).await?.success()?
@@ -126,6 +128,15 @@ pub(super) async fn rotate(
         }),
         None => Ok(()),
     }
+}
+
+fn require_api_key(entry: &netrc::NetrcEntry) -> Result<(), Failure> {
+    if !is_session_key(&entry.api_key) {
+        return Ok(());
+    }
+    let message = "a login from the browser cannot change your own password or API key; use the Account \
+                   page of the console, or run `conclave login` with your password";
+    Err(Failure::new(Exit::Unauthenticated, message))
 }
 
 /// Tells someone who replaces a leaked key what else they must revoke.
@@ -196,6 +207,7 @@ pub(super) async fn change_password(
     let environment = ClientEnvironment::read();
     let settings = Settings::load(&environment)?;
     let entry = session::credentials(environment, &settings)?;
+    require_api_key(&entry)?;
     let api = session::api(&settings)?;
     let prompt = format!("New password for {}: ", entry.login);
     let password = input::read_new_secret_line(args.password_file.as_deref(), &prompt)?;

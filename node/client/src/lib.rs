@@ -61,6 +61,7 @@ mod row_differences;
 mod run;
 mod secret_ids;
 pub mod session;
+mod session_key;
 pub mod settings;
 mod staleness;
 mod status;
@@ -95,7 +96,8 @@ pub use ldap_sync::{
 };
 pub use leases::{LeaseCommand, LeaseListArgs, LeaseRevokeArgs, lease};
 pub use login::{
-    AuthenticateArgs, AuthnCommand, LoginArgs, authenticate, authn, login, logout, whoami,
+    AuthenticateArgs, AuthnCommand, LoginArgs, LogoutArgs, authenticate, authn, login, logout,
+    whoami,
 };
 pub use policies::{PolicyCommand, PolicyLoadArgs, PolicyReplaceArgs, PolicyShowArgs, policy};
 pub use resources::{

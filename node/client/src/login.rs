@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use conclave_api_types::authn::WhoAmI;
+use conclave_api_types::authn::{IssuedSessionKey, WhoAmI};
 use conclave_common::exit::{Exit, Failure};
 use reqwest::Method;
 use serde_json::json;
@@ -16,15 +16,16 @@ use super::session::{self, session};
 use super::settings::Settings;
 use super::{browser_login, input, netrc};
 use crate::environment::ClientEnvironment;
-use crate::output::{self, OutputFormat};
+use crate::output::{self, OutputFormat, with_hint};
+use crate::session_key::{self, is_session_key};
 
 /// The login commands of the classic Conjur CLI.
 #[derive(Debug, Subcommand)]
 pub enum AuthnCommand {
     /// Log in and save the API key in .netrc.
     Login(Box<LoginArgs>),
-    /// Remove the saved credentials.
-    Logout,
+    /// Remove the saved credentials, and revoke a session key.
+    Logout(LogoutArgs),
     /// Print the current account and username as JSON.
     Whoami,
     /// Print a short-lived access token.
@@ -46,8 +47,20 @@ pub struct LoginArgs {
     /// Read the password or API key from this file (`-` for standard input) instead of prompting for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Log in through the web console in a browser on this machine. This saves a session key, which expires after
+    /// 8 hours, instead of the API key.
+    #[arg(long, conflicts_with_all = ["name", "login", "password", "password_file", "oidc"])]
+    browser: bool,
     #[command(flatten)]
     oidc: OidcArgs,
+}
+
+/// Arguments of `logout`.
+#[derive(Debug, Args)]
+pub struct LogoutArgs {
+    /// Remove a session key even if it cannot be revoked. Any copy of it then remains valid until it expires.
+    #[arg(long)]
+    force: bool,
 }
 
 /// Arguments of `authenticate`.
@@ -65,7 +78,7 @@ pub struct AuthenticateArgs {
 pub async fn authn(command: AuthnCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         AuthnCommand::Login(args) => login(*args, output).await,
-        AuthnCommand::Logout => logout(output),
+        AuthnCommand::Logout(args) => logout(args, output).await,
         AuthnCommand::Authenticate(args) => authenticate(args, output).await,
         AuthnCommand::Whoami => {
             let WhoAmI { account, username, .. } = identity().await?;
@@ -95,6 +108,9 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
     }
     // Fail before asking for a password if the login cannot be saved.
     settings.netrc_path()?;
+    if args.browser {
+        return login_in_console(&settings, output).await;
+    }
     let (name, password) = (args.name.or(args.login), args.password.map(Zeroizing::new));
     let at_provider = args.oidc.login().or_else(|| {
         let is_usual = settings.authn.kind == AuthnType::Oidc
@@ -118,15 +134,44 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
     let api = session::api(&settings)?;
     let api_key = api.login_at(&settings.authn.route(&login), &login, &password).await?;
     let entry = netrc::NetrcEntry { login, api_key };
-    save_login(&settings, &entry)?;
+    save_login(&settings, &entry).await?;
     output
         .show(&json!({ "login": entry.login, "netrc": settings.netrc }), || "Logged in".to_owned())
 }
 
-fn save_login(settings: &Settings, entry: &netrc::NetrcEntry) -> Result<(), Failure> {
-    let text =
-        netrc::set_entry(&netrc::read(settings.netrc_path()?)?, &settings.own_machines(), entry);
-    netrc::write(settings.netrc_path()?, &text)?;
+async fn login_in_console(settings: &Settings, output: OutputFormat) -> Result<(), Failure> {
+    let IssuedSessionKey { login, session_key, expires_at } =
+        session_key::obtain(&session::api(settings)?).await?;
+    let entry = netrc::NetrcEntry { login, api_key: session_key.0 };
+    save_login(settings, &entry).await?;
+    output.show(
+        &json!({ "login": entry.login, "netrc": settings.netrc, "expires_at": expires_at }),
+        || format!("Logged in as {} until {expires_at}", entry.login),
+    )
+}
+
+/// Revokes the session key that a file has for these machines, if it has one.
+async fn revoke_saved(settings: &Settings, text: &str, machines: &[String]) -> Result<(), Failure> {
+    let saved = netrc::has_entry(text, machines).then(|| netrc::find(text, machines)).flatten();
+    match saved.filter(|entry| is_session_key(&entry.api_key)) {
+        Some(entry) => session_key::revoke(&session::api(settings)?, &entry).await,
+        None => Ok(()),
+    }
+}
+
+fn warn_about_unrevoked_key(failure: &Failure) {
+    output::print_note(format_args!(
+        "Warning: any copy of the removed session key remains valid until it expires, because it could not be \
+         revoked: {failure}"
+    ));
+}
+
+async fn save_login(settings: &Settings, entry: &netrc::NetrcEntry) -> Result<(), Failure> {
+    let (before, machines) = (netrc::read(settings.netrc_path()?)?, settings.own_machines());
+    netrc::write(settings.netrc_path()?, &netrc::set_entry(&before, &machines, entry))?;
+    if let Err(failure) = revoke_saved(settings, &before, &machines).await {
+        warn_about_unrevoked_key(&failure);
+    }
     warn_about_overrides(settings, "commands will not use this login");
     Ok(())
 }
@@ -157,7 +202,8 @@ async fn login_at_provider(
     let answer = api.call(&token, Method::GET, "/whoami", &[], None).await?;
     let login = parse_response::<WhoAmI>(&answer)?.username;
     let api_key = token.json.clone();
-    save_login(settings, &netrc::NetrcEntry { login: netrc::TOKEN_LOGIN.to_owned(), api_key })?;
+    save_login(settings, &netrc::NetrcEntry { login: netrc::TOKEN_LOGIN.to_owned(), api_key })
+        .await?;
     output.show(&json!({ "login": login, "netrc": settings.netrc }), || {
         format!("Logged in as {login}. The login is valid until the access token expires.")
     })
@@ -166,8 +212,8 @@ async fn login_at_provider(
 /// `conclave logout`: removes the saved login.
 ///
 /// # Errors
-/// When the file cannot be written.
-pub fn logout(output: OutputFormat) -> Result<(), Failure> {
+/// When a session key cannot be revoked, or the file cannot be written.
+pub async fn logout(args: LogoutArgs, output: OutputFormat) -> Result<(), Failure> {
     let settings = Settings::load(&ClientEnvironment::read())?;
     let before = netrc::read(settings.netrc_path()?)?;
     let known = netrc::has_entry(&before, &settings.machines());
@@ -175,7 +221,18 @@ pub fn logout(output: OutputFormat) -> Result<(), Failure> {
         let own = settings.own_machines();
         // If several saved logins apply, remove only the one that is used.
         let machines = if netrc::has_entry(&before, &own) { own } else { settings.machines() };
-        netrc::write(settings.netrc_path()?, &netrc::remove_entries(&before, &machines))?;
+        match revoke_saved(&settings, &before, &machines).await {
+            Ok(()) => {}
+            Err(failure) if args.force => warn_about_unrevoked_key(&failure),
+            Err(failure) => {
+                let hint = "You are still logged in, because the session key could not be revoked. Try again, or \
+                            pass --force to remove it anyway.";
+                return Err(with_hint(&failure, hint));
+            }
+        }
+        // The file may have changed while the server was asked.
+        let current = netrc::read(settings.netrc_path()?)?;
+        netrc::write(settings.netrc_path()?, &netrc::remove_entries(&current, &machines))?;
     }
     warn_about_overrides(&settings, "logging out has no effect in this shell");
     output.show(&json!({ "logged_out": known }), || {

@@ -185,15 +185,16 @@ Examples:
   conclave init -u https://conclave.example.com -a acme --self-signed
   conclave init -u https://conclave.example.com -a acme -c root.pem -t ldap --service-id corp")]
     Init(client::InitArgs),
-    /// Log in and save the API key in .netrc.
+    /// Log in and save the API key or a session key in .netrc.
     #[command(after_help = "\
 Examples:
+  conclave login --browser
   conclave login admin                        # prompt for the password or API key
   conclave login host/ci --password-file key  # read the API key from a file
   conclave login --oidc corp                  # log in with a browser")]
     Login(client::LoginArgs),
-    /// Remove the saved credentials.
-    Logout,
+    /// Remove the saved credentials, and revoke a session key.
+    Logout(client::LogoutArgs),
     /// Show the current user or host.
     Whoami,
     /// Show the server's health and the current login.
@@ -460,7 +461,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::Version => version::print(output)?,
         Command::Authn(command) => client::authn(command, output).await?,
         Command::Login(args) => client::login(args, output).await?,
-        Command::Logout => client::logout(output)?,
+        Command::Logout(args) => client::logout(args, output).await?,
         Command::Whoami => client::whoami(output).await?,
         Command::Authenticate(args) => client::authenticate(args, output).await?,
         Command::Policy(command) => client::policy(command, output).await?,
