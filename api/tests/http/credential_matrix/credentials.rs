@@ -13,7 +13,7 @@ use serde_json::json;
 use super::fixture::{FACTORY_TOKEN, Fixture, HOME};
 use crate::cert::params_with_uri_sans;
 use crate::harness::acme::AcmeClient;
-use crate::harness::console::{PAGE, cookie};
+use crate::harness::console::{PAGE, cookie, login_for_code, redemption};
 use crate::harness::pki::{CertificateChain, create_ca, issue_certificate};
 use crate::harness::{NOW, Reply, basic_header, token_header};
 use crate::mocks::issuer::keys;
@@ -23,6 +23,9 @@ use crate::requests::request_of;
 pub(super) enum Kind {
     AccessToken,
     Session,
+    LoginCode,
+    SessionKey,
+    Invitation,
     VaultToken,
     KeyToken,
     Basic,
@@ -35,6 +38,7 @@ pub(super) enum Kind {
     Certificate,
 }
 
+const PASSWORD: &str = "Correct-Horse-9-Battery";
 const SECRET_ID: &str = "the-only-secret-id-of-the-host";
 const BASIC_ONLY: [&str; 4] =
     ["authn.login", "authn.password", "authn.login_service", "authn.login_ldap_users"];
@@ -50,6 +54,9 @@ impl Kind {
                 is_of(&["conjur", "conjur-v2", "consul", "vault"]) && !is(&BASIC_ONLY)
             }
             Self::Session => is_offered_to_console(route) || is(&["console.session"]),
+            Self::LoginCode => is(&["session_keys.create"]),
+            Self::SessionKey => is(&["authn.authenticate"]),
+            Self::Invitation => is(&["invitations.accept", "console.accept_invitation"]),
             Self::VaultToken | Self::KeyToken => is_of(&["consul", "vault"]),
             Self::Basic => is(&["authn.login", "authn.password", "authn.rotate", "authn.key_age"]),
             Self::ApiKey => {
@@ -71,7 +78,13 @@ impl Kind {
     /// The role that the credential proves.
     pub(super) fn role(self) -> &'static str {
         match self {
-            Self::Session | Self::Basic | Self::ApiKey | Self::Oidc => "demo:user:alice",
+            Self::Session
+            | Self::LoginCode
+            | Self::SessionKey
+            | Self::Invitation
+            | Self::Basic
+            | Self::ApiKey
+            | Self::Oidc => "demo:user:alice",
             Self::HostFactoryToken => "demo:host_factory:hf",
             Self::AccessToken
             | Self::VaultToken
@@ -87,6 +100,12 @@ impl Kind {
         matches!(self, Self::AccessToken | Self::VaultToken)
     }
 
+    /// Whether the cluster has signed it for one incarnation of its role.
+    pub(super) fn is_of_one_incarnation(self) -> bool {
+        self.is_signed_token()
+            || matches!(self, Self::Session | Self::LoginCode | Self::SessionKey | Self::Invitation)
+    }
+
     /// Whether somebody else has issued it.
     pub(super) fn is_external(self) -> bool {
         matches!(self, Self::Jwt | Self::Oidc | Self::Certificate)
@@ -100,6 +119,8 @@ impl Kind {
         matches!(
             self,
             Self::Session
+                | Self::LoginCode
+                | Self::SessionKey
                 | Self::VaultToken
                 | Self::SecretId
                 | Self::AcmeAccount
@@ -111,6 +132,8 @@ impl Kind {
         let derived = match self {
             Self::AccessToken => derived::Kind::AccessToken,
             Self::Session => derived::Kind::ConsoleSession,
+            Self::LoginCode | Self::SessionKey => derived::Kind::SessionKey,
+            Self::Invitation => derived::Kind::Invitation,
             Self::VaultToken => derived::Kind::VaultToken,
             Self::SecretId => derived::Kind::SecretId,
             Self::AcmeAccount => derived::Kind::AssignedAcmeAccount,
@@ -153,6 +176,13 @@ impl Presented {
             Kind::Session => {
                 let body = json!({ "login": "alice", "password": key_of("alice") }).to_string();
                 cookie(&fixture.send(HOME, &Method::POST, "/ui/session", &PAGE, body).await)
+            }
+            Kind::LoginCode => fixture.login_code(account).await,
+            Kind::SessionKey => fixture.redeem(account, &fixture.login_code(account).await).await,
+            Kind::Invitation => {
+                let uri = "/invitations/demo/alice";
+                let reply = fixture.server.send_as("demo/admin", &Method::POST, uri, "").await;
+                reply.json()["invitation"].as_str().unwrap().to_owned()
             }
             Kind::VaultToken => {
                 let body = json!({ "role_id": "host/app", "secret_id": key_of("host/app") });
@@ -230,6 +260,8 @@ impl Presented {
                 let headers = [PAGE[0], PAGE[1], ("cookie", &self.secret)];
                 fixture.send(HOME, &Method::DELETE, "/ui/session", &headers, "").await
             }
+            Kind::LoginCode => fixture.log_out(&fixture.redeem("demo", &self.secret).await).await,
+            Kind::SessionKey => fixture.log_out(&self.secret).await,
             Kind::VaultToken => {
                 let (uri, token) = ("/v1/auth/token/revoke-self", ("x-vault-token", &*self.secret));
                 fixture.send(HOME, &Method::POST, uri, &[token], "").await
@@ -247,6 +279,7 @@ impl Presented {
                 fixture.server.send_as("demo/admin", &Method::DELETE, &uri, "").await
             }
             Kind::AccessToken
+            | Kind::Invitation
             | Kind::KeyToken
             | Kind::Basic
             | Kind::ApiKey
@@ -281,7 +314,7 @@ impl Presented {
         let token_header_name =
             if route.protocol_name() == "vault" { "x-vault-token" } else { "x-consul-token" };
         let is_conjur = route.protocol_name().starts_with("conjur");
-        if matches!(self.kind, Kind::Session) || route.name == "console.log_in" {
+        if matches!(self.kind, Kind::Session) || route.name.starts_with("console.") {
             draft.headers.extend(PAGE.map(|(name, value)| (name, value.to_owned())));
         }
         match self.kind {
@@ -304,7 +337,7 @@ impl Presented {
             Kind::Basic => {
                 // A role may only use its own password for its own key.
                 draft.uri = draft.uri.replace("user:bob", "user:alice");
-                "Correct-Horse-9-Battery".clone_into(&mut draft.body);
+                PASSWORD.clone_into(&mut draft.body);
                 draft.headers.push(("authorization", basic_header("alice", secret)));
             }
             Kind::HostFactoryToken => {
@@ -313,7 +346,13 @@ impl Presented {
             Kind::SecretId => {
                 draft.body = json!({ "role_id": "host/app", "secret_id": secret }).to_string();
             }
-            Kind::ApiKey | Kind::Jwt | Kind::Oidc => self.add_to_login(draft, fixture, route),
+            Kind::LoginCode => draft.body = redemption(secret),
+            Kind::Invitation => {
+                draft.body = json!({ "invitation": secret, "password": PASSWORD }).to_string();
+            }
+            Kind::ApiKey | Kind::SessionKey | Kind::Jwt | Kind::Oidc => {
+                self.add_to_login(draft, fixture, route)
+            }
             Kind::Certificate | Kind::AcmeAccount => {}
         }
     }
@@ -332,7 +371,7 @@ impl Presented {
             }
             _ => format!("jwt={secret}"),
         };
-        if self.kind != Kind::ApiKey {
+        if self.kind.is_external() {
             draft.headers.push(("content-type", "application/x-www-form-urlencoded".to_owned()));
         }
         draft.uri = match route.name {
@@ -352,6 +391,23 @@ fn is_credential_header(name: &str) -> bool {
 }
 
 impl Fixture<'_> {
+    async fn login_code(&self, account: &str) -> String {
+        let body = login_for_code("alice", &self.server.api_key(&format!("{account}/alice")));
+        let reply = self.send(HOME, &Method::POST, "/ui/session", &PAGE, body.to_string()).await;
+        reply.json()["login_code"].as_str().unwrap().to_owned()
+    }
+
+    async fn redeem(&self, account: &str, code: &str) -> String {
+        let uri = format!("/authn/{account}/session_key");
+        let reply = self.send(HOME, &Method::POST, &uri, &[], redemption(code)).await;
+        reply.json()["session_key"].as_str().unwrap().to_owned()
+    }
+
+    async fn log_out(&self, session_key: &str) -> Reply {
+        let header = ("authorization", &*basic_header("alice", session_key));
+        self.send(HOME, &Method::DELETE, "/authn/demo/session_key", &[header], "").await
+    }
+
     /// An access token of the host `app`, in base64.
     pub(super) async fn access_token(&self, account: &str) -> String {
         let uri = format!("/authn/{account}/host%2Fapp/authenticate");

@@ -89,6 +89,8 @@ pub(super) enum Case {
     /// The same, but this node learns of it only at the request's read barrier.
     RotatedAtBarrier,
     Disabled,
+    /// The role was disabled for a moment.
+    EnabledAgain,
     Deleted,
     /// The role was deleted and declared again.
     Recreated,
@@ -102,7 +104,7 @@ pub(super) enum Case {
 }
 
 impl Case {
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Valid,
         Self::Missing,
         Self::Forged,
@@ -111,6 +113,7 @@ impl Case {
         Self::Rotated,
         Self::RotatedAtBarrier,
         Self::Disabled,
+        Self::EnabledAgain,
         Self::Deleted,
         Self::Recreated,
         Self::OtherAccount,
@@ -134,7 +137,8 @@ impl<'a> Fixture<'a> {
         case: Case,
     ) -> (Self, Presented) {
         let account = if case == Case::OtherAccount { "other" } else { "demo" };
-        let fixture = Self::new(issuer, if kind == Kind::Session { account } else { "demo" }).await;
+        let is_from_console = matches!(kind, Kind::Session | Kind::LoginCode | Kind::SessionKey);
+        let fixture = Self::new(issuer, if is_from_console { account } else { "demo" }).await;
         if case == Case::OtherAccount {
             fixture.server.load_policy(account, &[CALLERS, RESOURCES].concat()).await;
         }
@@ -231,8 +235,11 @@ impl<'a> Fixture<'a> {
             Case::RotatedAtBarrier => {
                 *self.server.consensus.commit_at_barrier.lock().unwrap() = self.rotations();
             }
-            Case::Disabled => {
+            Case::Disabled | Case::EnabledAgain => {
                 self.update_policy(&CALLERS.replace("10.1.0.0/16", "0.0.0.0/32")).await;
+                if case == Case::EnabledAgain {
+                    self.update_policy(CALLERS).await;
+                }
             }
             Case::Deleted => self.update_policy(delete).await,
             Case::Recreated => {

@@ -25,12 +25,18 @@ const TESTED_ELSEWHERE: [(&str, &str); 5] = [
     ("authn.authenticate_ldap_users", "tests/interop/ldap"),
     ("authn.k8s_inject", "tests/http/k8s"),
 ];
-/// It must work with any cookie, so that a browser can always drop one.
-const ACCEPTS_ANYTHING: &str = "console.log_out";
+/// They must work with a cookie or a session key in any state, so that a client can always drop one.
+const LOGOUTS: [&str; 2] = ["console.log_out", "session_keys.revoke"];
 /// Routes that serve anonymous callers, but refuse an invalid credential.
 const ANONYMOUS: [&str; 2] = ["public_keys.show", "console.session"];
 /// Routes that end the credential that they are called with.
-const ENDS_CREDENTIAL: [&str; 3] = ["vault.revoke_token", "authn.rotate", "authn.password"];
+const ENDS_CREDENTIAL: [&str; 5] = [
+    "vault.revoke_token",
+    "authn.rotate",
+    "authn.password",
+    "invitations.accept",
+    "console.accept_invitation",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Expected {
@@ -60,17 +66,24 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         }
         // A host factory is a role, but has no `restricted_to`: its tokens have their own ranges.
         Case::Disabled => (kind != Kind::HostFactoryToken).then_some(Refused),
+        Case::EnabledAgain => (kind != Kind::HostFactoryToken)
+            .then(|| if kind.is_of_one_incarnation() { Refused } else { Served }),
         Case::Recreated => refused_if(!kind.is_external()),
-        Case::OtherAccount if kind.is_external() || kind == Kind::HostFactoryToken => None,
+        Case::OtherAccount
+            if kind.is_external() || matches!(kind, Kind::HostFactoryToken | Kind::Invitation) =>
+        {
+            None
+        }
         Case::OtherAccount => {
             let is_confined = route.protocol_name() == "vault";
             let is_known = kind == Kind::Session || kind.is_signed_token() && !is_confined;
             Some(if is_known { Stranger } else { Refused })
         }
         // As in Conjur, an access token was checked when it was issued. It must not yield a lasting credential.
-        Case::WrongAddress => {
-            refused_if(!is_access_token || matches!(route.name, "authn.rotate" | "secret_ids.add"))
-        }
+        Case::WrongAddress => refused_if(
+            !is_access_token
+                || matches!(route.name, "authn.rotate" | "secret_ids.add" | "users.invite"),
+        ),
         // A silent stream would tell its client that nothing has changed.
         Case::StaleFollower if route.name == "events.watch" => Some(Unavailable),
         // A node that is behind would report an earlier destruction as complete.
@@ -109,7 +122,8 @@ impl Observed {
     /// A response that withholds everything: no stored data, no new credential and no change.
     fn check_nothing_leaks(&self, may_name_account: bool) -> Result<(), &'static str> {
         let text = self.reply.text();
-        let secrets = [CANARY, "PRIVATE KEY", "client_token", "\"protected\"", "api_key"];
+        let secrets =
+            [CANARY, "PRIVATE KEY", "client_token", "\"protected\"", "api_key", "session_key"];
         if secrets.iter().any(|secret| text.contains(secret)) {
             return Err("the response contains a secret");
         }
@@ -269,6 +283,9 @@ macro_rules! matrix {
 matrix! {
     access_tokens: AccessToken,
     console_sessions: Session,
+    login_codes: LoginCode,
+    session_keys: SessionKey,
+    invitations: Invitation,
     vault_tokens: VaultToken,
     key_tokens: KeyToken,
     basic_credentials: Basic,
@@ -286,7 +303,7 @@ fn every_route_that_is_not_open_has_a_kind_of_credential() {
     for route in ROUTES.iter().filter(|route| route.auth != Auth::Open) {
         let is_elsewhere = TESTED_ELSEWHERE.iter().any(|(name, _)| *name == route.name);
         let is_covered = KINDS.iter().any(|kind| kind.fits(route));
-        let is_exempt = is_elsewhere || route.name == ACCEPTS_ANYTHING;
+        let is_exempt = is_elsewhere || LOGOUTS.contains(&route.name);
         assert!(is_covered != is_exempt, "say in Kind::fits which credential {route:?} takes");
     }
 }

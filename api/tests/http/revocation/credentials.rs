@@ -94,6 +94,7 @@ impl Held {
                     console::log_in(server, &json!({ "login": login, "password": key })).await;
                 reply.status.is_success().then(|| cookie(&reply))?
             }
+            Secret::Derived(Kind::SessionKey) => console::session_key(server, &login, key).await?,
             Secret::Derived(Kind::HostFactoryToken) => {
                 let Holder::Host(branch) = holder else { return None };
                 role = factory(branch);
@@ -132,6 +133,9 @@ impl Held {
                 accessor = reply.json()[0]["accessor"].as_str().map(str::to_owned);
                 value
             }
+            Secret::Derived(Kind::Invitation) => {
+                panic!("it replaces a key, which the model must see")
+            }
             Secret::Derived(Kind::Lease) => take_lease(server, &access_token().await?).await?,
             Secret::Derived(
                 Kind::Seed | Kind::Certificate | Kind::JwtSvid | Kind::AwsCredentials,
@@ -140,6 +144,11 @@ impl Held {
             }
         };
         Some(Self { kind, role, text, acme, accessor, ended_by: None })
+    }
+
+    pub(super) fn invitation(text: &str) -> Self {
+        let (kind, role) = (Secret::Derived(Kind::Invitation), Holder::Eve.role());
+        Self { kind, role, text: text.to_owned(), acme: None, accessor: None, ended_by: None }
     }
 
     /// Uses the credential without changing the policy.
@@ -160,6 +169,16 @@ impl Held {
             Secret::Derived(Kind::VaultToken) => vault(&self.text).await,
             Secret::Derived(Kind::ConsoleSession) => {
                 console::ask(server, &self.text, "/ui/api/whoami").await.status.is_success()
+            }
+            Secret::Derived(Kind::SessionKey) => {
+                let login = self.role.to_login().replace('/', "%2F");
+                let uri = format!("/authn/demo/{login}/authenticate");
+                server.send(&Method::POST, &uri, &[], self.text.clone()).await.status.is_success()
+            }
+            Secret::Derived(Kind::Invitation) => {
+                let body = json!({ "invitation": self.text, "password": "too weak to be set" });
+                server.send(&Method::POST, "/invitations", &[], body.to_string()).await.status
+                    == 422
             }
             Secret::Derived(Kind::HostFactoryToken) => {
                 let header = format!("Token token=\"{}\"", self.text);
@@ -210,14 +229,14 @@ impl Held {
             let stored = side.state.credential(&self.role);
             let (key, password) =
                 stored.map(|row| (row.api_key_digest, &row.password_hash)).unzip();
-            (side.incarnation(&self.role), key, password)
+            (side.incarnation(&self.role), key, password, stored.is_some_and(|row| row.disabled))
         });
         let is_restoration = self.is_restored_by(change);
         if before == after && !is_restoration {
             return;
         }
         let changed = [
-            (Source::Role, before.0 != after.0),
+            (Source::Role, before.0 != after.0 || after.3 && self.kind != Secret::ApiKey),
             (Source::ApiKey, before.1 != after.1),
             (Source::Password, before.2 != after.2),
         ];
@@ -230,7 +249,7 @@ impl Held {
             self.ended_by = None;
         }
         let fault = if works { Fault::RevokedCredentialWorks } else { Fault::ValidCredentialFails };
-        model.require(works == self.ended_by.is_none(), fault, || {
+        model.require(works == (self.ended_by.is_none() && !after.3), fault, || {
             format!("{:?} of {} at {}", self.kind, self.role, change.index)
         });
     }

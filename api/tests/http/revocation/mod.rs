@@ -14,7 +14,9 @@ mod world;
 use std::collections::BTreeSet;
 
 use conclave_domain::derived::Kind;
-use conclave_domain::feature_level::{FOLDERS, NEWEST, REVOCATION, VAULT_MIGRATION};
+use conclave_domain::feature_level::{
+    DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, VAULT_MIGRATION,
+};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -34,6 +36,7 @@ fn runtime() -> Runtime {
 async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
     let mut world = World::new(level).await;
     let steps = steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders());
+    let steps = steps.filter(|step| level >= DISABLED_USERS || !step.needs_disabled_users());
     for step in steps.filter(|step| level >= VAULT_MIGRATION || !step.needs_secret_ids()) {
         world.take(step).await;
     }
@@ -126,11 +129,11 @@ fn every_kind_of_credential_can_be_obtained_and_ends_with_its_sources() {
     runtime().block_on(async {
         let mut world = World::new(NEWEST).await;
         for kind in revocable() {
-            let holder = if kind == Secret::Derived(Kind::ConsoleSession) {
-                Holder::Eve
-            } else {
-                Holder::Host("a")
-            };
+            let is_for_users = matches!(
+                kind,
+                Secret::Derived(Kind::ConsoleSession | Kind::SessionKey | Kind::Invitation)
+            );
+            let holder = if is_for_users { Holder::Eve } else { Holder::Host("a") };
             world.take(&Step::Obtain(kind, holder)).await;
         }
         assert_eq!(world.held.iter().map(|held| held.kind).collect::<Vec<_>>(), revocable());
@@ -139,6 +142,28 @@ fn every_kind_of_credential_can_be_obtained_and_ends_with_its_sources() {
             world.take(&step).await;
         }
         assert!(world.held.iter().all(|held| held.ended_by.is_some()));
+        assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
+    });
+}
+
+#[test]
+fn enabling_a_user_again_restores_only_the_api_key() {
+    runtime().block_on(async {
+        let mut world = World::new(NEWEST).await;
+        let kinds = [
+            Kind::Invitation,
+            Kind::AccessToken,
+            Kind::VaultToken,
+            Kind::ConsoleSession,
+            Kind::SessionKey,
+            Kind::Lease,
+        ];
+        for kind in kinds.map(Secret::Derived).into_iter().chain([Secret::ApiKey]) {
+            world.take(&Step::Obtain(kind, Holder::Eve)).await;
+        }
+        world.take(&Step::SuspendEve).await;
+        let valid: Vec<_> = world.held.iter().map(|held| held.ended_by.is_none()).collect();
+        assert_eq!(valid, [false, false, false, false, false, false, true]);
         assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
     });
 }

@@ -87,6 +87,8 @@ pub(super) enum Step {
     PartnerDeletes(Branch, usize),
     /// Deletes or declares the user `eve`.
     ToggleEve,
+    /// Disables `eve`, reapplies her declaration, and enables her again.
+    SuspendEve,
     /// `admin` changes its `restricted_to`, and `ops` tries to undo that.
     RestrictAdmin,
     Set(Branch, usize),
@@ -177,6 +179,7 @@ fn step() -> impl Strategy<Value = Step> {
         10 => (branch(), any::<bool>()).prop_map(|(branch, as_owner)| Step::Foreign { branch, as_owner }),
         6 => (branch(), 0..3_usize).prop_map(|(branch, record)| Step::PartnerDeletes(branch, record)),
         10 => Just(Step::ToggleEve),
+        6 => Just(Step::SuspendEve),
         4 => Just(Step::RestrictAdmin),
         15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),
         10 => branch().prop_map(Step::KvWrite),
@@ -203,6 +206,10 @@ pub(super) fn sequence() -> impl Strategy<Value = Vec<Step>> {
 impl Step {
     pub(super) fn needs_secret_ids(&self) -> bool {
         matches!(self, Self::Obtain(Secret::Derived(Kind::SecretId), _))
+    }
+
+    pub(super) fn needs_disabled_users(&self) -> bool {
+        matches!(self, Self::SuspendEve | Self::Obtain(Secret::Derived(Kind::Invitation), _))
     }
 
     pub(super) fn needs_folders(&self) -> bool {

@@ -115,6 +115,7 @@ impl World {
                 let text = if exists { "- !delete {record: !user eve}" } else { "- !user eve" };
                 self.load(&admin, "PATCH", "root", text).await;
             }
+            Step::SuspendEve => self.suspend_eve().await,
             Step::RestrictAdmin => {
                 let text = format!(
                     "- !user {{id: admin, restricted_to: [192.0.0.0/{}]}}",
@@ -210,6 +211,26 @@ impl World {
         self.set(&user(owner), &id(&format!("variable:{branch}/x"))).await;
     }
 
+    async fn suspend_eve(&mut self) {
+        let (admin, eve) = (user("admin"), user("eve"));
+        let set_disabled = async |world: &mut Self, disabled: bool| {
+            let body = json!({ "disabled": disabled }).to_string();
+            let request = world.request(&admin, "PATCH", "/users/demo/eve".into(), &body);
+            world.send(request).await.status.is_success()
+        };
+        if !set_disabled(self, true).await {
+            return;
+        }
+        self.load(&admin, "PATCH", "root", "- !user {id: eve, restricted_to: []}").await;
+        let is_disabled = self.now.state.credential(&eve).unwrap().is_disabled();
+        self.model
+            .require(is_disabled, Fault::RevokedCredentialWorks, || "a load enabled eve".into());
+        set_disabled(self, false).await;
+        self.tokens.retain(|(role, _), _| *role != eve);
+        // Idempotency keys belong to an incarnation.
+        self.sent.retain(|sent| sent.request.actor != eve);
+    }
+
     async fn lend(&mut self, branch: Branch) {
         let (admin, borrower) = (user("admin"), self.who(Who::Rival, branch));
         self.delete_branch(&admin, branch).await;
@@ -296,6 +317,13 @@ impl World {
 
     async fn obtain(&mut self, kind: Secret, holder: Holder) {
         let Some(key) = self.api_key(&holder.role()) else { return };
+        if kind == Secret::Derived(Kind::Invitation) {
+            let request = self.request(&user("admin"), "POST", "/invitations/demo/eve".into(), "");
+            let reply = self.send(request).await;
+            let text = reply.status.is_success().then(|| reply.json()["invitation"].take());
+            self.held.extend(text.map(|text| Held::invitation(text.as_str().unwrap())));
+            return;
+        }
         if kind == Secret::Derived(Kind::Lease) {
             let role = holder.role();
             let text = format!(
