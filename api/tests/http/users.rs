@@ -1,0 +1,192 @@
+//! Invitations, disabled users, and the list of what a leaver has seen.
+
+use std::time::Duration;
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level::{DISABLED_USERS, NEWEST};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::harness::{Reply, TestServer, basic_header};
+
+const PASSWORD: &str = "Correct-Horse-9-Battery";
+const ROOT: &str = "/policies/demo/policy/root";
+const POLICY: &str = "
+- [!user carol, !user lead, !user auditor, !webservice conjur/audit, !host web, !layer l]
+- &values [!variable read, !variable written, !variable unread, !variable rotated, !variable same]
+- !variable forbidden
+- !host-factory {id: hf, layers: !layer l}
+- !policy {id: apps, owner: !user carol}
+- !policy {id: team, owner: !user lead, body: [!user dave]}
+- !permit {role: !user carol, privileges: [read, execute, update], resources: *values}
+- !permit {role: !user carol, privileges: [update, execute], resources: [!host web, !host-factory hf]}
+- !permit {role: !user auditor, privilege: read, resources: [!webservice conjur/audit, !user carol]}
+";
+
+async fn start(level: u32) -> TestServer {
+    let server = TestServer::with_settings(|settings| {
+        settings.failures_max = u32::MAX;
+        settings.request_time_max = Duration::from_mins(1);
+    });
+    server.propose(Actor::Node, Command::RaiseLevel { level });
+    server.load_policy("demo", POLICY).await;
+    server
+}
+
+async fn set_disabled(server: &TestServer, actor: &str, user: &str, disabled: bool) -> Reply {
+    let (uri, body) = (format!("/users/demo/{user}"), json!({ "disabled": disabled }));
+    server.send_as(&format!("demo/{actor}"), &Method::PATCH, &uri, body.to_string()).await
+}
+
+async fn invite(server: &TestServer) -> Reply {
+    server.send_as("demo/admin", &Method::POST, "/invitations/demo/carol", "").await
+}
+
+async fn accept(server: &TestServer, invitation: &Reply, password: &str) -> u16 {
+    let body = json!({ "invitation": invitation.json()["invitation"], "password": password });
+    server.send(&Method::POST, "/invitations", &[], body.to_string()).await.status.as_u16()
+}
+
+async fn log_in(server: &TestServer, password: &str) -> u16 {
+    let header = ("authorization", &*basic_header("carol", password));
+    server.send(&Method::GET, "/authn/demo/login", &[header], "").await.status.as_u16()
+}
+
+async fn succeed(server: &TestServer, actor: &str, method: Method, uri: &str, body: &str) -> Reply {
+    let reply = server.send_as(&format!("demo/{actor}"), &method, uri, body.to_owned()).await;
+    assert!(reply.status.is_success(), "{uri}: {} {}", reply.status, reply.text());
+    reply
+}
+
+async fn set(server: &TestServer, actor: &str, name: &str, value: &str) {
+    succeed(server, actor, Method::POST, &format!("/secrets/demo/variable/{name}"), value).await;
+}
+
+/// Puts all audit records so far into the chain.
+fn ship_audit_records(server: &TestServer) {
+    let records: Vec<_> = server.audit_records().iter().map(Value::to_string).collect();
+    server.append_audit_records(&records);
+}
+
+async fn known_secrets(server: &TestServer) -> Vec<String> {
+    let page = succeed(server, "auditor", Method::GET, "/offboarding/demo/carol", "").await.json();
+    assert_eq!((&page["next"], &page["has_gaps"]), (&Value::Null, &json!(false)));
+    let text = |item: &Value| format!("{} {}", item["kind"], item["id"]).replace('"', "");
+    page["items"].as_array().unwrap().iter().map(text).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invitation_sets_the_first_password_once_and_leaves_no_known_api_key() {
+    let server = start(NEWEST).await;
+    let (replaced, invitation) = (invite(&server).await, invite(&server).await);
+    assert_eq!(log_in(&server, &server.api_key("demo/carol")).await, 401);
+    assert_eq!(log_in(&server, invitation.json()["invitation"].as_str().unwrap()).await, 401);
+    assert_eq!(accept(&server, &replaced, PASSWORD).await, 401);
+    assert_eq!(accept(&server, &invitation, "weak").await, 422);
+    server.clock.advance(Duration::from_hours(71));
+    assert_eq!(accept(&server, &invitation, PASSWORD).await, 200);
+    assert_eq!(accept(&server, &invitation, "Another-Horse-9-Battery").await, 401);
+    assert_eq!(invite(&server).await.status, 422);
+    assert_eq!(log_in(&server, PASSWORD).await, 200);
+    let trail = serde_json::to_string(&server.audit_records()).unwrap();
+    assert!(!trail.contains(invitation.json()["invitation"].as_str().unwrap()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_role_that_controls_a_user_can_disable_or_invite_it() {
+    let server = start(NEWEST).await;
+    for (actor, user, status) in [
+        ("auditor", "carol", 403),
+        ("lead", "carol", 404),
+        ("admin", "nobody", 404),
+        ("carol", "carol", 422),
+        ("admin", "admin", 422),
+        ("lead", "dave@team", 200),
+        ("admin", "carol", 200),
+    ] {
+        let uri = format!("/invitations/demo/{user}");
+        let invited = server.send_as(&format!("demo/{actor}"), &Method::POST, &uri, "").await;
+        let disabled = set_disabled(&server, actor, user, true).await;
+        assert_eq!([invited.status, disabled.status], [status; 2], "{actor}, {user}");
+    }
+    let body = json!({ "disabled": false }).to_string();
+    let foreign = server.send_as("other/admin", &Method::PATCH, "/users/demo/carol", body).await;
+    assert_eq!(foreign.status, 404);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_stays_disabled_through_policy_loads_a_new_key_and_an_undone_deletion() {
+    let server = start(NEWEST).await;
+    assert_eq!(accept(&server, &invite(&server).await, PASSWORD).await, 200);
+    assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    succeed(&server, "admin", Method::PUT, ROOT, POLICY).await;
+    assert_eq!(log_in(&server, PASSWORD).await, 401);
+    succeed(&server, "admin", Method::PATCH, ROOT, "- !delete {record: !user carol}").await;
+    let undo = format!("/undo/demo/{}", server.state.applied_index());
+    succeed(&server, "admin", Method::POST, &undo, "").await;
+    assert_eq!(log_in(&server, PASSWORD).await, 401);
+    let rotate = "/authn/demo/api_key?role=user:carol";
+    let key = succeed(&server, "admin", Method::PUT, rotate, "").await.text();
+    assert_eq!(log_in(&server, &key).await, 401);
+    let record = succeed(&server, "admin", Method::GET, "/resources/demo/user/carol", "").await;
+    assert_eq!(record.json()["disabled"], true);
+    assert_eq!(set_disabled(&server, "admin", "carol", false).await.status, 200);
+    assert_eq!([log_in(&server, &key).await, log_in(&server, PASSWORD).await], [200, 200]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_with_an_older_member_refuses_instead_of_disabling_on_some_nodes() {
+    let server = start(DISABLED_USERS - 1).await;
+    assert!(!set_disabled(&server, "admin", "carol", true).await.status.is_success());
+    assert!(!invite(&server).await.status.is_success());
+    assert_eq!(log_in(&server, &server.api_key("demo/carol")).await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_lists_exactly_what_the_user_has_seen_until_it_is_replaced() {
+    let server = start(NEWEST).await;
+    for name in ["read", "unread", "rotated", "same", "forbidden"] {
+        set(&server, "admin", name, "first").await;
+    }
+    let batch = "/secrets?variable_ids=demo:variable:rotated,demo:variable:same";
+    let tokens = "/host_factory_tokens?host_factory=demo:host_factory:hf&expiration=2050-12-31";
+    set(&server, "carol", "written", "hers").await;
+    for (method, uri, body) in [
+        (Method::GET, "/secrets/demo/variable/read", ""),
+        (Method::GET, batch, ""),
+        (Method::GET, "/resources/demo/variable/unread", ""),
+        (Method::PUT, "/authn/demo/api_key?role=host:web", ""),
+        (Method::POST, "/policies/demo/policy/apps", "[!host shop, !group g]"),
+    ] {
+        succeed(&server, "carol", method, uri, body).await;
+    }
+    let token = succeed(&server, "carol", Method::POST, tokens, "").await.json()[0]["token"].take();
+    server.send_as("demo/carol", &Method::GET, "/secrets/demo/variable/forbidden", "").await;
+    server.clock.advance(Duration::from_secs(1));
+    assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    server.clock.advance(Duration::from_secs(1));
+    set(&server, "admin", "rotated", "second").await;
+    set(&server, "admin", "same", "first").await;
+    ship_audit_records(&server);
+    let expected = [
+        "host-factory-token demo:host_factory:hf",
+        "host-api-key demo:host:apps/shop",
+        "host-api-key demo:host:web",
+        "variable demo:variable:read",
+        "variable demo:variable:same",
+        "variable demo:variable:written",
+    ];
+    assert_eq!(known_secrets(&server).await, expected);
+
+    let revoke = format!("/host_factory_tokens/{}", token.as_str().unwrap());
+    succeed(&server, "admin", Method::DELETE, &revoke, "").await;
+    succeed(&server, "admin", Method::PUT, "/authn/demo/api_key?role=host:web", "").await;
+    for name in ["read", "same", "written"] {
+        set(&server, "admin", name, "second").await;
+    }
+    assert_eq!(known_secrets(&server).await, [expected[1]]);
+    set(&server, "admin", "read", "first").await;
+    assert_eq!(known_secrets(&server).await, [expected[1], expected[3]]);
+    let refused = server.send_as("demo/lead", &Method::GET, "/offboarding/demo/carol", "").await;
+    assert!(refused.status.is_client_error());
+}
