@@ -32,5 +32,6 @@ mod settings;
 mod site_operations;
 mod status;
 mod undo;
+mod users;
 mod vault_kv;
 mod watch;

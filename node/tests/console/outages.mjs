@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { renameSync } from 'node:fs';
 import { admin, api, folder, makeLeader, nodeThatIs, nodes, secretPath, until } from './cluster.mjs';
-import { button, heading, inBrowser, row, sees, settled, test, visit } from './support.mjs';
+import { CommandLine } from './command_line.mjs';
+import { button, heading, inBrowser, logIn, row, sees, settled, test, visit } from './support.mjs';
 
 /** Kills a node, and keeps it down until the result is called. @param {{name: string, pid: number}} node */
 function kill({ name, pid }) {
@@ -94,6 +95,18 @@ await inBrowser(async (browser) => {
       await sees(page, 'This node has no contact with a leader.');
       await browser.check(page, `no voters ${address}`);
     }
+  });
+  await test('with every voter down, login --browser works at a follower, and logout does not claim a revocation', { needs: [votersDown] }, async () => {
+    const terminal = new CommandLine(follower.url);
+    const exitCode = await terminal.logIn(async (url) => {
+      const tab = await browser.open(new URL(url).hash, { base: `${follower.url}/ui/`, meetsErrors: true });
+      await logIn(tab, admin.login, admin.key);
+      await button(tab, 'Allow').click();
+    });
+    assert.equal(exitCode, 0);
+    assert.match(terminal.savedKey(), /^session\./);
+    assert.notEqual(terminal.run('logout').status, 0);
+    assert.equal(terminal.run('secret', 'get', 'app/db/url').stdout.trim(), value);
   });
   await test('a log-out without a leader removes the cookie, and says that it could not be recorded', { needs: [votersDown] }, async () => {
     await button(page, 'Log out').click();

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { account, api, firstUrl, load, secretPath, until } from './cluster.mjs';
+import { CommandLine } from './command_line.mjs';
 import { button, enter, sees, test } from './support.mjs';
 
 const { CONCLAVE, CONJUR_CERT_FILE, PATH, SSO_HOME, SSO_VAULT, SSO_VAULT_PORT } = process.env;
@@ -63,6 +64,17 @@ export async function testSingleSignOn(browser, subject, signIn) {
   await test('the documented service logs in with conclave login', async () => {
     await logInWith(CONCLAVE, ['login', '--oidc', 'sso']);
     assert.equal(execFileSync(CONCLAVE, ['variable', 'get', '-i', 'sso/key'], { env, encoding: 'utf8' }), VALUE);
+  });
+  await test('the documented service logs in with conclave login --browser', async () => {
+    const terminal = new CommandLine();
+    const exitCode = await terminal.logIn(async (url) => {
+      const page = await browser.open(new URL(url).hash, { meetsErrors: true });
+      await enter(button(page, 'sso'));
+      await signIn(page);
+      await button(page, 'Allow').click();
+    });
+    assert.equal(exitCode, 0);
+    assert.equal(terminal.run('variable', 'get', '-i', 'sso/key').stdout, VALUE);
   });
   await test('the documented service logs in with vault login', async () => {
     await logInWith(SSO_VAULT, ['login', '-method=oidc', '-path=sso', 'skip_browser=true', `port=${SSO_VAULT_PORT}`]);

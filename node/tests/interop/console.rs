@@ -67,6 +67,11 @@ fn members_and_passwords_are_changed() {
 }
 
 #[test]
+fn colleague_is_invited_logs_in_through_the_browser_and_is_offboarded() {
+    run_script(1, 0, Path::new("node"), "tasks/people.mjs");
+}
+
+#[test]
 fn certificates_are_issued_renewed_and_revoked() {
     run_script(1, 0, Path::new("node"), "tasks/certificates.mjs");
 }

@@ -40,9 +40,10 @@ async function testAdministration(browser) {
     await user.fill(page.getByLabel('Your password'), owner.key);
     if (user.mode === 'keyboard') await browser.check(page, 'create user');
     await user.click(button(page, 'Create'));
-    const key = await page.getByRole('group', { name: 'API key' }).textContent();
-    credentials.add(key);
-    await api('GET', '/whoami', undefined, { login: `${user.mode}@shop`, key });
+    const invitation = (await page.getByRole('group', { name: 'Invitation link' }).textContent()).split('/').at(-1);
+    credentials.add(invitation);
+    const accepted = await api('POST', '/invitations', JSON.stringify({ invitation, password: 'Correct-Horse-9-Battery' }));
+    assert.equal(JSON.parse(accepted).login, `${user.mode}@shop`);
     await user.click(button(page, 'Done'));
   });
   const added = await task('add a group member', 4, async (user) => {

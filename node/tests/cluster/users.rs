@@ -1,0 +1,84 @@
+//! Tests of the commands with which a colleague joins and leaves.
+
+use reqwest::StatusCode;
+use serde_json::Value;
+
+use crate::fixture::{ACCOUNT, Client, DevCluster, Output, run, wait_until};
+use crate::manual::run_examples;
+
+const PASSWORD: &str = "Correct-Horse-9-Battery";
+
+async fn admin(cluster: &DevCluster, line: &str) -> Output {
+    cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await
+}
+
+/// Runs a command with the saved login.
+async fn colleague(cluster: &DevCluster, line: &str) -> Output {
+    let arguments: Vec<_> = line.split(' ').collect();
+    let mut command = cluster.admin_command(cluster.leader().await.client(), &arguments);
+    command.env_remove("CONJUR_AUTHN_LOGIN").env_remove("CONJUR_AUTHN_API_KEY");
+    run(command).await
+}
+
+async fn secrets_to_rotate(cluster: &DevCluster) -> Vec<String> {
+    let output = admin(cluster, "--output json user offboard carol --dry-run").await;
+    let report: Value = serde_json::from_str(output.assert_success()).unwrap();
+    let name = |item: &Value| item["id"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();
+    report["items"].as_array().unwrap().iter().map(name).collect()
+}
+
+#[tokio::test]
+async fn examples_of_the_manual_have_the_stated_effects() {
+    let cluster = DevCluster::start().await;
+    run_examples(&cluster, cluster.nodes()[0].name(), include_str!("../../docs/users.md")).await;
+}
+
+#[tokio::test]
+async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read() {
+    let cluster = DevCluster::builder().voters(3).followers(1).start().await;
+    for line in [
+        "secret create shop/a -v 1",
+        "secret create shop/b -v 2",
+        "secret create shop/unread -v 3",
+        "group create developers",
+        "grant group:developers shop/",
+    ] {
+        admin(&cluster, line).await.assert_success();
+    }
+    cluster.write("link", admin(&cluster, "user add carol -g developers").await.assert_success());
+    cluster.write("password", PASSWORD);
+    let accept = "user accept-invitation --invitation-file link --password-file password";
+    colleague(&cluster, accept).await.assert_success();
+    colleague(&cluster, accept).await.assert_exit_code(4);
+    colleague(&cluster, "login carol --password-file password").await.assert_success();
+    assert_eq!(colleague(&cluster, "secret get shop/a").await.assert_success().trim(), "1");
+
+    let leader = cluster.leader().await.client();
+    let login = |client: &Client| {
+        client.get(&format!("/authn/{ACCOUNT}/login")).basic_auth("carol", PASSWORD)
+    };
+    let key = login(leader).send().await.assert_status(StatusCode::OK).text().to_owned();
+    let carol = leader.login("carol", &key).await;
+    carol.at(cluster.follower()).wait_for_secret("shop/b", "2").await;
+
+    admin(&cluster, "user offboard carol --check").await.assert_exit_code(1);
+    for node in cluster.nodes() {
+        carol.at(node).get("/whoami").wait_for_status(StatusCode::UNAUTHORIZED).await;
+        for request in [node.client().authenticate("carol", &key), login(node.client())] {
+            request.send().await.assert_status(StatusCode::UNAUTHORIZED);
+        }
+    }
+    wait_until("the follower's record is listed", async || {
+        secrets_to_rotate(&cluster).await == ["a", "b"]
+    })
+    .await;
+    admin(&cluster, "secret set shop/a --generate").await.assert_success();
+    assert_eq!(secrets_to_rotate(&cluster).await, ["b"]);
+
+    admin(&cluster, "user enable carol").await.assert_success();
+    colleague(&cluster, "whoami").await.assert_success();
+    carol.get("/whoami").send().await.assert_status(StatusCode::UNAUTHORIZED);
+    admin(&cluster, "user delete carol").await.assert_exit_code(2);
+    admin(&cluster, "user delete carol --yes").await.assert_success();
+    assert_eq!(secrets_to_rotate(&cluster).await, ["b"]);
+}
