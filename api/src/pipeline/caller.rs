@@ -62,6 +62,13 @@ pub(super) async fn establish(
             verdict = logins.verifier.verify(call, credential).await;
         }
     }
+    // An access token from a session key can be revoked, which the log does not check.
+    if verdict.as_ref().is_ok_and(|(caller, _)| caller.parents.is_some())
+        && is_unconfirmed_write(call)
+    {
+        call.write_barrier().await?;
+        verdict = logins.verifier.verify(call, credential).await;
+    }
     let (caller, conditions) = verdict.map_err(|denied| refusal(call, denied))?;
     call.principal = Some(caller);
     call.progress.conditions = conditions;
@@ -97,6 +104,13 @@ async fn pass_barrier(
     }
     call.fix_view();
     Ok(())
+}
+
+fn is_unconfirmed_write(call: &RequestContext) -> bool {
+    call.route.access == Access::Write
+        && call.route.barrier != Barrier::Local
+        && !call.is_view_confirmed()
+        && call.services.check_takes_writes().is_ok()
 }
 
 fn is_refusal(error: &ApiError) -> bool {

@@ -58,6 +58,7 @@ fn unrestricted_login(state: &State, account: &AccountName) -> Option<(RoleId, S
     let others = state.resources_after(None).map(|(id, _)| id).filter(|id| id.account() == account);
     std::iter::once(&admin).chain(others).find_map(|role| {
         let credential = state.credential(role)?;
-        credential.restricted_to.is_empty().then(|| (role.clone(), credential.api_key.clone()))
+        let can_log_in = credential.restricted_to.is_empty() && !credential.disabled;
+        can_log_in.then(|| (role.clone(), credential.api_key.clone()))
     })
 }

@@ -4,6 +4,7 @@ use super::decide::revoke;
 use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
+use crate::feature_level::DISABLED_USERS;
 use crate::id::RoleId;
 use crate::issuer::issuer_variable;
 use crate::lease_types::{Lease, LeaseEvent, LeaseState, RevocationReason};
@@ -58,13 +59,20 @@ pub(crate) fn effects_of_entry(
             |lease: &Lease| Box::new(Lease { expires_at: lease.max_expires_at, ..lease.clone() });
         return active.map(|(id, lease)| Effect::put(Row::Lease(id, renewed(lease)))).collect();
     }
-    let deleted = effects.iter().filter_map(|effect| {
-        let Effect::Delete(RowKey::Resource(id)) = effect else { return None };
-        Some(id)
+    let ended = effects.iter().filter_map(|effect| match effect {
+        Effect::Delete(RowKey::Resource(id)) => Some((id, RevocationReason::Deleted)),
+        // The leader's own check could come after the role has been enabled again.
+        Effect::Put(row) if state.feature_level() >= DISABLED_USERS => {
+            let Row::Credential(id, credential) = &**row else { return None };
+            credential.is_disabled().then_some((id, RevocationReason::Unauthorized))
+        }
+        Effect::Put(_) | Effect::Delete(_) => None,
     });
-    deleted
-        .flat_map(|id| leases.of_variable(id).chain(leases.of_holder(id)))
-        .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::Deleted))
+    ended
+        .flat_map(|(id, reason)| {
+            let affected = leases.of_variable(id).chain(leases.of_holder(id));
+            affected.filter_map(move |(id, lease)| revoke(id, lease, at, reason))
+        })
         .map(effect_of)
         .collect()
 }

@@ -25,6 +25,8 @@ pub(super) fn credentials(state: &State, now: Timestamp) -> impl Iterator<Item =
         Derived::AccessToken
         | Derived::VaultToken
         | Derived::ConsoleSession
+        | Derived::SessionKey
+        | Derived::Invitation
         | Derived::Seed
         | Derived::Lease
         | Derived::Certificate
