@@ -36,6 +36,7 @@ kinds! {
     AcmeBinding "acme-binding" "conclave keys revoke acme-binding --all",
     AcmeAccount "acme-account" "conclave keys revoke acme-account --all",
     Password "password" "conclave keys revoke password --all",
+    TotpSeed "totp-seed" "conclave user reset-mfa ID",
     UserApiKey "user-api-key" "conclave user rotate-api-key ID",
     HostApiKey "host-api-key" "conclave host rotate-api-key ID",
     Issuer "issuer" "PATCH /issuers/ACCOUNT/ID",

@@ -4,6 +4,7 @@
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::cluster_types::ClusterEvent;
 use conclave_domain::event::Event;
+use conclave_domain::factor::FactorEvent;
 use conclave_domain::journal_types::JournalEvent;
 use conclave_domain::keys::KeyEvent;
 use conclave_domain::pki::acme::command::AcmeEvent;
@@ -119,6 +120,15 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         }
         Event::UserDisabled { role, disabled: false } => {
             event_fields!("user-enabled", role = role.to_string())
+        }
+        Event::Factor(role, FactorEvent::Enrolled(_)) => {
+            event_fields!("factor-enrolled", role = role.to_string())
+        }
+        Event::Factor(role, FactorEvent::Removed(_)) => {
+            event_fields!("factor-removed", role = role.to_string())
+        }
+        Event::Factor(role, FactorEvent::CodeAccepted(_) | FactorEvent::CodeRejected) => {
+            event_fields!("factor-used", role = role.to_string())
         }
         Event::ApiKeyRotated { role, .. } => {
             event_fields!("api-key-rotated", role = role.to_string())

@@ -70,6 +70,7 @@ pub(super) fn resource_of(event: &Event) -> Option<&ResourceId> {
         | Event::RestrictionChanged { role, .. }
         | Event::ApiKeyRotated { role, .. }
         | Event::UserDisabled { role, .. }
+        | Event::Factor(role, _)
         | Event::Keys(KeyEvent::PasswordRemoved(role))
         | Event::PasswordChanged { role, .. } => Some(role),
         Event::SecretIdsAdded(new) => Some(&new.host),

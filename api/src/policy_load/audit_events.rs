@@ -195,6 +195,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
+        | Event::Factor(..)
         | Event::ServiceCa(_) => return None,
     })
 }

@@ -247,8 +247,9 @@ pub enum AccountCommand {
     Create(AccountArgs),
     /// Regain access to the admin user of an account, and print its new API key.
     ///
-    /// Run this command on any voter. It replaces the API key of admin, and removes its password and its
-    /// `restricted_to` addresses. It also invalidates all access tokens of the account, so clients must log in again.
+    /// Run this command on any voter. It replaces the API key of admin, and removes its password, its second
+    /// factors, its membership in `conjur/mfa/required` and its `restricted_to` addresses. It also invalidates all
+    /// access tokens of the account, so clients must log in again.
     ResetAdmin(AccountArgs),
     /// List the names of all accounts.
     #[command(after_help = CLUSTER_HELP)]

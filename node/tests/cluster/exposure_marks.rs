@@ -47,6 +47,7 @@ fn api_key_is_exposed_although_it_seems_to_be_newer() {
     let resource = Resource { owner: host.clone(), created_at: NOW, policy: None };
     let key = Credential {
         disabled: false,
+        factors: None,
         api_key: Sealed(Vec::new()),
         api_key_digest: Digest([1; 32]),
         rotated_at: LATER,

@@ -12,10 +12,12 @@ pub enum Kind {
     VaultToken,
     /// A session of the web console.
     ConsoleSession,
-    /// The key that a client stores after a login in the browser.
+    /// The key that a client stores after a login in the browser, or with a second factor.
     SessionKey,
     /// An invitation to set a user's first password.
     Invitation,
+    /// The proof of a correct password, with which a user presents or enrolls a second factor.
+    LoginTicket,
     /// A token that enrolls hosts. Its role is the host factory, not its creator.
     HostFactoryToken,
     /// A secret ID with which a host logs in through Vault's AppRole method.
@@ -74,12 +76,13 @@ pub enum Recovery {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::AccessToken,
         Self::VaultToken,
         Self::ConsoleSession,
         Self::SessionKey,
         Self::Invitation,
+        Self::LoginTicket,
         Self::HostFactoryToken,
         Self::SecretId,
         Self::OwnAcmeBinding,
@@ -99,7 +102,7 @@ impl Kind {
         match self {
             Self::AccessToken => matches!(source, Role | TokenKey),
             Self::VaultToken => matches!(source, Role | ApiKey | TokenKey),
-            Self::ConsoleSession | Self::SessionKey | Self::Invitation => {
+            Self::ConsoleSession | Self::SessionKey | Self::LoginTicket | Self::Invitation => {
                 matches!(source, Role | ApiKey | Password | RootKey)
             }
             Self::SecretId | Self::OwnAcmeBinding | Self::OwnAcmeAccount => {
@@ -120,6 +123,7 @@ impl Kind {
             | Self::VaultToken
             | Self::ConsoleSession
             | Self::SessionKey
+            | Self::LoginTicket
             | Self::Invitation
             | Self::Seed
             | Self::Lease => Recovery::Ended,
@@ -145,6 +149,7 @@ impl Kind {
             | Self::VaultToken
             | Self::ConsoleSession
             | Self::SessionKey
+            | Self::LoginTicket
             | Self::Invitation
             | Self::HostFactoryToken
             | Self::Seed
@@ -162,6 +167,7 @@ impl Kind {
             Self::VaultToken => "Vault tokens",
             Self::ConsoleSession => "console sessions",
             Self::SessionKey => "session keys",
+            Self::LoginTicket => "unfinished logins",
             Self::Invitation => "invitations",
             Self::HostFactoryToken => "host factory tokens",
             Self::SecretId => "secret IDs",

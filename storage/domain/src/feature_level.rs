@@ -22,7 +22,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 24;
+pub const NEWEST: u32 = 25;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -120,6 +120,9 @@ pub const RECOVERY_SHARES: u32 = 23;
 /// Users can be invited and disabled, and disabling a role in any way ends its tokens and sessions for good.
 pub const DISABLED_USERS: u32 = 24;
 
+/// Users can have second factors, and tokens record whether one was presented.
+pub const SECOND_FACTORS: u32 = 25;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -181,6 +184,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
         (Command::RecordRejectedRotation(..), _) => REJECTED_ROTATIONS,
+        (Command::User(command), _) if command.action.concerns_factors() => SECOND_FACTORS,
         (Command::User(_), _) => DISABLED_USERS,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,

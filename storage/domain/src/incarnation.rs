@@ -2,8 +2,11 @@
 
 use crate::command::{Actor, Command, Envelope};
 use crate::effect::{Effect, Row};
+use crate::event::Event;
+use crate::factor::FactorEvent;
 use crate::feature_level::{DISABLED_USERS, REVOCATION};
 use crate::id::RoleId;
+use crate::mfa::ends_logins;
 use crate::outcome::Rejection;
 use crate::records::Role;
 use crate::state::State;
@@ -18,21 +21,28 @@ impl State {
     }
 }
 
-/// Starts a new incarnation of each role that an entry has disabled. Its tokens and sessions name the old one, so
-/// enabling the role again restores none of them.
+/// Starts a new incarnation of each role that an entry has disabled, or whose second factors it has begun, reduced or
+/// reset. Its tokens and sessions name the old one, so none of them ever works again.
 pub(crate) fn renewals(
     before: &State,
     after: &State,
     at: Timestamp,
+    events: &[Event],
     effects: &[Effect],
 ) -> Vec<Effect> {
     if after.feature_level() < DISABLED_USERS {
         return Vec::new();
     }
+    let reset = events.iter().find_map(|event| {
+        let Event::Factor(user, FactorEvent::Removed(None)) = event else { return None };
+        Some(user)
+    });
     let renewal = |effect: &Effect| {
         let Effect::Put(row) = effect else { return None };
         let Row::Credential(id, credential) = &**row else { return None };
-        if !credential.is_disabled() || before.credential(id)?.is_disabled() {
+        let old = before.credential(id)?;
+        let was_disabled = credential.is_disabled() && !old.is_disabled();
+        if !was_disabled && !ends_logins(old, credential) && reset != Some(id) {
             return None;
         }
         let role = after.role(id)?;

@@ -137,7 +137,8 @@ pub enum KeyCommand {
     },
     /// Removes the password of a user.
     RemovePassword(RoleId),
-    /// Replaces the API key of `admin`, and removes its password and its address restrictions.
+    /// Replaces the API key of `admin`, and removes its password, its address restrictions and its need for a second
+    /// factor.
     ResetAdmin {
         /// The account.
         account: AccountName,

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::cluster_types::{ClusterSettings, SettingValues};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{ResourceId, ResourceKind, RoleId};
+use crate::mfa::{TRUSTED_ANNOTATION, is_trusted};
 use crate::rbac::members_of;
 use crate::records::LoginKey;
 use crate::state::{Handle, State};
@@ -131,6 +132,14 @@ impl<'a> Entry<'a> {
 
     /// Whoever met the earlier bound may not meet the new one.
     fn follow_bound(&mut self, role: &RoleId, name: &str) {
+        if name == TRUSTED_ANNOTATION
+            && is_authenticator(role)
+            && self.after.resource(role).is_some()
+            && is_trusted(self.before, role)
+            && !is_trusted(self.after, role)
+        {
+            return self.revoke(role, role);
+        }
         let parts = name.split_once('/').filter(|_| name.starts_with(AUTHENTICATOR_PREFIX));
         let Some((kind, rest)) = parts else { return };
         let states = [self.before, self.after];

@@ -10,6 +10,7 @@ use zeroize::Zeroize;
 
 use crate::cluster_ca::key::CertificateKey;
 pub use crate::digest::Digest;
+use crate::factor::{Factor, FactorId, Totp};
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::pki::rows::CaSecret;
 pub use crate::sealed::Sealed;
@@ -161,8 +162,8 @@ pub struct SigningKey {
 /// A user, host, group or other role that can have permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Role {
-    /// When it was created, or when this user or host was last disabled, or restored by an undo. It identifies the
-    /// incarnation.
+    /// When it was created, or when this user or host was last restored by an undo or lost all its logins, such as by
+    /// being disabled. It identifies the incarnation.
     pub created_at: Timestamp,
     /// The policy that declared it; `None` if it was created through the API.
     pub policy: Option<ResourceId>,
@@ -241,6 +242,8 @@ pub struct Credential {
     pub restricted_to: Vec<IpNet>,
     /// Whether an administrator has disabled the user. Use [`Self::is_disabled`] to check a login.
     pub disabled: bool,
+    /// The second factors of a user who has enrolled one. If the list is empty, the user cannot log in until a reset.
+    pub factors: Option<Box<[Factor]>>,
 }
 
 impl Credential {
@@ -248,6 +251,16 @@ impl Credential {
     /// tokens without an address check of their own must check this too.
     pub fn is_disabled(&self) -> bool {
         self.disabled || allows_no_address(&self.restricted_to)
+    }
+
+    /// The second factors.
+    pub fn factors(&self) -> &[Factor] {
+        self.factors.as_deref().unwrap_or_default()
+    }
+
+    /// The user's authenticator app.
+    pub fn totp(&self) -> Option<(FactorId, &Totp)> {
+        self.factors().iter().find_map(|factor| Some((factor.id, factor.totp()?)))
     }
 }
 
@@ -360,6 +373,8 @@ pub enum SealedLocation {
     Certificate(CertificateKey, Sealed),
     /// A key or setting of a service CA, by its previous ciphertext.
     ServiceCa(CaSecret, Sealed),
+    /// The seed of a user's authenticator app, by the ID of that factor.
+    TotpSeed(RoleId, FactorId),
 }
 
 /// A value that has been sealed again with another data key. The plaintext is the same.

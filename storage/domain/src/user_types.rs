@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::factor::{Factor, FactorId};
 use crate::id::RoleId;
 use crate::records::{Digest, NewApiKey, Sealed};
 
@@ -30,6 +31,34 @@ pub enum UserAction {
         /// The PHC string of the password's hash.
         password_hash: String,
     },
+    /// As [`Self::Invite`], and also removes the password.
+    ResetPassword(UndisclosedKey),
+    /// Adds a second factor, which the user has just used.
+    Enroll {
+        /// The new factor.
+        factor: Factor,
+        /// The `login_digest` of the user in the state that has verified the login.
+        logged_in_with: [u8; 32],
+        /// Whether they have also presented one of their existing factors.
+        has_second_factor: bool,
+        /// Replaces the API key if this is the first factor, so that a copy of the old key never works again.
+        key: UndisclosedKey,
+    },
+    /// Removes one of the actor's own factors, or all factors of another user.
+    RemoveFactor(Option<FactorId>),
+    /// Reports a code that has followed the correct password.
+    UseCode {
+        /// The authenticator app.
+        factor: FactorId,
+        /// The time step whose code it is; `None` if it is wrong.
+        step: Option<i64>,
+    },
+}
+
+impl UserAction {
+    pub(crate) fn concerns_factors(&self) -> bool {
+        matches!(self, Self::Enroll { .. } | Self::RemoveFactor(_) | Self::UseCode { .. })
+    }
 }
 
 /// A [`NewApiKey`] in its stored form.

@@ -484,6 +484,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
                         .collect::<Result<_, _>>()
                         .map_err(|_| parser.damaged("it contains an invalid address"))?,
                     disabled: false,
+                    factors: None,
                 },
             )
         }

@@ -1,11 +1,13 @@
 //! Version 2 of the rows: audit records in blocks, one for each append to the chain; versions of secrets
 //! with their version number, because the key has only their slot; join tokens that are limited to
-//! addresses; host factory tokens with a limited number of uses; and the credentials of disabled users.
+//! addresses; host factory tokens with a limited number of uses; and the credentials of users who are disabled
+//! or have second factors.
 
 use std::str::FromStr;
 
 use conclave_domain::audit::{AuditBlock, AuditTexts};
 use conclave_domain::effect::Row;
+use conclave_domain::factor::Factor;
 use conclave_domain::records::{
     Credential, Digest, Fingerprint, HostFactoryToken, JoinToken, Sealed, SecretVersion, Version,
 };
@@ -69,6 +71,7 @@ struct CredentialV2<'a> {
     password_hash: Option<&'a str>,
     restricted_to: Vec<String>,
     disabled: bool,
+    factors: Option<Box<[Factor]>>,
 }
 
 /// Whether rows of a table have a version 2.
@@ -93,7 +96,7 @@ pub(super) fn is_written_as_v2(row: &Row) -> bool {
         return token.uses_left.is_some();
     }
     if let Row::Credential(_, credential) = row {
-        return credential.disabled;
+        return credential.disabled || credential.factors.is_some();
     }
     matches!(row, Row::AuditBlock(..) | Row::SecretVersion(..) | Row::SecretValue(..))
 }
@@ -124,6 +127,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
             password_hash: credential.password_hash.as_deref(),
             restricted_to: credential.restricted_to.iter().map(ToString::to_string).collect(),
             disabled: credential.disabled,
+            factors: credential.factors.clone(),
         };
         put(out, &body)
     } else if let Row::JoinToken(_, token) = row {
@@ -175,6 +179,7 @@ fn decode_credential(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, St
         password_hash: body.password_hash.map(str::to_owned),
         restricted_to: parse_ranges(parser, &body.restricted_to)?,
         disabled: body.disabled,
+        factors: body.factors,
     };
     Ok(Row::Credential(parser.id(key)?, credential))
 }

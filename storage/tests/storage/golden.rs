@@ -11,6 +11,7 @@ use conclave_domain::cluster_ca::{
 };
 use conclave_domain::cluster_types::ClusterSettings;
 use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::factor::{Factor, FactorKind, Totp};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::journal_types::Retention;
 use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
@@ -132,6 +133,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
                     password_hash: Some("$argon2id$x".to_owned()),
                     restricted_to: vec!["10.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()],
                     disabled: false,
+                    factors: None,
                 },
             ),
             RowKey::Credential(user.clone()),
@@ -375,12 +377,25 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         Row::RecoverySet(RecoveryRecord { set, authentication_key: [4; 32] }),
         RowKey::RecoverySet,
     ));
-    rows.push(disabled_user_row());
+    let at = rows.iter().position(|(row, _)| matches!(row, Row::Credential(..))).unwrap();
+    rows.insert(at + 1, disabled_user_row());
     rows
 }
 
 fn disabled_user_row() -> (Row, RowKey) {
     let user = || "demo:user:bob".parse().unwrap();
+    let totp = Totp {
+        seed: Sealed(vec![1, 2]),
+        last_step: 3,
+        failures: 4,
+        blocked_at: Some(Timestamp(5)),
+    };
+    let kinds = [
+        FactorKind::Totp(totp),
+        FactorKind::Passkey { credential_id: vec![6], public_key: vec![7] },
+    ];
+    let factor =
+        |kind| Factor { id: [8; 16], name: "phone".to_owned(), created_at: Timestamp(9), kind };
     let credential = Credential {
         api_key: Sealed(vec![6; 3]),
         api_key_digest: Digest([7; 32]),
@@ -388,6 +403,7 @@ fn disabled_user_row() -> (Row, RowKey) {
         password_hash: Some("$argon2id$x".to_owned()),
         restricted_to: vec!["10.0.0.0/8".parse().unwrap()],
         disabled: true,
+        factors: Some(kinds.map(factor).into()),
     };
     (Row::Credential(user(), credential), RowKey::Credential(user()))
 }
@@ -532,8 +548,9 @@ fn rows_with_newer_version_are_refused() {
         let (mut key, mut value) = (Vec::new(), Vec::new());
         keys::put_key(&mut key, &row.key());
         keys::put_row_value(&mut value, &row).unwrap();
-        // Of tokens versions 1 and 2 are both written.
-        let has_both = matches!(row, Row::JoinToken(..) | Row::HostFactoryToken(..));
+        // Of tokens and credentials, versions 1 and 2 are both written.
+        let has_both =
+            matches!(row, Row::JoinToken(..) | Row::HostFactoryToken(..) | Row::Credential(..));
         value[0] = if has_both { 3 } else { value[0] + 1 };
         let newer = u32::from(value[0]);
         assert!(

@@ -22,6 +22,8 @@ pub const EVENT_TYPES: &[&str] = &[
     "declaration-set",
     "deleted-secret-destroyed",
     "exposure-dismissed",
+    "factor-enrolled",
+    "factor-removed",
     "feature-level-raised",
     "host-factory-token-revoked",
     "host-factory-token-used",

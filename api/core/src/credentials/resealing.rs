@@ -6,7 +6,9 @@ use conclave_domain::records::{Credential, ResealedValue, Sealed, SealedLocation
 use conclave_domain::state::State;
 use conclave_storage::StorageError;
 
-use crate::credentials::seal_labels::{host_factory_token_label, issuer_label, signing_key_label};
+use crate::credentials::seal_labels::{
+    host_factory_token_label, issuer_label, signing_key_label, totp_seed_label,
+};
 use crate::ports::Cipher;
 
 /// Seals one value again; `None` when it no longer exists.
@@ -29,6 +31,7 @@ pub fn reseal_value(
             let Some(token) = state.host_factory_token(digest) else { return Ok(None) };
             host_factory_token_label(&token.factory)
         }
+        SealedLocation::TotpSeed(user, _) => totp_seed_label(user),
         SealedLocation::Issuer(key, _) => issuer_label(key),
         SealedLocation::Certificate(key, _) => key.seal_label(),
         SealedLocation::ServiceCa(secret, _) => secret.seal_label(),

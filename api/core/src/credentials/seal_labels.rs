@@ -1,6 +1,6 @@
 //! Labels that bind sealed values to what they belong to, for values without a resource of their own.
 
-use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::records::IssuerKey;
 
 /// The label of an account's private token-signing key.
@@ -16,4 +16,9 @@ pub fn host_factory_token_label(factory: &ResourceId) -> String {
 /// The label of an issuer's credentials.
 pub fn issuer_label(key: &IssuerKey) -> String {
     format!("issuer {} of {}", key.issuer, key.account)
+}
+
+/// The label of the seed of a user's authenticator app.
+pub fn totp_seed_label(user: &RoleId) -> String {
+    format!("TOTP seed of {user}")
 }

@@ -194,6 +194,7 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
+        | Event::Factor(..)
         | Event::ServiceCa(_) => {}
     }
 }

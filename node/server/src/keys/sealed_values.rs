@@ -99,6 +99,9 @@ pub(crate) fn read_page(
             if let Some(credential) = view.state.credential(id) {
                 let at = SealedLocation::ApiKey(id.clone(), credential.api_key_digest);
                 old.push((at, credential.api_key.clone()));
+                if let Some((factor, totp)) = credential.totp() {
+                    old.push((SealedLocation::TotpSeed(id.clone(), factor), totp.seed.clone()));
+                }
             }
             let versions =
                 view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());

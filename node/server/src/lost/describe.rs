@@ -9,6 +9,7 @@ use conclave_common::clock::format_time;
 use conclave_domain::command::{Command, Envelope};
 use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
+use conclave_domain::factor::FactorEvent;
 use conclave_domain::journal_types::JournalEvent;
 use conclave_domain::keys::KeyEvent;
 use conclave_domain::kv_types::KvCommand;
@@ -100,6 +101,7 @@ fn is_revocation(event: &Event) -> bool {
         | Event::HostFactoryTokenRevoked { .. }
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { disabled: true, .. }
+        | Event::Factor(_, FactorEvent::Enrolled(_) | FactorEvent::Removed(_))
         | Event::AuthenticatorToggled { enabled: false, .. }
         | Event::IssuerRemoved { .. }
         | Event::MemberRemoved { .. }

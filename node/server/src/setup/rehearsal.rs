@@ -3,6 +3,7 @@
 use conclave_api_core::credentials::api_keys::open_api_key;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::mfa;
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::Sealed;
 use conclave_domain::state::State;
@@ -58,7 +59,9 @@ fn unrestricted_login(state: &State, account: &AccountName) -> Option<(RoleId, S
     let others = state.resources_after(None).map(|(id, _)| id).filter(|id| id.account() == account);
     std::iter::once(&admin).chain(others).find_map(|role| {
         let credential = state.credential(role)?;
-        let can_log_in = credential.restricted_to.is_empty() && !credential.disabled;
+        let can_log_in = credential.restricted_to.is_empty()
+            && !credential.disabled
+            && !mfa::is_required(state, role.into());
         can_log_in.then(|| (role.clone(), credential.api_key.clone()))
     })
 }

@@ -58,6 +58,10 @@ impl DecisionContext<'_> {
                 let found = versions.and_then(|versions| versions.get(version));
                 found.is_some_and(|found| found.fingerprint.is_same_value(*fingerprint))
             }
+            SealedLocation::TotpSeed(user, id) => state
+                .credential(user)
+                .and_then(|one| one.totp())
+                .is_some_and(|(found, _)| found == *id),
             SealedLocation::HostFactoryToken(digest) => state.host_factory_token(digest).is_some(),
             SealedLocation::Issuer(key, before) => {
                 state.issuer(key).is_some_and(|found| found.data == *before)

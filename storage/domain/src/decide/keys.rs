@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::event::Event;
+use crate::factor::FactorEvent;
 use crate::id::{AccountName, RoleId};
 use crate::keys::{KeyCommand, KeyEvent, RootRotation};
+use crate::mfa;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::rbac::admin_role;
@@ -43,6 +45,11 @@ pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<Event>, 
             let mut events = rotate_signing_keys(state, &[(account.clone(), signing_key.clone())])?;
             events.push(remove_password(state, &role)?);
             events.push(Event::ApiKeyRotated { role: role.clone(), key });
+            if state.credential(&role).is_some_and(|credential| credential.factors.is_some()) {
+                events.push(Event::Factor(role.clone(), FactorEvent::Removed(None)));
+            }
+            let requirement = mfa::requirement_of_admin(state, account);
+            events.extend(requirement.map(|key| Event::MembershipRemoved { key }));
             events.push(Event::RestrictionChanged { role, restricted_to: Vec::new() });
             Ok(events)
         }

@@ -35,6 +35,7 @@ use crate::id::ResourceId;
 use crate::outcome::{Outcome, Rejection, reason};
 use crate::state::State;
 use crate::time::LogIndex;
+use crate::user_types::UserAction;
 use crate::{folder_write, kv, lease, secret_id, user};
 
 /// Decides a command: the events that it causes, and its outcome.
@@ -90,7 +91,12 @@ impl DecisionContext<'_> {
             }
             Command::User(command) => {
                 let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;
-                Ok((user::decide(self.state, actor, command)?, Outcome::Done))
+                if let UserAction::Enroll { factor, .. } = &command.action
+                    && let Some(totp) = factor.totp()
+                {
+                    keys::ensure_current_key(self.state, &totp.seed)?;
+                }
+                Ok((user::decide(self.state, actor, command, envelope.at)?, Outcome::Done))
             }
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),

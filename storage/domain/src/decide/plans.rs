@@ -260,6 +260,7 @@ fn check_policy_change(
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
+        | Event::Factor(..)
         | Event::ServiceCa(_) => {
             return Err(reason::not_a_policy_change());
         }
@@ -341,6 +342,7 @@ fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Res
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
+        | Event::Factor(..)
         | Event::ServiceCa(_) => {
             return Err(reason::not_an_api_change());
         }

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::cluster_types::ClusterEvent;
+use crate::factor::FactorEvent;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
 use crate::keys::KeyEvent;
@@ -162,6 +163,8 @@ pub enum Event {
     SecretIdRevoked(SecretIdKey),
     /// A user was disabled, or enabled again.
     UserDisabled { role: RoleId, disabled: bool },
+    /// The second factors of a user have changed, or one was used.
+    Factor(RoleId, FactorEvent),
 }
 
 impl Event {
@@ -172,7 +175,7 @@ impl Event {
     }
 
     /// Whether the event is left out of history: the audit chain has its own records, and resealing
-    /// does not change any value. KV writes appear as changes of their variables, and leases in the audit chain.
+    /// does not change any value. KV writes appear as changes of their variables, and leases and logins in the audit chain.
     pub fn is_excluded_from_history(&self) -> bool {
         matches!(
             self,
@@ -182,6 +185,7 @@ impl Event {
                 | Self::Resealed { .. }
                 | Self::Kv(_)
                 | Self::Lease(_)
+                | Self::Factor(_, FactorEvent::CodeAccepted(_) | FactorEvent::CodeRejected)
         ) || matches!(self, Self::Cluster(event) if matches!(**event, ClusterEvent::FileRecorded { .. }))
     }
 }

@@ -8,6 +8,7 @@ use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
 use crate::cluster_types::ClusterEvent;
 use crate::codec::{Bytes, DecodeError};
+use crate::factor::{FactorEvent, FactorId};
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
 use crate::keys::KeyEvent;
@@ -239,9 +240,10 @@ pub(crate) enum EventV1 {
     SecretIdsAdded(NewSecretIds),
     SecretIdRevoked(SecretIdKey),
     UserDisabled {
-        role: crate::id::RoleId,
+        role: RoleId,
         disabled: bool,
     },
+    Factor(RoleId, FactorEvent),
 }
 
 impl EventV1 {
@@ -422,6 +424,13 @@ impl EventV1 {
             Event::UserDisabled { role, disabled } => {
                 Self::UserDisabled { role: role.clone(), disabled: *disabled }
             }
+            Event::Factor(user, event) => Self::Factor(
+                user.clone(),
+                match ciphertext {
+                    CiphertextMode::Include => event.clone(),
+                    CiphertextMode::Omit => event.without_ciphertext(),
+                },
+            ),
             Event::SecretIdRevoked(key) => Self::SecretIdRevoked(key.clone()),
             Event::Cluster(event) => Self::Cluster(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
@@ -583,6 +592,7 @@ impl TryFrom<EventV1> for Event {
             EventV1::Sites(event) => Self::Sites(event),
             EventV1::SecretIdsAdded(new) => Self::SecretIdsAdded(new),
             EventV1::UserDisabled { role, disabled } => Self::UserDisabled { role, disabled },
+            EventV1::Factor(user, event) => Self::Factor(user, event),
             EventV1::SecretIdRevoked(key) => Self::SecretIdRevoked(key),
             EventV1::Cluster(event) => Self::Cluster(event),
             EventV1::Keys(event) => Self::Keys(event),
@@ -661,6 +671,7 @@ enum SealedAtV1 {
     Certificate(CertificateKeyV1, Bytes),
     /// A value of a service CA, and its previous ciphertext.
     ServiceCa(CaSecret, Bytes),
+    TotpSeed(RoleId, FactorId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -679,6 +690,7 @@ impl ResealedV1 {
             SealedLocation::Secret(resource, version, fingerprint) => {
                 SealedAtV1::Secret(resource.clone(), version.0, fingerprint.0)
             }
+            SealedLocation::TotpSeed(user, id) => SealedAtV1::TotpSeed(user.clone(), *id),
             SealedLocation::HostFactoryToken(digest) => SealedAtV1::HostFactoryToken(digest.0),
             SealedLocation::Issuer(key, before) => {
                 let before = ciphertext.bytes(before);
@@ -699,6 +711,7 @@ impl From<ResealedV1> for ResealedValue {
     fn from(value: ResealedV1) -> Self {
         let at = match value.at {
             SealedAtV1::SigningKey(account, id) => SealedLocation::SigningKey(account, id),
+            SealedAtV1::TotpSeed(user, id) => SealedLocation::TotpSeed(user, id),
             SealedAtV1::ApiKey(role, digest) => SealedLocation::ApiKey(role, Digest(digest)),
             SealedAtV1::Secret(resource, version, fingerprint) => {
                 SealedLocation::Secret(resource, Version(version), Fingerprint(fingerprint))

@@ -33,6 +33,7 @@ use crate::feature_level;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
 use crate::kv_types::KvEvent;
+use crate::mfa;
 use crate::outcome::reason;
 use crate::outcome::{self, Outcome, Rejection, Reply};
 use crate::rbac::{accounts_resource, admin_role, default_owner, root_policy};
@@ -279,6 +280,9 @@ impl EffectWriter<'_> {
                     self.put(Row::Credential(role.clone(), record));
                 }
             }
+            Event::Factor(user, event) => {
+                self.effects.extend(mfa::effect(self.state, user, event, self.at));
+            }
             Event::ApiKeyRotated { role, key } => self.api_key_set(role, key, None),
             Event::SecretIdsAdded(new) => {
                 self.effects.extend(secret_id::addition_effects(new, self.at));
@@ -483,6 +487,9 @@ impl EffectWriter<'_> {
                     self.put(Row::Credential(role.clone(), record));
                 }
             }
+            SealedLocation::TotpSeed(user, _) => {
+                self.effects.extend(mfa::reseal(state, user, sealed));
+            }
             SealedLocation::Secret(resource, version, _) => {
                 self.put(Row::SecretValue(resource.clone(), *version, sealed));
             }
@@ -626,6 +633,7 @@ impl EffectWriter<'_> {
             password_hash: before.and_then(|before| before.password_hash.clone()),
             restricted_to: restricted_to.map_or_else(existing, <[_]>::to_vec),
             disabled: before.is_some_and(|before| before.disabled),
+            factors: before.and_then(|before| before.factors.clone()),
         };
         self.put(Row::Credential(role.clone(), record));
         let secret_ids = self.state.secret_ids().of_host(role);

@@ -23,7 +23,7 @@ use crate::rbac::Subject;
 use crate::records::Fingerprint;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
-use crate::{incarnation, lease, login_revocation};
+use crate::{incarnation, lease, login_revocation, mfa};
 
 /// As [`evolve::execute`], and also returns the writes to the archive.
 ///
@@ -73,7 +73,9 @@ pub fn execute<A: Archive>(
         }
         let applied =
             Applied { before, after: state, effects: &execution.effects, index, envelope, origin };
-        match lease::check_deletions(before, state).and(applied.record(archive)?) {
+        let checked = lease::check_deletions(before, state)
+            .and_then(|()| mfa::check_admin(before, state, envelope.subject(), &execution.effects));
+        match checked.and(applied.record(archive)?) {
             Ok(recorded) => writes.extend(recorded),
             Err(rejection) => {
                 state.clone_from(before);
@@ -87,7 +89,7 @@ pub fn execute<A: Archive>(
     if let Some(before) = before.filter(|_| state.feature_level() >= feature_level::LOGIN_EPOCHS) {
         let (at, effects) = (envelope.at, &execution.effects);
         let mut ended = login_revocation::consequences(&before, state, (index, at), effects);
-        ended.extend(incarnation::renewals(&before, state, at, effects));
+        ended.extend(incarnation::renewals(&before, state, at, &execution.events, effects));
         for effect in &ended {
             state.apply(effect);
         }

@@ -27,6 +27,7 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
                 password_hash: None,
                 restricted_to: state.credential(id)?.restricted_to.clone(),
                 disabled: false,
+                factors: None,
             };
             Row::Credential(id.clone(), restriction)
         }

@@ -24,6 +24,7 @@ use crate::id::{Id, ResourceId, ResourceKind};
 use crate::issuer::issuer_policy;
 use crate::journal_types::{Attachment, JournalEvent};
 use crate::kv_types::KvEvent;
+use crate::mfa;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::rbac::{Subject, admin_role, is_allowed};
@@ -395,6 +396,7 @@ impl<'a> Planner<'a> {
                 Row::Credential(role, credential) => {
                     credential.password_hash.take_if(|_| is_exposed);
                     credential.disabled |= base.credential(role).is_some_and(|now| now.disabled);
+                    mfa::drop_outdated_seed(self.current, credential);
                     let is_replaced =
                         self.delta.attached.contains(&Attachment::Credential(role.clone()));
                     base.credential(role)

@@ -154,11 +154,17 @@ reasons! {
     value_unchanged(resource) => "{resource} already has that value", was
         "{resource} has that value already";
     not_a_user(role) => "{role} is not a user";
-    own_user() => "you cannot invite, disable or enable yourself; ask another administrator";
-    admin_user() => "admin cannot be invited or disabled; rotate its API key instead";
+    own_user() => "you cannot make this change to your own user; ask another administrator";
+    admin_user() => "this change cannot be made to admin; to regain access, run `conclave account reset-admin` on a voter";
     user_disabled(user) => "{user} is disabled; enable the user first";
     user_has_password(user) =>
-        "{user} already has a password; to reset it, rotate the user's API key and give them the new one";
+        "{user} already has a password; to replace it, run `conclave user invite` with --reset-password";
+    factor_name_too_long(bytes_max) => "the name of the factor is too long; use at most {bytes_max} bytes";
+    admin_requirement() => "only admin itself can add admin to conjur/mfa/required, and it must set a password first";
+    factor_enrolled() => "this factor is already enrolled";
+    too_many_factors(count_max) => "a user can have at most {count_max} second factors; remove one first";
+    totp_blocked() => "one-time passwords are blocked for 15 minutes after too many wrong codes; try again later, or use a passkey";
+    totp_code_used() => "this code has already been used; wait for the next one";
     not_a_webservice(webservice) => "{webservice} is not a webservice";
     invalid_kind(kind) => "Invalid resource kind: {kind}";
     tokens_expired() => "the token expiration must be in the future", was

@@ -23,13 +23,14 @@ use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use crate::support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
-    CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, JOURNAL_COMMANDS, JOURNAL_EVENTS,
-    KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES,
-    REJECTIONS, SITE_COMMANDS, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
-    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
-    command_name, envelopes, event_name, events, journal_command_name, journal_event_name,
-    key_command_name, key_event_name, kv_command_name, kv_event_name, lease_command_name,
-    lease_event_name, policy_load_with, replies, reply_name, site_command_name, without_ciphertext,
+    CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, FACTOR_EVENTS, JOURNAL_COMMANDS,
+    JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS,
+    OUTCOMES, REJECTIONS, SITE_COMMANDS, USER_ACTIONS, acme_command_name, acme_event_name,
+    ca_command_name, ca_event_name, certificate_command_name, certificate_event_name,
+    cluster_command_name, cluster_event_name, command_name, envelopes, event_name, events,
+    factor_event_name, journal_command_name, journal_event_name, key_command_name, key_event_name,
+    kv_command_name, kv_event_name, lease_command_name, lease_event_name, policy_load_with,
+    replies, reply_name, site_command_name, user_action_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -39,6 +40,7 @@ const LIMITED_COMMAND: &str = "CreateLimitedHostFactoryTokens";
 const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
 const INCARNATION_COMMAND: &str = "AsIncarnation";
 const CA_RESEAL: &str = "ResealServiceCa";
+const TOTP_RESEAL: &str = "ResealTotpSeed";
 /// Unlike the command `Sites`, the event has no variants inside.
 const SITES_EVENT: &str = "SitesChanged";
 
@@ -60,6 +62,8 @@ fn names(
                 | "Lease"
                 | "Sites"
                 | "Cluster"
+                | "User"
+                | "Factor"
         )
     };
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
@@ -76,6 +80,7 @@ fn nested_commands() -> Vec<&'static str> {
         LEASE_COMMANDS,
         SITE_COMMANDS,
         CLUSTER_COMMANDS,
+        USER_ACTIONS,
     ]
     .concat()
 }
@@ -91,6 +96,8 @@ fn nested_events() -> Vec<&'static str> {
         LEASE_EVENTS,
         &[SITES_EVENT],
         CLUSTER_EVENTS,
+        FACTOR_EVENTS,
+        &[TOTP_RESEAL],
     ]
     .concat()
 }
@@ -121,6 +128,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         site_command_name(command)
     } else if let Command::Cluster(command) = body {
         cluster_command_name(command)
+    } else if let Command::User(command) = body {
+        user_action_name(&command.action)
     } else if let Command::Keys(command) = body {
         key_command_name(command)
     } else if let Command::ServiceCa(command) = body {
@@ -148,6 +157,11 @@ fn golden_event_name(event: &Event) -> &'static str {
         SITES_EVENT
     } else if let Event::Cluster(event) = event {
         cluster_event_name(event)
+    } else if let Event::Factor(_, event) = event {
+        factor_event_name(event)
+    } else if matches!(event, Event::Resealed { values } if matches!(values[0].location, SealedLocation::TotpSeed(..)))
+    {
+        TOTP_RESEAL
     } else if let Event::Keys(event) = event {
         key_event_name(event)
     } else if let Event::ServiceCa(event) = event {

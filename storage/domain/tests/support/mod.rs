@@ -8,6 +8,7 @@ use conclave_domain::cluster_ca::{
 use conclave_domain::cluster_types::{ClusterCommand, ClusterEvent};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::event::Event;
+use conclave_domain::factor::{Factor, FactorEvent, FactorKind, Totp};
 use conclave_domain::id::{AccountName, Id, ResourceKind};
 use conclave_domain::journal_types::{JournalCommand, JournalEvent};
 use conclave_domain::keys::{KeyCommand, KeyEvent};
@@ -81,13 +82,19 @@ variants!(EVENTS, event_name, Event:
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
     Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
-    SecretIdsAdded, SecretIdRevoked, UserDisabled,
+    SecretIdsAdded, SecretIdRevoked, UserDisabled, Factor,
 );
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
 );
 variants!(CLUSTER_EVENTS, cluster_event_name, ClusterEvent, "Cluster":
     SettingChanged, FileRecorded, MemberMoved,
+);
+variants!(USER_ACTIONS, user_action_name, UserAction, "User":
+    SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode,
+);
+variants!(FACTOR_EVENTS, factor_event_name, FactorEvent, "Factor":
+    Enrolled, Removed, CodeAccepted, CodeRejected,
 );
 variants!(SITE_COMMANDS, site_command_name, SiteCommand, "Sites":
     Name, Switch, SetLease, ResumeLease, Promote,
@@ -576,15 +583,45 @@ pub(crate) fn events() -> Vec<Event> {
     events.push(Event::Keys(KeyEvent::RecoverySetReplaced(keys::recovery_set())));
     events.push(Event::Keys(KeyEvent::RecoverySetRemoved));
     events.push(Event::UserDisabled { role: id("user:bob"), disabled: true });
+    let changes = [
+        FactorEvent::Enrolled(totp_factor()),
+        FactorEvent::Removed(Some([8; 16])),
+        FactorEvent::CodeAccepted(9),
+        FactorEvent::CodeRejected,
+    ];
+    events.extend(changes.map(|change| Event::Factor(id("user:bob"), change)));
+    let location = SealedLocation::TotpSeed(id("user:bob"), [8; 16]);
+    events.push(Event::Resealed {
+        values: vec![ResealedValue { location, sealed: Sealed(vec![1]) }],
+    });
     events
 }
 
-fn user_commands() -> [Command; 3] {
+fn totp_factor() -> Factor {
+    let totp = Totp { seed: Sealed(vec![1, 2]), last_step: 3, failures: 0, blocked_at: None };
+    let (name, kind) = ("phone".to_owned(), FactorKind::Totp(totp));
+    Factor { id: [8; 16], name, created_at: Timestamp(9), kind }
+}
+
+fn user_commands() -> [Command; 7] {
     let key = || NewApiKey { sealed: Sealed(vec![1, 2]), digest: Digest([3; 32]) }.into();
     let password_hash = "$argon2id$x".to_owned();
     let accept = UserAction::AcceptInvitation { invited_with: [4; 32], key: key(), password_hash };
-    [UserAction::SetDisabled(true), UserAction::Invite(key()), accept]
-        .map(|action| Command::User(UserCommand { user: id("user:bob"), action }))
+    [
+        UserAction::SetDisabled(true),
+        UserAction::Invite(key()),
+        accept,
+        UserAction::ResetPassword(key()),
+        UserAction::Enroll {
+            factor: totp_factor(),
+            logged_in_with: [4; 32],
+            has_second_factor: true,
+            key: key(),
+        },
+        UserAction::RemoveFactor(Some([8; 16])),
+        UserAction::UseCode { factor: [8; 16], step: Some(9) },
+    ]
+    .map(|action| Command::User(UserCommand { user: id("user:bob"), action }))
 }
 
 fn new_secret_ids() -> NewSecretIds {
@@ -625,6 +662,7 @@ fn resealed() -> Vec<ResealedValue> {
 pub(crate) fn without_ciphertext(event: &Event) -> Event {
     let mut event = event.clone();
     match &mut event {
+        Event::Factor(_, change) => *change = change.without_ciphertext(),
         Event::KeyringInstalled { keyring } => keyring.wrapped = Sealed(Vec::new()),
         Event::AccountCreated { signing_key, admin_key, .. } => {
             signing_key.private = Sealed(Vec::new());

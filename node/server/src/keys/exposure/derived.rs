@@ -27,6 +27,7 @@ pub(super) fn credentials(state: &State, now: Timestamp) -> impl Iterator<Item =
         | Derived::ConsoleSession
         | Derived::SessionKey
         | Derived::Invitation
+        | Derived::LoginTicket
         | Derived::Seed
         | Derived::Lease
         | Derived::Certificate

@@ -37,7 +37,7 @@ pub(super) fn secrets(
 ) -> Result<Vec<(Mark, Item)>, Failure> {
     let cipher = keys.retired_ciphers(Timestamp(i64::MIN)).next().unwrap_or_else(|| keys.cipher());
     let mut inventory = Inventory { state, cipher, now, found: Vec::new() };
-    inventory.add_passwords();
+    inventory.add_login_secrets();
     inventory.found.extend(derived::credentials(state, now));
     inventory.add_issuers()?;
     inventory.add_cluster_certificates()?;
@@ -56,11 +56,14 @@ struct Inventory<'a> {
 }
 
 impl Inventory<'_> {
-    fn add_passwords(&mut self) {
+    fn add_login_secrets(&mut self) {
         for (user, _) in self.state.resources(None, Some(ResourceKind::User)) {
-            if let Some(hash) =
-                self.state.credential(user).and_then(|one| one.password_hash.as_ref())
-            {
+            let Some(credential) = self.state.credential(user) else { continue };
+            if let Some((factor, _)) = credential.totp() {
+                let item = Item::new(Kind::TotpSeed, Some(user.account()), user.identifier());
+                self.found.push((Mark::of(&factor), item));
+            }
+            if let Some(hash) = &credential.password_hash {
                 let item = Item::new(Kind::Password, Some(user.account()), user.identifier())
                     .revoked_by(Command::Keys(KeyCommand::RemovePassword(user.clone())));
                 self.found.push((Mark::of(hash.as_bytes()), item));
