@@ -172,6 +172,7 @@ impl App {
             audit_reason: None,
             token_lifetime_seconds: None,
             token_groups: Vec::new(),
+            has_second_factor: false,
             log_index: 0,
             progress: Progress::default(),
         });

@@ -72,9 +72,7 @@ async fn check(
     let (Some(account), Some(login)) = (attempt.account.clone(), attempt.login.clone()) else {
         return Err(Denied::new(INVALID_CREDENTIALS));
     };
-    if call.extensions.get::<AcceptsSessionKeys>().is_some()
-        && key.starts_with(SESSION_KEY_PREFIX.as_bytes())
-        && let Some(session) = session_key::parse(&*call.services.cipher()?, &key)
+    if let Some(session) = session_of(call, &key)?
         && RoleId::from_login(&account, &login).is_ok_and(|role| role.to_text() == session.role)
     {
         return check_session_key(verifier, call, session).await;
@@ -83,7 +81,17 @@ async fn check(
     Ok(caller.role.clone())
 }
 
-async fn check_session_key(
+/// The session of a session key, if the request accepts one.
+pub(super) fn session_of(call: &RequestContext, key: &[u8]) -> Result<Option<Session>, ApiError> {
+    if call.extensions.get::<AcceptsSessionKeys>().is_none()
+        || !key.starts_with(SESSION_KEY_PREFIX.as_bytes())
+    {
+        return Ok(None);
+    }
+    Ok(session_key::parse(&*call.services.cipher()?, key))
+}
+
+pub(super) async fn check_session_key(
     verifier: &Verifier,
     call: &mut RequestContext,
     session: Session,
@@ -93,6 +101,7 @@ async fn check_session_key(
         caller.revocation_id.clone().ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
     call.extensions.insert(SessionKeyLogin { revocation_id, expires_at: caller.expires_at });
     call.token_groups.clone_from(&caller.groups);
+    call.has_second_factor = caller.has_second_factor;
     Ok(caller.role.clone())
 }
 

@@ -23,6 +23,7 @@ pub mod k8s;
 mod key_cache;
 mod ldap;
 pub mod local;
+pub mod mfa;
 pub mod oidc;
 mod registry;
 mod spiffe;

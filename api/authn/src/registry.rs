@@ -5,10 +5,15 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use conclave_api_core::authenticator_names::{self as names, DEFAULT, LDAP};
+use conclave_api_core::console::session::Session;
+use conclave_api_core::console::session_key::KEY_BYTES_MAX;
+use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_api_core::settings::Clouds;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use conclave_domain::mfa::is_trusted;
 use conclave_domain::state::State;
 use conclave_outbound::client::OutboundClient;
 use zeroize::Zeroizing;
@@ -122,6 +127,11 @@ impl Registry {
             return into_role(attempt, authenticator.authenticate(call, attempt).await);
         }
         let webservice = self.enabled_webservice(call, attempt)?;
+        if authenticator.name() == LDAP
+            && let Some(session) = take_session_key(call, &webservice).await?
+        {
+            return api_key::check_session_key(&self.verifier, call, session).await;
+        }
         authorize_named_role(call, attempt, &webservice)?;
         let role = into_role(attempt, authenticator.authenticate(call, attempt).await)?;
         self.admit(call, attempt, &webservice, role).await
@@ -149,10 +159,12 @@ impl Registry {
         webservice: &ResourceId,
         role: RoleId,
     ) -> Result<RoleId, Denied> {
-        call.with_unauthenticated_view(|view| {
-            Ok(authorize_login(view.state, &role, webservice, None))
-        })??;
+        let version = call.version();
+        authorize_login(version.view().state, &role, webservice, None)?;
         let may_be_api_key = attempt.authenticator == LDAP;
+        call.has_second_factor = !may_be_api_key
+            && role.kind() == ResourceKind::User
+            && is_trusted(version.view().state, webservice);
         self.verifier
             .verify(call, &Credential::Proven { role: role.clone(), may_be_api_key })
             .await?;
@@ -197,6 +209,26 @@ impl Registry {
             })
         })?
     }
+}
+
+/// The session key in the body of a request, which a directory must never get. Any other body is put back.
+///
+/// The key names its role, so the login in the path can be the spelling that the user has typed.
+async fn take_session_key(
+    call: &mut RequestContext,
+    webservice: &ResourceId,
+) -> Result<Option<Session>, Denied> {
+    let invalid = || Denied::new("CONJ00002E Invalid credentials");
+    let body = call.take_body(KEY_BYTES_MAX).await.map_err(|error| {
+        if matches!(error, ApiError::BodyTooLarge { .. }) { invalid() } else { error.into() }
+    })?;
+    let Some(session) = api_key::session_of(call, &body)? else {
+        call.body = Some(into_wiped_bytes(body).into());
+        return Ok(None);
+    };
+    let is_own =
+        session.role.parse().is_ok_and(|role: RoleId| role.account() == webservice.account());
+    if is_own { Ok(Some(session)) } else { Err(invalid()) }
 }
 
 fn into_role(attempt: &Attempt, verdict: AuthnOutcome) -> Result<RoleId, Denied> {

@@ -1,7 +1,7 @@
 //! Verifies every kind of credential, on the view of its request.
 //!
 //! Each kind only proves who the caller is. The rules that follow are the same for all: the staleness
-//! limit, the [`Conditions`] on the role, and the directory's confirmation. Plain access tokens are
+//! limit, the [`Conditions`] on the role, the directory's confirmation, and the second factor. Plain access tokens are
 //! exempt from key rotation and `restricted_to`, as in Conjur, and have a later staleness limit: they were
 //! checked when they were issued, and expire soon. Sessions and long-lived tokens do not, so their login must still
 //! be allowed.
@@ -21,7 +21,9 @@ use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::credential::{Basis, Conditions, Credential, REPLACED};
+use conclave_api_core::request::credential::{
+    Basis, Conditions, Credential, NO_SECOND_FACTOR, REPLACED,
+};
 use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
@@ -37,6 +39,7 @@ use zeroize::Zeroizing;
 
 use super::attempt::{Attempt, Denied, authorize_login};
 use super::ldap::LdapAuthenticator;
+use super::mfa::{self, PasswordChecked};
 
 const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
 /// Longest password that is hashed, in bytes: 128 characters of at most four bytes each.
@@ -93,9 +96,12 @@ impl Verifier {
             Credential::SessionKey(session) => {
                 self.identify_session(call, state, session, Kind::SessionKey)?
             }
+            Credential::Ticket(session) => {
+                self.identify_session(call, state, session, Kind::LoginTicket)?
+            }
             Credential::Invitation(invitation) => identify_invitation(call, state, invitation)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
-            Credential::Proven { role, .. } => (caller_of(state, role)?, Basis::None),
+            Credential::Proven { role, .. } => (identify_proven(call, state, role)?, Basis::None),
         };
         let is_token = matches!(credential, Credential::Token { .. });
         let is_access_token = is_token && caller.audience.is_none();
@@ -104,7 +110,7 @@ impl Verifier {
         }
         let conditions =
             Conditions { basis, address: (!is_access_token).then_some(call.client_ip) };
-        conditions.check(state, &caller).map_err(|(response, reason)| {
+        conditions.check_first_factor(state, &caller).map_err(|(response, reason)| {
             Denied::with_refusal(response, reason).for_role(&caller.role)
         })?;
         if !is_access_token {
@@ -112,6 +118,11 @@ impl Verifier {
             let confirmed =
                 Box::pin(self.confirm_with_directory(call, credential, &mut caller)).await;
             confirmed.map_err(|denied| denied.for_role(&caller.role))?;
+        }
+        if caller.lacks_second_factor(state) {
+            let continued =
+                Box::pin(continue_login(call, state, credential, &conditions, &mut caller)).await;
+            continued.map_err(|denied| denied.for_role(&caller.role))?;
         }
         Ok((caller, conditions))
     }
@@ -160,14 +171,18 @@ impl Verifier {
         let cipher = call.services.cipher()?;
         let stored = state.credential(&role).filter(|stored| session.is_based_on(&cipher, stored));
         let stored = stored.ok_or_else(|| refused(REPLACED))?;
-        if !self.is_login_method_open(call, state, &role, session) {
+        let own = webservice(role.account(), &session.way);
+        if own.is_some_and(|own| !self.may_use(state, &role, &own))
+            || kind == Kind::ConsoleSession
+                && !self.is_login_method_open(call, state, &role, session)
+        {
             return Err(refused("the session's login method is no longer available to the role"));
         }
         let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
         Ok((Arc::new(caller), Basis::of(kind, stored)))
     }
 
-    /// Whether the role could still sign in to the console as it did for this session.
+    /// Whether the console still offers the login method of a session.
     fn is_login_method_open(
         &self,
         call: &RequestContext,
@@ -177,10 +192,6 @@ impl Verifier {
     ) -> bool {
         let (enabled, account) = (self.enabled.load(), role.account());
         let is_enabled = |service: &ResourceId| names::is_enabled(&enabled, state, service);
-        let own = webservice(account, &session.way);
-        if own.is_some_and(|own| !self.may_use(state, role, &own)) {
-            return false;
-        }
         let configured = &call.services.settings().console.log_in;
         let open = ways_in(state, account, configured, is_enabled);
         // Enabling a directory closes the other methods. Its administrators keep their sessions, so that
@@ -201,10 +212,13 @@ impl Verifier {
         caller: &mut Arc<VerifiedToken>,
     ) -> Result<(), Denied> {
         let needs_recheck = match credential {
-            Credential::Session(session) | Credential::SessionKey(session) => {
-                if let Some((LDAP, service)) = session.way.split_once('/') {
+            Credential::Session(session)
+            | Credential::SessionKey(session)
+            | Credential::Ticket(session) => {
+                let mut way = session.way.split('/');
+                if way.next() == Some(LDAP) {
                     let groups =
-                        self.directory_groups(call, session, service, &caller.role).await?;
+                        self.directory_groups(call, session, way.next(), &caller.role).await?;
                     Arc::make_mut(caller).groups = groups;
                 }
                 session.way == PASSWORD
@@ -226,19 +240,38 @@ impl Verifier {
         &self,
         call: &mut RequestContext,
         session: &Session,
-        service: &str,
+        service: Option<&str>,
         role: &RoleId,
     ) -> Result<Vec<RoleId>, Denied> {
         if let Some(groups) = call.services.directory_checks.groups(&session.id, call.now) {
             return Ok(groups);
         }
-        let (service, account) = (Some(service.to_owned()), Some(role.account().clone()));
+        let (service, account) = (service.map(str::to_owned), Some(role.account().clone()));
         let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login: None };
         let groups = self.ldap.confirm_user(call, &attempt, role).await.map_err(|denied| {
             Denied { refusal: explain_directory_error(denied.refusal), ..denied }
         })?;
         call.services.directory_checks.record(&session.id, groups.clone(), call.now);
         Ok(groups)
+    }
+}
+
+/// Refuses a caller who lacks a second factor, unless the credential is a step on the way to one.
+async fn continue_login(
+    call: &mut RequestContext,
+    state: &State,
+    credential: &Credential,
+    conditions: &Conditions,
+    caller: &mut Arc<VerifiedToken>,
+) -> Result<(), Denied> {
+    if matches!(credential, Credential::Invitation(_) | Credential::Ticket(_)) {
+        return Ok(());
+    }
+    let is_password = matches!(credential, Credential::Password { .. } | Credential::Proven { .. })
+        && call.extensions.get::<PasswordChecked>().is_some();
+    match state.credential(&caller.role).filter(|_| is_password) {
+        Some(stored) => Ok(mfa::follow_password(call, stored, Arc::make_mut(caller)).await?),
+        None => Err(Denied::with_refusal(conditions.refusal(), NO_SECOND_FACTOR)),
     }
 }
 
@@ -265,6 +298,18 @@ fn explain_gateway_error(server: &str, error: ApiError) -> ApiError {
 fn caller_of(state: &State, role: &RoleId) -> Result<Arc<VerifiedToken>, Denied> {
     let caller = VerifiedToken::of_role(state, role).map(Arc::new);
     caller.ok_or_else(|| Denied::new(format!("CONJ00007E '{role}' not found")))
+}
+
+fn identify_proven(
+    call: &RequestContext,
+    state: &State,
+    role: &RoleId,
+) -> Result<Arc<VerifiedToken>, Denied> {
+    let mut caller = caller_of(state, role)?;
+    let claims = Arc::make_mut(&mut caller);
+    claims.groups.clone_from(&call.token_groups);
+    claims.has_second_factor = call.has_second_factor;
+    Ok(caller)
 }
 
 /// Checks signature, expiry and address. The returned token expires when its extension does.
@@ -412,9 +457,12 @@ async fn identify_password(
     let role = denied.claimed_role.as_deref();
     let stored = role.and_then(|role| state.credential(role));
     let hash = stored.and_then(|stored| stored.password_hash.clone());
-    let is_right = call.services.passwords.check(password.clone(), hash.clone()).await?;
+    let has_totp = stored.is_some_and(|stored| stored.totp().is_some());
+    let password = Zeroizing::new(mfa::without_code(call, has_totp, password).to_vec());
+    let is_right = call.services.passwords.check(password, hash.clone()).await?;
     match role.zip(stored).filter(|_| is_right) {
         Some((role, stored)) => {
+            call.extensions.insert(PasswordChecked);
             Ok((caller_of(state, role)?, Basis::KeyAndPassword(stored.api_key_digest, hash)))
         }
         None => Err(denied),

@@ -143,14 +143,44 @@ pub struct ConsoleSettings {
     /// The ways in: `password`, or authenticator services such as `authn-ldap/corp`. By default, they follow
     /// from the services that are enabled.
     pub log_in: Vec<String>,
+    /// The origins at which passkeys work. The host of the first one is the relying party ID.
+    pub passkey_origins: Vec<String>,
     /// A directory whose files are served in place of the embedded ones, for work on the console.
     pub files: Option<PathBuf>,
 }
 
 impl Default for ConsoleSettings {
     fn default() -> Self {
-        Self { enabled: true, account: None, log_in: Vec::new(), files: None }
+        Self {
+            enabled: true,
+            account: None,
+            log_in: Vec::new(),
+            passkey_origins: Vec::new(),
+            files: None,
+        }
     }
+}
+
+impl ConsoleSettings {
+    /// The domain that passkeys belong to, if they are enabled.
+    pub fn relying_party(&self) -> Option<&str> {
+        origin_host(self.passkey_origins.first()?)
+    }
+}
+
+/// The DNS name in an HTTPS origin, if that is written as browsers write it.
+pub fn origin_host(origin: &str) -> Option<&str> {
+    let authority = origin.strip_prefix("https://")?;
+    let (host, port) =
+        authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port)));
+    let is_port =
+        |text: &str| text.parse::<u16>().is_ok_and(|port| port != 443 && port.to_string() == text);
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    let is_name = host.split('.').all(is_label) && host.parse::<std::net::IpAddr>().is_err();
+    (is_name && port.is_none_or(is_port)).then_some(host)
 }
 
 /// Settings of the service mesh.

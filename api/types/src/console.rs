@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::field::{Omitted, SecretText};
+use crate::mfa::FactorPrompt;
 
 /// The changes since a cursor.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -138,4 +139,11 @@ pub struct VisiblePages {
     pub policies: bool,
     /// The root policy.
     pub root_policy: bool,
+}
+
+/// The response to a correct password that does not complete the login.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleFactorPrompt {
+    /// What to ask the user for. The answer is the field `second_factor` of the next request.
+    pub second_factor: FactorPrompt,
 }

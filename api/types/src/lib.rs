@@ -18,6 +18,7 @@ pub mod issuers;
 pub mod journal;
 pub mod ldap_sync;
 pub mod leases;
+pub mod mfa;
 pub mod policies;
 pub mod policy_edits;
 pub mod resources;

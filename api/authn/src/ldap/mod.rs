@@ -18,6 +18,7 @@ mod recheck;
 use std::sync::Arc;
 
 use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::mfa::required_group;
 use conclave_domain::rbac;
 use conclave_domain::records::Digest;
 use conclave_domain::state::State;
@@ -26,6 +27,7 @@ use zeroize::Zeroizing;
 
 pub(super) use self::annotations::user_from_login;
 use conclave_api_core::authenticator_names::LDAP;
+use conclave_api_core::console::session_key;
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use conclave_api_core::credentials::api_keys::matches_digest;
 use conclave_api_core::error::ApiError;
@@ -46,6 +48,7 @@ use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
 use super::dry_run::LoginDryRun;
 use super::groups;
+use super::mfa::{PasswordChecked, without_code};
 
 const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
 /// Largest body that is read, in bytes.
@@ -106,22 +109,7 @@ impl Authenticator for LdapAuthenticator {
                 }
                 Err(refusal) => return AuthnOutcome::Denied(refusal.into()),
             };
-            let role = match self.verify_password(call, attempt, &password).await {
-                Ok(role) => role,
-                Err(denied) => return AuthnOutcome::Denied(denied),
-            };
-            let Err(denied) = self.load_groups(call, attempt, &role).await else {
-                return AuthnOutcome::Authenticated(role);
-            };
-            // An API key also works without the directory, but then without groups.
-            match LdapUser::read(call, role) {
-                Ok(person) if person.is_api_key(&password) => {
-                    tracing::warn!(role = ?person.role, why = ?denied.reason, "authn.groups");
-                    AuthnOutcome::Authenticated(person.role)
-                }
-                Ok(person) => AuthnOutcome::Denied(denied.for_role(&person.role)),
-                Err(denied) => AuthnOutcome::Denied(denied),
-            }
+            self.verify_with_groups(call, attempt, &password).await.into()
         })
     }
 
@@ -131,9 +119,17 @@ impl Authenticator for LdapAuthenticator {
         attempt: &'a Attempt,
         password: Zeroizing<Vec<u8>>,
     ) -> BoxFuture<'a, AuthnOutcome> {
-        Box::pin(
-            async move { AuthnOutcome::from(self.verify_password(call, attempt, &password).await) },
-        )
+        Box::pin(async move {
+            // An API key has no groups, but one of them may be the reason not to return the key.
+            let required = attempt
+                .account
+                .as_ref()
+                .and_then(|account| required_group(call.version().view().state, account));
+            match required {
+                Some(_) => self.verify_with_groups(call, attempt, &password).await.into(),
+                None => self.verify_password(call, attempt, &password).await.into(),
+            }
+        })
     }
 
     /// The token is the user's password.
@@ -214,6 +210,23 @@ impl LdapAuthenticator {
         Ok(())
     }
 
+    async fn verify_with_groups(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        password: &[u8],
+    ) -> Result<RoleId, Denied> {
+        let role = self.verify_password(call, attempt, password).await?;
+        let Err(denied) = self.load_groups(call, attempt, &role).await else { return Ok(role) };
+        // An API key also works without the directory, but then without groups.
+        let person = LdapUser::read(call, role)?;
+        if !person.is_api_key(password) {
+            return Err(denied.for_role(&person.role));
+        }
+        tracing::warn!(role = ?person.role, why = ?denied.reason, "authn.groups");
+        Ok(person.role)
+    }
+
     async fn verify_password(
         &self,
         call: &mut RequestContext,
@@ -238,8 +251,9 @@ impl LdapAuthenticator {
         let name = name.ok_or_else(|| {
             Denied::new("CONJ00007E The user is not in the directory's policy branch")
         })?;
-        let text = validate_credentials(&name, password).map_err(|no| no.for_role(&role))?;
         let person = LdapUser::read(call, role)?;
+        let text = validate_credentials(&name, without_code(call, person.has_totp, password));
+        let text = text.map_err(|no| no.for_role(&person.role))?;
         if person.denied_reason.is_none() && person.is_api_key(password) {
             return Ok(person.role);
         }
@@ -299,12 +313,12 @@ impl LdapAuthenticator {
         if person.denied_reason.is_none() && person.is_api_key(password) {
             return Ok(person.role);
         }
-        let role = person.into_role()?;
+        let (has_totp, role) = (person.has_totp, person.into_role()?);
         // The password was already checked if policy also has a user with the typed name.
         let QueryOutcome::Found(Some(login)) = answer else {
             return self.role_from_outcome(call, webservice, role, answer);
         };
-        let text = validate_credentials(&login, password)?;
+        let text = validate_credentials(&login, without_code(call, has_totp, password))?;
         let question = DirectoryQuery::CheckPassword { login: &login, password: text };
         let directory = read_client(call, webservice)?;
         let answer = self.directories.query(webservice, &directory, &question).await?;
@@ -320,7 +334,7 @@ impl LdapAuthenticator {
         login: &str,
         password: &[u8],
     ) -> Result<RoleId, Denied> {
-        let text = validate_credentials(login, password)?;
+        validate_credentials(login, password)?;
         // With an API key, users may use their own name.
         if let Some(role) = user_from_login(call.version().view().state, webservice, login)
             && role != rbac::admin_role(webservice.account())
@@ -356,6 +370,7 @@ impl LdapAuthenticator {
         if person.denied_reason.is_none() && person.is_api_key(password) {
             return Ok(person.role);
         }
+        let text = validate_credentials(login, without_code(call, person.has_totp, password))?;
         let role = person.into_role()?;
         let question = DirectoryQuery::CheckPassword { login, password: text };
         let answer = self.directories.query(webservice, &directory, &question).await?;
@@ -370,13 +385,14 @@ impl LdapAuthenticator {
     /// The role, if the result of a password check allows it.
     fn role_from_outcome(
         &self,
-        call: &RequestContext,
+        call: &mut RequestContext,
         webservice: &ResourceId,
         role: RoleId,
         answer: QueryOutcome,
     ) -> Result<RoleId, Denied> {
         match answer {
             QueryOutcome::Authenticated(_) => {
+                call.extensions.insert(PasswordChecked);
                 self.recheck.cache_user(webservice, &role, call.now.seconds());
                 Ok(role)
             }
@@ -423,6 +439,7 @@ struct LdapUser {
     api_key_digest: Option<Digest>,
     /// Why the user may not log in, whatever the password.
     denied_reason: Option<String>,
+    has_totp: bool,
 }
 
 impl LdapUser {
@@ -440,6 +457,7 @@ impl LdapUser {
         };
         Ok(Self {
             role,
+            has_totp: credential.as_ref().is_some_and(|one| one.totp().is_some()),
             api_key_digest: credential.map(|one| one.api_key_digest),
             denied_reason: refused,
         })
@@ -496,6 +514,10 @@ fn validate_credentials<'a>(login: &str, password: &'a [u8]) -> Result<&'a str, 
         return Err(Denied::new("CONJ00002E Invalid credentials: not a valid login"));
     }
     let text = std::str::from_utf8(password).unwrap_or_default();
+    // A client would otherwise lock its user out of the directory with a key that is no longer valid.
+    if session_key::looks_like_key(text) {
+        return Err(Denied::new("CONJ00002E Invalid credentials: a session key is not a password"));
+    }
     // Directories accept an empty password as an anonymous login.
     if text.trim_matches(is_blank).is_empty() {
         return Err(Denied::new("CONJ00002E Invalid credentials: no password"));

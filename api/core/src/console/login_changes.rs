@@ -10,6 +10,7 @@ use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::{Attachment, JournalCommand};
 use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::mfa::REQUIRED_GROUP;
 use conclave_domain::user_types::UserAction;
 
 /// Whether a command changes how roles log in. Disabling an authenticator does not count: it is the way out
@@ -26,12 +27,12 @@ pub(crate) fn changes_login(command: &Command) -> bool {
             folder_write::variable(&write.folder, name).is_ok_and(|id| configures_login(&id))
         }),
         Command::AddMember { role, member } => configures_login(role) || configures_login(member),
+        Command::RemoveMember { role, .. } => role.identifier() == REQUIRED_GROUP,
         Command::LoadPolicy { changes, .. } => changes.iter().any(is_login_change),
         // The command of an undo has only an index, so its route calls `undo_changes_login`.
         Command::Journal(JournalCommand::Undo(_))
         | Command::ExpireSecret { .. }
         | Command::Lease { command: LeaseCommand::Revoke(_), .. }
-        | Command::RemoveMember { .. }
         | Command::ServiceCa(_) => false,
         _ => true,
     }
@@ -46,7 +47,8 @@ pub fn undo_changes_login(plan: &Plan) -> bool {
         )
 }
 
-/// Removing a variable or an annotation counts, because it can lift a restriction. Revoking access does not.
+/// Removing a variable, an annotation or the need for a second factor counts, because it can lift a restriction.
+/// Revoking access does not.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other changes of a load cannot add trust")]
 fn is_login_change(change: &Event) -> bool {
     match change {
@@ -60,6 +62,7 @@ fn is_login_change(change: &Event) -> bool {
         Event::MembershipAdded { key, .. } => {
             configures_login(&key.role) || configures_login(&key.member)
         }
+        Event::MembershipRemoved { key } => key.role.identifier() == REQUIRED_GROUP,
         Event::PermissionAdded { key, .. } => {
             configures_login(&key.resource) || configures_login(&key.role)
         }
@@ -69,6 +72,7 @@ fn is_login_change(change: &Event) -> bool {
 
 fn configures_login(id: &Id) -> bool {
     let branch = id.identifier().strip_prefix("conjur/").and_then(|rest| rest.split('/').next());
-    branch.is_some_and(|branch| branch.starts_with("authn-") || branch == "ldap-sync")
+    branch
+        .is_some_and(|branch| branch.starts_with("authn-") || matches!(branch, "ldap-sync" | "mfa"))
         || (id.kind() == ResourceKind::Folder && id.path() == "conjur")
 }

@@ -5,4 +5,5 @@ pub mod login_changes;
 pub mod reauthentication;
 pub mod session;
 pub mod session_key;
+pub mod ticket;
 pub mod ways;

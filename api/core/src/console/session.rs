@@ -53,6 +53,9 @@ pub struct Session {
     /// See [`State::login_epoch`]. It is 0 for a password, and in the cookies of earlier releases.
     #[serde(default)]
     epoch: i64,
+    /// Whether the user has presented a second factor.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_second_factor: bool,
     began: i64,
     used: i64,
 }
@@ -112,6 +115,7 @@ impl Session {
             credentials: credentials_digest(cipher, credential),
             incarnation: state.incarnation(role),
             epoch,
+            has_second_factor: false,
             began: now.seconds(),
             used: now.seconds(),
         })
@@ -130,7 +134,8 @@ impl Session {
     }
 
     /// The same session, except that it does not end for lack of use.
-    pub(super) fn without_idle_limit(self) -> Self {
+    #[must_use]
+    pub fn without_idle_limit(self) -> Self {
         Self { used: self.began + LIFE_SECONDS, ..self }
     }
 
@@ -164,6 +169,7 @@ impl Session {
         });
         Some(VerifiedToken {
             incarnation: self.incarnation,
+            has_second_factor: self.has_second_factor,
             source,
             issued_at: self.began,
             expires_at: self.end().seconds(),

@@ -59,7 +59,7 @@ pub fn redeem_code(cipher: &Cipher, code: &str, verifier: &str, now: Timestamp) 
     (now.seconds() < expires_at).then_some(session)
 }
 
-/// The key of a session from [`redeem_code`]: one word of URL-safe characters.
+/// The key of a session without an idle limit: one word of URL-safe characters.
 pub fn to_text(cipher: &Cipher, session: &Session) -> Zeroizing<String> {
     Zeroizing::new([SESSION_KEY_PREFIX, &Zeroizing::new(signed(cipher, KEY, session))].concat())
 }
@@ -67,4 +67,12 @@ pub fn to_text(cipher: &Cipher, session: &Session) -> Zeroizing<String> {
 /// The session of a key, which may have expired; `None` unless the cluster has issued the key.
 pub fn parse(cipher: &Cipher, key: &[u8]) -> Option<Session> {
     verified(cipher, KEY, std::str::from_utf8(key).ok()?.strip_prefix(SESSION_KEY_PREFIX)?)
+}
+
+/// Whether a text has the form of a key, whoever has signed it.
+pub fn looks_like_key(text: &str) -> bool {
+    let claims = text
+        .strip_prefix(SESSION_KEY_PREFIX)
+        .and_then(|rest| base64::decode_url(rest.split_once('.')?.0));
+    claims.is_some_and(|claims| serde_json::from_slice::<Session>(&claims).is_ok())
 }

@@ -12,7 +12,7 @@ pub const PASSWORD: &str = "password";
 
 /// The webservice of a way that is an authenticator service, such as `authn-ldap/corp`.
 pub fn webservice(account: &AccountName, way: &str) -> Option<ResourceId> {
-    let identifier = way.contains('/').then(|| format!("conjur/{way}"))?;
+    let identifier = (way != PASSWORD).then(|| format!("conjur/{way}"))?;
     ResourceId::new(account.clone(), ResourceKind::Webservice, &identifier).ok()
 }
 

@@ -7,10 +7,12 @@
 //!  payload   = {"iat":N,"sub":"<login>","exp":N[,"aud":"/v1"][,"cidr":[…]][,"groups":["<id>",…]]}
 //!  signature = RS256 over protected "." payload
 //! ```
-//! A child token, and a token from a session key, also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
+//! A child token, and a token from a session key, also has `"parents":["<hex revocation id>",…]`. Releases that cannot
+//! check these refuse it.
 //! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
 //! A token that was obtained with a secret ID has `"sid":"<accessor>"`, and so have its children.
 //! A Vault token and its children name their [`LoginSource`] in `"via"`, once all members know that claim.
+//! A token from a login with a second factor has `"mfa":true`.
 //! The tokens of a rehearsal have `"rehearsal":true`. It has the signing keys of its original, which refuses that claim.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
@@ -27,6 +29,7 @@ use aws_lc_rs::signature::{ParsedPublicKey, RSA_PKCS1_SHA256};
 use conclave_domain::digest::{hex, sha256, unhex};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::lease_types::TokenId;
+use conclave_domain::mfa;
 use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::Credential;
@@ -43,9 +46,9 @@ use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 13] = [
+const CLAIMS: [&str; 14] = [
     "inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents", "sid",
-    "via",
+    "via", "mfa",
 ];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
@@ -119,6 +122,8 @@ pub struct VerifiedToken {
     pub secret_id: Option<Accessor>,
     /// What the login through Vault's API or the console was made with.
     pub source: Option<LoginSource>,
+    /// Whether the login had a second factor.
+    pub has_second_factor: bool,
 }
 
 /// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
@@ -149,6 +154,7 @@ impl VerifiedToken {
             parents: None,
             secret_id: None,
             source: None,
+            has_second_factor: false,
         })
     }
 
@@ -209,6 +215,13 @@ impl VerifiedToken {
         self.secret_id.is_some_and(|accessor| {
             state.secret_ids().get(&SecretIdKey { host: self.role.clone(), accessor }).is_none()
         })
+    }
+
+    /// Whether its role needs a second factor that the login did not have.
+    pub fn lacks_second_factor(&self, state: &State) -> bool {
+        self.role.kind() == ResourceKind::User
+            && !self.has_second_factor
+            && mfa::is_required(state, self.as_subject())
     }
 
     /// The subject for permission checks.
@@ -373,6 +386,8 @@ pub struct TokenRestrictions<'a> {
     pub secret_id: Option<Accessor>,
     /// What the login through Vault's API was made with.
     pub source: Option<&'a LoginSource>,
+    /// Whether the login had a second factor.
+    pub has_second_factor: bool,
 }
 
 /// Header and payload as JSON, each padded to a multiple of three bytes.
@@ -411,6 +426,9 @@ pub fn header_and_payload(
         payload.push_str(",\"via\":\"");
         escape(&source.to_string(), &mut payload);
         payload.push('"');
+    }
+    if bounds.has_second_factor {
+        payload.push_str(",\"mfa\":true");
     }
     for (at, range) in bounds.cidr.iter().enumerate() {
         let start = if at == 0 { ",\"cidr\":[" } else { "," };
@@ -534,6 +552,7 @@ pub fn parse_claims(
         parents,
         secret_id,
         source,
+        has_second_factor: claims.get("mfa") == Some(&Value::Bool(true)),
     })
 }
 

@@ -100,6 +100,8 @@ pub struct RequestContext {
     /// Groups that the authenticator asserts for the role being logged in; valid while its token
     /// lives.
     pub token_groups: Vec<RoleId>,
+    /// Whether the user being logged in has presented a second factor.
+    pub has_second_factor: bool,
     /// The newest log index that the response depends on.
     pub log_index: u64,
     /// The fields of query and body that the handler has not read.

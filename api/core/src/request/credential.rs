@@ -63,6 +63,8 @@ pub enum Credential {
     Session(Session),
     /// The session of a session key that the cluster has signed.
     SessionKey(Session),
+    /// The login of a ticket that the cluster has signed. It only presents or enrolls a second factor.
+    Ticket(Session),
     /// An invitation that the cluster has signed. It only sets a user's first password.
     Invitation(Invitation),
     /// A request that claims to be signed by an ACME account.
@@ -160,6 +162,9 @@ pub struct Conditions {
 
 /// The audit reason for a credential that is older than the role's API key or password.
 pub const REPLACED: &str = "the role's API key or password has changed since the login";
+/// The audit reason for a credential that was obtained without the second factor that its user needs.
+pub const NO_SECOND_FACTOR: &str =
+    "the user needs a second factor, which this credential does not prove";
 
 impl Conditions {
     /// Checks a caller against a state. The error is Conjur's response and the reason for the audit record.
@@ -168,12 +173,27 @@ impl Conditions {
         state: &State,
         caller: &VerifiedToken,
     ) -> Result<(), (ApiError, &'static str)> {
+        self.check_first_factor(state, caller)?;
+        if caller.lacks_second_factor(state) {
+            Err((self.refusal(), NO_SECOND_FACTOR))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The response if they are not met.
+    pub fn refusal(&self) -> ApiError {
+        if self.address.is_none() { TokenError::Invalid.into() } else { ApiError::UNAUTHENTICATED }
+    }
+
+    /// As [`Self::check`], without the need for a second factor.
+    pub fn check_first_factor(
+        &self,
+        state: &State,
+        caller: &VerifiedToken,
+    ) -> Result<(), (ApiError, &'static str)> {
         let is_token = self.address.is_none();
-        let refused = |reason| {
-            let response =
-                if is_token { TokenError::Invalid.into() } else { ApiError::UNAUTHENTICATED };
-            Err((response, reason))
-        };
+        let refused = |reason| Err((self.refusal(), reason));
         if !caller.is_signing_key_active(state) {
             return refused("the account's signing key has changed");
         }
@@ -187,7 +207,9 @@ impl Conditions {
             return refused("the user is disabled");
         }
         if caller.is_of_earlier_incarnation(state) {
-            return refused("the role has been deleted or disabled since the login");
+            return refused(
+                "the role has been deleted or disabled, or its second factors have changed, since the login",
+            );
         }
         let acme = state.service_cas().acme();
         if caller.revocation_ids().any(|id| acme.is_spent(id)) {

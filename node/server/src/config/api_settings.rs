@@ -53,7 +53,8 @@ impl Config {
     /// Replaces those settings of the HTTP API for which no file must be read.
     pub(crate) fn applied_to(&self, base: Settings) -> Settings {
         let Self { api, reads, policy, .. } = self;
-        let ConsoleConfig { enabled, account, log_in, files } = self.console.clone();
+        let ConsoleConfig { enabled, account, log_in, passkey_origins, files } =
+            self.console.clone();
         Settings {
             node_name: self.node.name.clone(),
             trusted_proxies: api.trusted_proxies.clone(),
@@ -92,7 +93,7 @@ impl Config {
             connect: self.connect.settings(),
             vault_account: self.vault.account.clone(),
             vault_token_seconds: self.vault.token_seconds,
-            console: ConsoleSettings { enabled, account, log_in, files },
+            console: ConsoleSettings { enabled, account, log_in, passkey_origins, files },
             dns_server: self.acme.dns_server,
             ..base
         }
