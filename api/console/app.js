@@ -7,7 +7,7 @@ import { Dialog, Icon } from './lib/layout.js';
 import { followChanges, followEvents } from './lib/live.js';
 import { EndsSoon, LogIn, LogOut } from './lib/login.js';
 import { Waiting } from './lib/parts.js';
-import { ROOT, endsSoon, session, stage, start, trouble, watch } from './lib/session.js';
+import { ROOT, endsSoon, session, setFactorDialog, stage, start, trouble, watch } from './lib/session.js';
 import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js';
 
 /** @typedef {(props: PageProps) => import('./lib/ui.js').Children} Page */
@@ -244,6 +244,7 @@ addEventListener('keydown', (event) => {
 });
 
 setProofPrompt(async () => (await import('./forms/reauthentication.js')).askForProof());
+setFactorDialog(async (...args) => (await import('./forms/second-factor.js')).askForFactor(...args));
 setTheme(localStorage.getItem('conclave.theme') ?? '');
 const root = /** @type {HTMLElement} */ (document.getElementById('app'));
 root.replaceChildren();

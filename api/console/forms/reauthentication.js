@@ -58,9 +58,10 @@ export function useReauthentication(label = 'Your password') {
   const [providerProof, setProviderProof] = useState(/** @type {IssuedProof | undefined} */ (undefined));
   const isOidc = method === 'authn-oidc';
 
-  async function confirm() {
+  /** With `enroll`, it adds a second factor instead of returning a proof. */
+  async function confirm(enroll = false) {
     const rejected = service ? 'Incorrect username or password.' : 'Incorrect password.';
-    const issued = isOidc ? providerProof : await authenticate({ login, password, service }, rejected);
+    const issued = isOidc ? providerProof : await authenticate({ login, password, service, enroll: enroll || undefined }, rejected);
     if (!issued) throw formError('Select "Authenticate again" first.');
     return { headers: { 'X-Conclave-Reauthentication': issued.proof }, expiresIn: issued.expires_in };
   }

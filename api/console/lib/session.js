@@ -56,8 +56,27 @@ export const HEADERS = { 'X-Conclave-Console': '1' };
 /** Such a request does not prolong the session: nobody has done anything. */
 export const REFRESH = { 'X-Conclave-Console': 'refresh' };
 
-/** @param {string} method @param {object} [body] @param {Record<string, string>} [own] */
+/** @type {FactorDialog} */
+let askForFactor;
+
+/** Sets the dialog for a second factor. It is built on this module. @param {FactorDialog} dialog */
+export function setFactorDialog(dialog) {
+  askForFactor = dialog;
+}
+
+/** Continues with a second factor if the server asks for one. @param {string} method @param {Record<string, unknown>} [body] */
 export async function ask(method, body, own = HEADERS) {
+  let response = await exchange(method, body, own);
+  const { reauthenticate, enroll } = body ?? {};
+  while (response.json.second_factor) {
+    response = await askForFactor(response.json.second_factor, (second_factor) => exchange(method, { second_factor, reauthenticate }, own));
+  }
+  if (enroll && response.json.role) begin(response.json);
+  return response;
+}
+
+/** @param {string} method @param {object | undefined} body @param {Record<string, string>} own @returns {Promise<SessionResponse>} */
+async function exchange(method, body, own) {
   const headers = body ? { ...own, 'Content-Type': 'application/json', 'X-Conclave-Console-Url': ROOT } : own;
   const challenge = body && !('start' in body) ? waitingChallenge() : '';
   const answer = await fetch(`${ROOT}session`, { method, headers, body: body && JSON.stringify({ ...body, code_challenge: challenge || undefined }) });
@@ -139,7 +158,8 @@ export async function logIn(proof) {
     const { status, json, reason } = await ask('POST', proof);
     if (status === 200) return begin(json);
     const hint = 'service' in proof ? ' This login method accepts only directory accounts, not local passwords or API keys.' : '';
-    if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : `Incorrect username or password.${hint}`;
+    if (!status || (status === 401 && json.error)) trouble.value = reason;
+    else if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : `Incorrect username or password.${hint}`;
     else if (status === 403) trouble.value = 'You need the authenticate privilege to use this login method.';
     else if (status === 429) trouble.value = 'Too many login attempts. Try again in a minute.';
     else trouble.value = `Login unavailable: ${reason}`;

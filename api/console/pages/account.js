@@ -1,5 +1,6 @@
-// The user's own login, groups and password. It requires no privileges.
+// The user's own login, groups, password and second factors. It requires no privileges.
 
+import { Factors } from '../forms/factors.js';
 import { useReauthentication } from '../forms/reauthentication.js';
 import { part, send, useAction } from '../lib/api.js';
 import { Field, Submit, formError } from '../lib/form.js';
@@ -30,6 +31,7 @@ export function Account() {
           <dt>Username</dt><dd>${login}</dd><dt>Role ID</dt><dd>${role}</dd><dt>Login method</dt><dd>${way}</dd>
         </dl>`)}
         ${h(Card, { title: 'Your groups' }, groups)}
+        ${split(role)[0] === 'user' && h(Factors, { name: split(role)[1], isOwn: true })}
       </div>
       ${split(role)[0] === 'user' && h(Card, { title: 'Password' }, html`<div class="form">${password}${h(Result, { of: action })}</div>`)}
     </div>`;

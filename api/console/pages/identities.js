@@ -2,6 +2,7 @@
 
 import { RotateApiKey } from '../forms/api-key.js';
 import { DeleteButton } from '../forms/delete.js';
+import { Factors } from '../forms/factors.js';
 import { Members } from '../forms/members.js';
 import { NewRole } from '../forms/new-role.js';
 import { Offboarding, UserActions } from '../forms/user.js';
@@ -115,6 +116,7 @@ export function Identity({ address }) {
       ${!hasKey && h(Members, { group: identity, path })}
       ${h(Card, { title: 'Details' }, h(About, { of: identity }, login, key))}
       ${h(Card, { title: 'Memberships' }, h(Roles, { ids: held.filter((role) => role !== id) }), command)}
+      ${kind === 'user' && h(Factors, { name, canReset: canManage })}
       ${identity.disabled && session.value?.sees.audit && h(Offboarding, { name })}
       ${h(Secrets, { address, id, held })}
     </div>`;

@@ -245,3 +245,27 @@ interface SyncRun {
   updated: number;
   removed: number;
 }
+
+/** A response of `/ui/session`. The status is 0 if the user has canceled a second factor. */
+interface SessionResponse {
+  status: number;
+  json: any;
+  reason: string;
+}
+
+interface PasskeyOptions {
+  challenge: string;
+  rp_id: string;
+  user_id: string;
+  user_name: string;
+  credential_ids: string[];
+}
+
+interface FactorPrompt {
+  ticket: string;
+  accepts_totp: boolean;
+  passkey: PasskeyOptions | null;
+  enrollment: { uri: string; qr_code: string } | null;
+}
+
+type FactorDialog = (prompt: FactorPrompt, send: (answer: object) => Promise<SessionResponse>) => Promise<SessionResponse>;
