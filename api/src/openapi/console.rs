@@ -4,8 +4,8 @@ use conclave_api_types::access::Access;
 use conclave_api_types::audit::ChainPage;
 use conclave_api_types::certificates::Authorities;
 use conclave_api_types::console::{
-    Changes, ConsoleLogOut, ConsoleLoginMethods, ConsoleReauthentication, ConsoleRedirect,
-    ConsoleSession,
+    Changes, ConsoleFactorPrompt, ConsoleLogOut, ConsoleLoginMethods, ConsoleReauthentication,
+    ConsoleRedirect, ConsoleSession,
 };
 use conclave_api_types::journal::Diff;
 use conclave_operations::results::HistoryPage;
@@ -142,8 +142,10 @@ pub(super) fn operations() -> Vec<Operation> {
                 Json("Parameters"),
                 "Either `login` and `password`, `start` (to begin an OIDC login), or `code` and \
              `state` (to complete it). Set `reauthenticate` to true to authenticate again within \
-             the current session, and `code_challenge` to receive a `login_code`",
+             the current session, and `code_challenge` to receive a `login_code`. Answer a prompt with \
+             `second_factor`, and set `enroll` to true to be prompted for a new factor",
             )
+            .responds(200, json::<ConsoleFactorPrompt>(), "The prompt for a second factor")
             .responds(200, json::<ConsoleReauthentication>(), "The proof of reauthentication")
             .responds(200, json::<ConsoleSession>(), "The session")
             .responds(200, json::<ConsoleRedirect>(), "The URL of the provider")

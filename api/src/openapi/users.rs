@@ -1,12 +1,13 @@
-//! Describes the routes for users who join and leave, and for their session keys.
+//! Describes the routes for users who join and leave, and for their session keys and second factors.
 
 use conclave_api_types::authn::{IssuedSessionKey, LoginCode};
+use conclave_api_types::mfa::{FactorAnswer, FactorList, FactorPrompt};
 use conclave_api_types::users::{
     InvitationAcceptance, InvitedUser, IssuedInvitation, OffboardingPage, UserChange, UserStatus,
 };
 
 use super::operation::BodyType::Empty;
-use super::operation::ParameterType::Number;
+use super::operation::ParameterType::{Number, Text};
 use super::operation::{Operation, json, operation};
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -32,11 +33,39 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .responds(204, Empty, "The key and its access tokens are revoked, or have expired")
         .responds(401, Empty, "The key is invalid"),
+        operation(
+            "enrollments.begin",
+            "Log in with Basic authentication to enroll a second factor",
+        )
+        .query("ldap", Text, "The service ID of the LDAP authenticator that checks the password")
+        .responds(200, json::<FactorPrompt>(), "The ticket, and the seed for an authenticator app")
+        .responds(401, Empty, "The password is wrong")
+        .errors([401, 403, 422, 429, 502, 504]),
+        operation("enrollments.finish", "Enroll a second factor by using it for the first time")
+            .accepts(json::<FactorAnswer>(), "The ticket and the first code")
+            .responds(200, json::<IssuedSessionKey>(), "A session key")
+            .responds(401, Empty, "The ticket is invalid or has expired")
+            .errors([401, 422, 502, 504]),
+        operation("users.factors", "List the second factors of a user")
+            .responds(200, json::<FactorList>(), "The factors")
+            .errors([404]),
+        operation(
+            "users.remove_factors",
+            "Remove the second factors of a user, and end their sessions",
+        )
+        .query("factor", Text, "Only this factor. It requires the user's own console session")
+        .responds(204, Empty, "The factors are removed")
+        .errors([403, 404, 422]),
         operation("users.change", "Disable or enable a user")
             .accepts(json::<UserChange>(), "The new state")
             .responds(200, json::<UserStatus>(), "The state of the user")
             .errors([403, 404, 422]),
         operation("users.invite", "Invite a user to set a first password, and replace the API key")
+            .query(
+                "reset_password",
+                Text,
+                "If true, remove the password of a user who already has one",
+            )
             .responds(200, json::<IssuedInvitation>(), "The invitation")
             .errors([403, 404, 422]),
         accept("invitations.accept", "Set a first password with an invitation"),

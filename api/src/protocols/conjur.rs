@@ -153,6 +153,10 @@ pub(super) static ROUTES: &[Route] = &[
         => @logins routes::authn::session_key::create),
     route!(DELETE "/authn/:account/session_key", Login Write, "authn" "logout", "session_keys.revoke"
         => routes::authn::session_key::delete),
+    route!(POST "/authn/:account/enrollment", Login Read, "authn" "login", "enrollments.begin"
+        => @logins routes::authn::enrollment::begin),
+    route!(PUT "/authn/:account/enrollment", Login Write, "user" "enroll-factor", "enrollments.finish"
+        => @logins routes::authn::enrollment::finish),
     route!(PUT "/:authn/:account/api_key", Optional Write, "api-key" "rotate", "authn.rotate"
         => @logins routes::authn::api_key::rotate),
     route!(GET "/:authn/:account/api_key", Optional Read, "api-key" "show", "authn.key_age"
@@ -216,6 +220,10 @@ pub(super) static ROUTES: &[Route] = &[
         "secret_ids.revoke" => routes::secret_ids::revoke),
     route!(PATCH "/users/:account/*id", Token Write, "user" "change", "users.change"
         => routes::users::change::update),
+    route!(GET "/factors/:account/*id", Token Read, "user" "list-factors", "users.factors"
+        => routes::users::factors::show),
+    route!(DELETE "/factors/:account/*id", Token Write, "user" "reset-mfa", "users.remove_factors"
+        => routes::users::factors::delete),
     route!(POST "/invitations/:account/*id", Token Write, "user" "invite", "users.invite"
         => @logins routes::users::invite::create),
     route!(POST "/invitations", Login Write, "user" "accept-invitation", "invitations.accept"

@@ -20,11 +20,11 @@ use super::search::{Newest, TimeRange, parse_id};
 /// The operations that this version records, besides those in the table of the operator's operations.
 const OPERATIONS: &str = "\
     accept-invitation, access, add, append, append-audit, archive-audit, ask, authenticate, authorize, bind, change, \
-    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, create-user, \
-    deactivate, delete, destroy, diff, disable, drop-user, enable, expire, fence, fetch, fetch minimum, forget, generate, \
-    get, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, lock-user, login, logout, \
+    change-intention, change-key, check, check-password, configure, connect, create, create-host, create-tokens, create-user, \
+    deactivate, delete, destroy, diff, disable, drop-user, enable, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
+    get, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
     lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
-    read-roots, read-status, recover, register, remove, remove-dead, renew, replace, request, restore, \
+    read-roots, read-status, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
     resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
     snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
     validate, validate-status, validate-token, vote, watch, withdraw";

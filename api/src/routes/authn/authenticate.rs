@@ -9,6 +9,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
+use conclave_api_types::mfa;
 use conclave_authn::{
     AcceptsSessionKeys, Attempt, Denied, Registry, SessionKeyLogin, UNKNOWN_ROLE,
 };
@@ -116,8 +117,8 @@ pub(crate) fn record_refusal(
         set_audit_role(call, attempt, role);
         set_audit_user_if_known(call, &role.to_string());
     }
-    // A request without credentials is not a failed attempt.
-    let is_failure = matches!(refusal, ApiError::Unauthorized(_))
+    // A request without credentials is not a failed attempt, and the log counts wrong codes.
+    let is_failure = matches!(refusal, ApiError::Unauthorized(text) if !mfa::REFUSALS.contains(&text))
         || refusal == ApiError::UNAUTHENTICATED
         || refusal == ApiError::Empty(StatusCode::BAD_REQUEST) && !reason.starts_with("CONJ00009E");
     if is_failure {
@@ -149,6 +150,7 @@ async fn issue_token(
     if call.token_lifetime_seconds.is_some()
         || !call.token_groups.is_empty()
         || session_key.is_some()
+        || call.has_second_factor
     {
         // A cached token of this second may have another lifetime or no groups.
         let now = call.now.seconds();
@@ -159,6 +161,7 @@ async fn issue_token(
             provenance,
             groups: &call.token_groups,
             parents,
+            has_second_factor: call.has_second_factor,
             ..Default::default()
         };
         return call

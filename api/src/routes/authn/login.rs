@@ -1,7 +1,9 @@
 //! `GET /authn/{account}/login`: returns a role's current API key for its password, or for the key
-//! itself.
+//! itself. A user who needs a second factor gets a session key instead.
 
-use conclave_api_core::authenticator_names::DEFAULT;
+use conclave_api_core::authenticator_names::{DEFAULT, full_name};
+use conclave_api_core::console::session_key;
+use conclave_api_core::console::ways::PASSWORD;
 use conclave_api_core::credentials::api_keys::open_api_key;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -12,8 +14,8 @@ use zeroize::Zeroizing;
 
 use super::authenticate::record_refusal;
 use super::{
-    attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
-    set_audit_user_if_known, verify_basic_auth,
+    attempted_role, authn_event, check_failure_limit, name_verified_role, new_session,
+    normalize_failure_key, set_audit_user_if_known, verify_basic_auth,
 };
 
 pub(crate) async fn show(
@@ -21,12 +23,23 @@ pub(crate) async fn show(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let role = log_in(call, logins).await?;
-    let sealed = call.with_unauthenticated_view(|view| {
-        let credential = view.state.credential(&role).ok_or(ApiError::UNAUTHENTICATED)?;
-        Ok(credential.api_key.clone())
-    })?;
-    let key = open_api_key(&*call.services.cipher()?, &role, &sealed)?;
+    let (cipher, version) = (call.services.cipher()?, call.version());
+    let key = if call.has_second_factor {
+        let way = way_of(call);
+        session_key::to_text(&cipher, &new_session(call, &role, &way)?.without_idle_limit())
+    } else {
+        let stored = version.view().state.credential(&role).ok_or(ApiError::UNAUTHENTICATED)?;
+        open_api_key(&cipher, &role, &stored.api_key)?
+    };
     Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
+}
+
+/// The login method that the request names, as a session records it.
+pub(super) fn way_of(call: &RequestContext) -> String {
+    match call.params.authenticator.as_deref() {
+        None | Some(DEFAULT) => PASSWORD.to_owned(),
+        Some(authenticator) => full_name(authenticator, call.params.service.as_deref()),
+    }
 }
 
 /// Checks login and password in the request's header.

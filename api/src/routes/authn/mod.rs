@@ -2,11 +2,13 @@
 
 pub(crate) mod api_key;
 pub(crate) mod authenticate;
+pub(crate) mod enrollment;
 pub(crate) mod inject_client_cert;
 pub(crate) mod ldap_users;
 pub(crate) mod login;
 pub(crate) mod password;
 pub(crate) mod providers;
+pub(crate) mod second_factor;
 pub(crate) mod session_key;
 pub(crate) mod status;
 pub(crate) mod toggle;
@@ -15,6 +17,7 @@ use std::borrow::Cow;
 
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::authenticator_names::LDAP;
+use conclave_api_core::console::session::Session;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{Basis, Credential};
@@ -71,6 +74,21 @@ pub(super) async fn verify_password(
     Ok(VerifiedCredentials { role: caller.role.clone(), api_key_digest })
 }
 
+/// The session of a role that has just logged in.
+pub(super) fn new_session(
+    call: &mut RequestContext,
+    role: &RoleId,
+    way: &str,
+) -> Result<Session, ApiError> {
+    let (cipher, version) = (call.services.cipher()?, call.version());
+    // A directory is asked for the groups again while the session lasts.
+    let groups = if way.starts_with(LDAP) { &[] } else { call.token_groups.as_slice() };
+    let mut session =
+        Session::begin(&cipher, version.view().state, role, groups, way.to_owned(), call.now)?;
+    session.has_second_factor = call.has_second_factor;
+    Ok(session)
+}
+
 /// An access token must not yield a lasting credential where its role could not log in.
 pub(super) async fn confirm_caller_could_log_in(
     call: &mut RequestContext,
@@ -78,6 +96,7 @@ pub(super) async fn confirm_caller_could_log_in(
 ) -> Result<(), ApiError> {
     let Some(caller) = call.principal.clone() else { return Ok(()) };
     call.linearizable_barrier().await?;
+    call.has_second_factor = caller.has_second_factor;
     let credential = Credential::Proven { role: caller.role.clone(), may_be_api_key: false };
     logins.verifier.verify(call, &credential).await.map(drop).map_err(|denied| {
         call.audit_reason = Some(denied.reason);

@@ -39,9 +39,17 @@ pub(crate) async fn create(
         call.audit_reason = Some(denied.reason);
         denied.refusal
     })?;
+    response(call, &caller.role, &session)
+}
+
+pub(super) fn response(
+    call: &RequestContext,
+    role: &RoleId,
+    session: &Session,
+) -> Result<ApiResponse, ApiError> {
     Ok(ApiResponse::secret_json(&IssuedSessionKey {
-        login: caller.role.to_login(),
-        session_key: SecretText(session_key::to_text(&cipher, &session)),
+        login: role.to_login(),
+        session_key: SecretText(session_key::to_text(&*call.services.cipher()?, session)),
         expires_at: whole_seconds(session.end()),
     }))
 }

@@ -1,11 +1,14 @@
 //! `POST /ui/session` logs in with a password, at a directory, or by an OpenID provider. The browser gets a
 //! session, and no key or token. With `reauthenticate`, the same checks yield a proof for the current session. With
 //! `code_challenge`, they also yield the code for a session key, which a stolen cookie alone therefore cannot get.
+//!
+//! If the user needs a second factor, or sets `enroll`, the response is a prompt, which the next request answers.
 
 use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
 use conclave_api_core::console::reauthentication;
 use conclave_api_core::console::session::{Session, read_cookie, set_cookie, signed};
 use conclave_api_core::console::session_key::{self, Challenge};
+use conclave_api_core::console::ticket::Step;
 use conclave_api_core::console::ways::{OIDC, PASSWORD, webservice};
 use conclave_api_core::credentials::api_keys::matches_digest;
 use conclave_api_core::error::ApiError;
@@ -13,7 +16,11 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
-use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect, ConsoleSession};
+use conclave_api_types::console::{
+    ConsoleFactorPrompt, ConsoleReauthentication, ConsoleRedirect, ConsoleSession,
+};
+use conclave_api_types::mfa::FactorAnswer;
+use conclave_authn::mfa::ContinuesWithTicket;
 use conclave_authn::oidc::code_flow::{ConsoleRedirectUri, EarliestAuthTime, OidcCodeConfig};
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{ResourceId, RoleId};
@@ -26,6 +33,7 @@ use zeroize::Zeroizing;
 use super::session::{account, document, require_page, verify, ways};
 use crate::routes::authn::authenticate::authenticate_attempt;
 use crate::routes::authn::login::log_in;
+use crate::routes::authn::{new_session, second_factor};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Browsers drop larger cookies without a word.
@@ -49,6 +57,8 @@ struct Body {
     state: Option<String>,
     reauthenticate: bool,
     code_challenge: Option<String>,
+    second_factor: Option<FactorAnswer>,
+    enroll: bool,
 }
 
 pub(crate) async fn create(
@@ -69,7 +79,7 @@ pub(crate) async fn create(
     let challenge = challenge.transpose()?;
     let account = account(call)?;
     call.params.account = Some(account.clone());
-    let session =
+    let mut session =
         if body.reauthenticate { Some(current_session(call, logins).await?) } else { None };
     // A session can only be confirmed by its own method, which may be stronger than the others.
     let ways = match &session {
@@ -86,7 +96,18 @@ pub(crate) async fn create(
         require(&way)?;
         return send_to_provider(call, logins, &way, body.reauthenticate).await;
     }
-    let (role, way) = if let Some(code) = body.code {
+    let mut session_id = None;
+    let (role, way) = if let Some(answer) = &body.second_factor {
+        let (ticket, user) = second_factor::read_ticket(call, answer)?;
+        require(&ticket.session.way)?;
+        second_factor::complete(call, logins, (&ticket, &user), answer).await?;
+        body.enroll = ticket.step == Step::PresentToEnroll;
+        // An enrollment can end the current session.
+        session.take_if(|_| ticket.step == Step::Enroll);
+        // A logout then also ends the ticket, so that the answer cannot be repeated.
+        session_id = Some(ticket.session.id);
+        (user, ticket.session.way)
+    } else if let Some(code) = body.code {
         let way = read_provider_cookie(call, &code, body.state.as_deref())?;
         require(&way)?;
         let service = way.split_once('/').map(|(_, service)| service.to_owned());
@@ -110,28 +131,34 @@ pub(crate) async fn create(
         call.params.authenticator = Some(authenticator.to_owned());
         call.params.service = body.service;
         set_credentials(&mut call.headers, &body.login, &password)?;
+        call.extensions.insert(ContinuesWithTicket);
         let role = log_in(call, logins).await.map_err(explain_directory_error)?;
         if authenticator == LDAP {
             refuse_api_key(call, &role, &password)?;
         }
         (role, way)
     };
+    if let Some(session) = session.as_ref().filter(|session| session.role != role.to_text()) {
+        call.audit_reason = Some(format!("the session belongs to {}", session.role).into());
+        return Err(ApiError::UNAUTHENTICATED);
+    }
+    if body.enroll || second_factor::is_awaited(call) {
+        let (second_factor, cookie) = second_factor::prompt(call, &role, &way, body.enroll)?;
+        let mut response = ApiResponse::secret_json(&ConsoleFactorPrompt { second_factor });
+        response.headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
+        return Ok(response);
+    }
     let login_code = challenge.map(|challenge| {
         let (session, cipher) = (new_session(call, &role, &way)?, call.services.cipher()?);
         Ok::<_, ApiError>(session_key::issue_code(&cipher, session, challenge, call.now))
     });
     let login_code = login_code.transpose()?;
-    match session {
-        Some(session) => issue_proof(call, &session, &role, login_code),
-        None => begin(call, logins, &role, &way, login_code).await,
+    if let Some(session) = session {
+        return issue_proof(call, &session, login_code);
     }
-}
-
-fn new_session(call: &mut RequestContext, role: &RoleId, way: &str) -> Result<Session, ApiError> {
-    let (cipher, now, groups) = (call.services.cipher()?, call.now, call.token_groups.clone());
-    call.with_unauthenticated_view(|view| {
-        Session::begin(&cipher, view.state, role, &groups, way.to_owned(), now)
-    })
+    let mut session = new_session(call, &role, &way)?;
+    session.id = session_id.unwrap_or(session.id);
+    begin(call, logins, &session, login_code).await
 }
 
 async fn current_session(
@@ -146,15 +173,10 @@ async fn current_session(
 }
 
 fn issue_proof(
-    call: &mut RequestContext,
+    call: &RequestContext,
     session: &Session,
-    authenticated: &RoleId,
     login_code: Option<String>,
 ) -> Result<ApiResponse, ApiError> {
-    if authenticated.to_string() != session.role {
-        call.audit_reason = Some(format!("the session belongs to {}", session.role).into());
-        return Err(ApiError::UNAUTHENTICATED);
-    }
     let cipher = call.services.cipher()?;
     Ok(ApiResponse::secret_json(&ConsoleReauthentication {
         expires_in: reauthentication::TTL_SECONDS,
@@ -192,13 +214,11 @@ fn set_credentials(headers: &mut HeaderMap, login: &str, password: &str) -> Resu
 async fn begin(
     call: &mut RequestContext,
     logins: &Registry,
-    role: &RoleId,
-    way: &str,
+    session: &Session,
     login_code: Option<String>,
 ) -> Result<ApiResponse, ApiError> {
     let (cipher, now, count) = (call.services.cipher()?, call.now, call.token_groups.len());
-    let session = new_session(call, role, way)?;
-    let document = document(call, logins, &session).await?;
+    let document = document(call, logins, session).await?;
     let mut response = ApiResponse::json(&ConsoleSession { login_code, ..document });
     let cookie = session.cookie(&cipher, now).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
     let cookie = cookie.ok_or_else(|| {

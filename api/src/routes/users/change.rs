@@ -22,7 +22,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         ))
     })?;
     let (operation, did) = if disabled { ("disable", "disabled") } else { ("enable", "enabled") };
-    add_audit_event(call, &user, operation, did);
+    add_audit_event(call, &user, operation, (did, operation));
     let disabled_by_policy = call
         .check_write(|view, caller| {
             let credential = authorize_change(view.state, caller.as_subject(), &user)?;

@@ -22,21 +22,24 @@ pub(crate) async fn create(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let (user, now) = (named_user(call)?, call.now);
-    add_audit_event(call, &user, "invite", "invited");
+    add_audit_event(call, &user, "invite", ("invited", "invite"));
+    let resets_password = call.query.is_true("reset_password");
     confirm_caller_could_log_in(call, logins).await?;
     let cipher = call.services.cipher()?;
     let key = seal_api_key(&cipher, &user, &new_api_key()?)?;
     let invitation = call
         .check_write(|view, caller| {
             let current = authorize_change(view.state, caller.as_subject(), &user)?;
-            check_invitable(&user, current)?;
-            let next = Credential { api_key_digest: key.digest, ..current.clone() };
+            check_invitable(&user, current, resets_password)?;
+            let next =
+                Credential { api_key_digest: key.digest, password_hash: None, ..current.clone() };
             Ok(Invitation::new(&cipher, (user.clone(), view.state.incarnation(&user)), &next, now))
         })
         .await?;
     // A repeated request gets a new invitation, which ends the one whose response was lost.
     let (id, actor) = (call.command_id(&key.digest.0)?, Actor::Role(call.caller()?.role.clone()));
-    let command = UserCommand { user: user.clone(), action: UserAction::Invite(key.into()) };
+    let action = if resets_password { UserAction::ResetPassword } else { UserAction::Invite };
+    let command = UserCommand { user: user.clone(), action: action(key.into()) };
     call.propose(id, actor, Command::User(command)).await??;
     Ok(ApiResponse::secret_json(&IssuedInvitation {
         role: user.to_text(),

@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod change;
+pub(crate) mod factors;
 pub(crate) mod invite;
 
 use conclave_api_core::error::ApiError;
@@ -14,13 +15,18 @@ pub(super) fn named_user(call: &mut RequestContext) -> Result<RoleId, ApiError> 
     call.id()
 }
 
-fn add_audit_event(call: &mut RequestContext, target: &RoleId, operation: &'static str, did: &str) {
+fn add_audit_event(
+    call: &mut RequestContext,
+    target: &RoleId,
+    operation: &'static str,
+    (did, tried): (&str, &str),
+) {
     let user = call.user();
     call.add_audit_event(
         "user",
         operation,
         vec![("role".into(), target.to_text())],
         format!("{user} {did} {target}"),
-        format!("{user} failed to {operation} {target}"),
+        format!("{user} failed to {tried} {target}"),
     );
 }

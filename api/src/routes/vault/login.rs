@@ -9,6 +9,7 @@ use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_types::mfa;
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::state::State;
@@ -83,6 +84,11 @@ pub(crate) async fn create_with_password(
     let password = Fields::take(call).await?.password("password");
     let password = password.ok_or_else(|| refused("missing password"))?;
     let refusal = |error: ApiError| {
+        if let ApiError::Unauthorized(text) = error
+            && mfa::REFUSALS.contains(&text)
+        {
+            return refused(text);
+        }
         if is_for_now(&error) { error } else { refused("invalid username or password") }
     };
     let (role, source) = if service == USERPASS || !is_directory(call, logins, &account, &service) {
@@ -150,8 +156,12 @@ pub(super) async fn issue_token(
     let limit = call.token_lifetime_seconds.map_or(i64::MAX, i64::from);
     let seconds = new_token::ttl_seconds(call).min(limit);
     let groups = std::mem::take(&mut call.token_groups);
-    let restrictions =
-        TokenRestrictions { groups: &groups, source: Some(source), ..Default::default() };
+    let restrictions = TokenRestrictions {
+        groups: &groups,
+        source: Some(source),
+        has_second_factor: call.has_second_factor,
+        ..Default::default()
+    };
     new_token::issue(call, role, seconds, restrictions).await
 }
 

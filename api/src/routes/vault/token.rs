@@ -102,6 +102,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         parents: Some(&parents),
         secret_id: parent.secret_id,
         source: parent.source.as_ref(),
+        has_second_factor: parent.has_second_factor,
         ..TokenRestrictions::default()
     };
     new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await
