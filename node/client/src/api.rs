@@ -372,23 +372,6 @@ impl HttpsClient {
         &self.url
     }
 
-    /// Exchanges a password (or API key) for the role's API key, at the authenticator with this route.
-    ///
-    /// # Errors
-    /// When the server refuses, or does not answer.
-    pub(super) async fn login_at(
-        &self,
-        route: &str,
-        login: &str,
-        password: &str,
-    ) -> Result<Zeroizing<String>, Failure> {
-        let path = format!("/{route}/{}/login", escape_segment(&self.account));
-        let answer = self
-            .send(Caller::Basic(login, password), ClientRequest::new(Method::GET, path))
-            .await?;
-        body_text(&answer.success().map_err(|failure| credentials_refused(failure, &self.account))?)
-    }
-
     /// Exchanges an API key for an access token.
     ///
     /// # Errors
@@ -419,7 +402,7 @@ impl HttpsClient {
                 return failure;
             }
             let message =
-                "your login has expired or has been revoked; run `conclave login --browser`";
+                "your login has expired or has been revoked; run `conclave login`, or `conclave login --browser`";
             Failure::new(failure.exit, message)
         })
     }
@@ -658,7 +641,7 @@ pub fn parse_response<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T
 }
 
 /// Converts a body to text.
-fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
+pub(crate) fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
     match std::str::from_utf8(body) {
         Ok(text) => Ok(Zeroizing::new(text.to_owned())),
         Err(_) => Err(Failure::new(Exit::Failed, "the server's response is not UTF-8 text")),
@@ -666,7 +649,7 @@ fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
 }
 
 /// Replaces the message of a 401 response to a login, which would suggest to log in.
-fn credentials_refused(failure: Failure, account: &str) -> Failure {
+pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
     if failure.exit == Exit::Unauthenticated {
         return Failure::new(
             Exit::Unauthenticated,

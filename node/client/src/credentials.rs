@@ -134,8 +134,7 @@ fn require_api_key(entry: &netrc::NetrcEntry) -> Result<(), Failure> {
     if !is_session_key(&entry.api_key) {
         return Ok(());
     }
-    let message = "a login from the browser cannot change your own password or API key; use the Account \
-                   page of the console, or run `conclave login` with your password";
+    let message = "a session key cannot change your own password or API key; use the Account page of the console";
     Err(Failure::new(Exit::Unauthenticated, message))
 }
 

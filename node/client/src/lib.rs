@@ -49,6 +49,7 @@ mod members;
 pub mod netrc;
 pub mod operator;
 pub mod output;
+mod password_login;
 mod policies;
 mod policy_edits;
 pub mod progress;

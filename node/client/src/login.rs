@@ -9,12 +9,12 @@ use reqwest::Method;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::api::parse_response;
+use super::api::{Caller, ClientRequest, body_text, escape_segment, parse_response};
 use super::authn::AuthnType;
 use super::device_login::{self, OidcArgs, ProviderLogin};
 use super::session::{self, session};
 use super::settings::Settings;
-use super::{browser_login, input, netrc};
+use super::{browser_login, input, netrc, password_login};
 use crate::environment::ClientEnvironment;
 use crate::output::{self, OutputFormat, with_hint};
 use crate::session_key::{self, is_session_key};
@@ -47,9 +47,12 @@ pub struct LoginArgs {
     /// Read the password or API key from this file (`-` for standard input) instead of prompting for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// The current code from your authenticator app. On a terminal, the command prompts for it if necessary.
+    #[arg(long, value_name = "CODE", value_parser = password_login::parse_code)]
+    totp: Option<String>,
     /// Log in through the web console in a browser on this machine. This saves a session key, which expires after
     /// 8 hours, instead of the API key.
-    #[arg(long, conflicts_with_all = ["name", "login", "password", "password_file", "oidc"])]
+    #[arg(long, conflicts_with_all = ["name", "login", "password", "password_file", "totp", "oidc"])]
     browser: bool,
     #[command(flatten)]
     oidc: OidcArgs,
@@ -132,7 +135,11 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
         None => input::read_secret_line(args.password_file.as_deref(), &prompt)?,
     };
     let api = session::api(&settings)?;
-    let api_key = api.login_at(&settings.authn.route(&login), &login, &password).await?;
+    let path = format!("/{}/{}/login", settings.authn.route(&login), escape_segment(api.account()));
+    let (request, caller) =
+        (ClientRequest::new(Method::GET, path), Caller::Basic(&login, &password));
+    let api_key =
+        body_text(&password_login::send(&api, request, caller, args.totp.as_deref()).await?)?;
     let entry = netrc::NetrcEntry { login, api_key };
     save_login(&settings, &entry).await?;
     output
@@ -140,8 +147,14 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
 }
 
 async fn login_in_console(settings: &Settings, output: OutputFormat) -> Result<(), Failure> {
-    let IssuedSessionKey { login, session_key, expires_at } =
-        session_key::obtain(&session::api(settings)?).await?;
+    save_session_key(settings, session_key::obtain(&session::api(settings)?).await?, output).await
+}
+
+pub(super) async fn save_session_key(
+    settings: &Settings,
+    IssuedSessionKey { login, session_key, expires_at }: IssuedSessionKey,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let entry = netrc::NetrcEntry { login, api_key: session_key.0 };
     save_login(settings, &entry).await?;
     output.show(

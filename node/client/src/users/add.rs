@@ -57,7 +57,7 @@ pub(super) async fn add(args: &AddArgs, output: OutputFormat) -> Result<(), Fail
     }
     print_note(created);
     print_note(note);
-    invitation::create(&session, &user, output).await.map_err(|failure| {
+    invitation::create(&session, &user, false, output).await.map_err(|failure| {
         with_hint(&failure, format!("The user exists, but has no invitation. Run `{invite}`."))
     })
 }

@@ -17,6 +17,16 @@ use crate::output::{self, OutputFormat, print_note, shell_word};
 use crate::retry::Retry;
 use crate::session::{self, Session};
 
+/// Arguments of `user invite`.
+#[derive(Debug, Args)]
+pub struct InviteArgs {
+    /// Name of the user.
+    name: String,
+    /// Remove the user's current password, which also ends their sessions. Second factors are kept.
+    #[arg(long)]
+    reset_password: bool,
+}
+
 /// Arguments of `user accept-invitation`.
 #[derive(Debug, Args)]
 pub struct AcceptArgs {
@@ -35,18 +45,20 @@ struct WithUrl {
     url: SecretText,
 }
 
-pub(super) async fn invite(name: &str, output: OutputFormat) -> Result<(), Failure> {
+pub(super) async fn invite(args: &InviteArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    create(&session, &route::user_id(&session, name)?, output).await
+    create(&session, &route::user_id(&session, &args.name)?, args.reset_password, output).await
 }
 
 pub(super) async fn create(
     session: &Session,
     user: &Id,
+    resets_password: bool,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let issued: IssuedInvitation =
-        route::send(session, route::request(Method::POST, "invitations", user)).await?;
+    let request = route::request(Method::POST, "invitations", user)
+        .query_opt("reset_password", resets_password.then_some(true));
+    let issued: IssuedInvitation = route::send(session, request).await?;
     let url = [&session.api.console_url(), "#/invitation/", &issued.invitation.0].concat().into();
     let result = WithUrl { issued, url };
     if output == OutputFormat::Json {

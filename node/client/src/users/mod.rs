@@ -4,6 +4,7 @@ mod add;
 mod delete;
 mod disable;
 mod invitation;
+mod mfa;
 mod offboard;
 mod route;
 
@@ -24,10 +25,10 @@ Examples:
 
 Standard output contains only the invitation. It works once, and expires after 3 days.")]
     Add(add::AddArgs),
-    /// Print a new invitation for a user who has no password.
+    /// Print a new invitation for a user who has no password, or has forgotten it.
     ///
     /// This command also replaces the user's API key, and revokes any earlier invitation.
-    Invite(NameArg),
+    Invite(invitation::InviteArgs),
     /// Set your first password with an invitation.
     #[command(after_help = "\
 Examples:
@@ -48,6 +49,17 @@ The list requires the read privilege on webservice:conjur/audit.")]
     Offboard(offboard::OffboardArgs),
     /// Delete a user and everything that they own, after a preview.
     Delete(delete::DeleteArgs),
+    /// Add an authenticator app as your second factor, and log in.
+    #[command(after_help = "\
+The command prints a QR code and an otpauth:// URI, and then reads the app's first code from standard input.
+
+Examples:
+  conclave user enroll-totp carol --name 'Work phone'")]
+    EnrollTotp(mfa::EnrollArgs),
+    /// List the second factors of a user.
+    Factors(NameArg),
+    /// Remove all second factors of a user, and end their sessions.
+    ResetMfa(NameArg),
     /// Rotate an API key. The old key stops working immediately.
     #[command(after_help = "\
 Examples:
@@ -80,12 +92,15 @@ pub struct NameArg {
 pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         UserCommand::Add(args) => add::add(&args, output).await,
-        UserCommand::Invite(args) => invitation::invite(&args.name, output).await,
+        UserCommand::Invite(args) => invitation::invite(&args, output).await,
         UserCommand::AcceptInvitation(args) => invitation::accept(&args, output).await,
         UserCommand::Disable(args) => disable::run(&args.name, true, output).await,
         UserCommand::Enable(args) => disable::run(&args.name, false, output).await,
         UserCommand::Offboard(args) => offboard::offboard(&args, output).await,
         UserCommand::Delete(args) => delete::delete(&args, output).await,
+        UserCommand::EnrollTotp(args) => mfa::enroll_totp(args, output).await,
+        UserCommand::Factors(args) => mfa::list(&args.name, output).await,
+        UserCommand::ResetMfa(args) => mfa::reset(&args.name, output).await,
         UserCommand::RotateApiKey(args) => credentials::rotate("user", args, output).await,
         UserCommand::ChangePassword(args) => credentials::change_password(&args, output).await,
     }
