@@ -59,6 +59,7 @@ mod random_requests;
 mod requests;
 mod revocation;
 mod scenario;
+mod second_factors;
 mod secret_ids;
 mod secret_values;
 mod seeds;

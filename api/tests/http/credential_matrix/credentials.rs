@@ -15,6 +15,7 @@ use crate::cert::params_with_uri_sans;
 use crate::harness::acme::AcmeClient;
 use crate::harness::console::{PAGE, cookie, login_for_code, redemption};
 use crate::harness::pki::{CertificateChain, create_ca, issue_certificate};
+use crate::harness::totp::App;
 use crate::harness::{NOW, Reply, basic_header, token_header};
 use crate::mocks::issuer::keys;
 use crate::requests::request_of;
@@ -26,6 +27,7 @@ pub(super) enum Kind {
     LoginCode,
     SessionKey,
     Invitation,
+    Ticket,
     VaultToken,
     KeyToken,
     Basic,
@@ -57,8 +59,15 @@ impl Kind {
             Self::LoginCode => is(&["session_keys.create"]),
             Self::SessionKey => is(&["authn.authenticate"]),
             Self::Invitation => is(&["invitations.accept", "console.accept_invitation"]),
+            Self::Ticket => is(&["enrollments.finish"]),
             Self::VaultToken | Self::KeyToken => is_of(&["consul", "vault"]),
-            Self::Basic => is(&["authn.login", "authn.password", "authn.rotate", "authn.key_age"]),
+            Self::Basic => is(&[
+                "authn.login",
+                "authn.password",
+                "authn.rotate",
+                "authn.key_age",
+                "enrollments.begin",
+            ]),
             Self::ApiKey => {
                 is(&["authn.authenticate", "vault.login", "vault.login_password", "console.log_in"])
             }
@@ -82,6 +91,7 @@ impl Kind {
             | Self::LoginCode
             | Self::SessionKey
             | Self::Invitation
+            | Self::Ticket
             | Self::Basic
             | Self::ApiKey
             | Self::Oidc => "demo:user:alice",
@@ -103,7 +113,14 @@ impl Kind {
     /// Whether the cluster has signed it for one incarnation of its role.
     pub(super) fn is_of_one_incarnation(self) -> bool {
         self.is_signed_token()
-            || matches!(self, Self::Session | Self::LoginCode | Self::SessionKey | Self::Invitation)
+            || matches!(
+                self,
+                Self::Session
+                    | Self::LoginCode
+                    | Self::SessionKey
+                    | Self::Invitation
+                    | Self::Ticket
+            )
     }
 
     /// Whether somebody else has issued it.
@@ -134,6 +151,7 @@ impl Kind {
             Self::Session => derived::Kind::ConsoleSession,
             Self::LoginCode | Self::SessionKey => derived::Kind::SessionKey,
             Self::Invitation => derived::Kind::Invitation,
+            Self::Ticket => derived::Kind::LoginTicket,
             Self::VaultToken => derived::Kind::VaultToken,
             Self::SecretId => derived::Kind::SecretId,
             Self::AcmeAccount => derived::Kind::AssignedAcmeAccount,
@@ -151,6 +169,7 @@ pub(super) struct Presented {
     /// A token, a cookie or a key; empty if the client sends nothing.
     secret: String,
     acme: Option<AcmeClient>,
+    app: Option<App>,
     chain: CertificateChain,
     /// The query with which a browser comes back from an OpenID Connect provider.
     code_query: String,
@@ -169,7 +188,8 @@ impl Presented {
     /// Gets a credential as a role of an account.
     pub(super) async fn obtain(fixture: &Fixture<'_>, kind: Kind, account: &str) -> Self {
         let (secret, code_query) = Default::default();
-        let mut found = Self { kind, secret, acme: None, chain: vec![], code_query, from: HOME };
+        let mut found =
+            Self { kind, secret, acme: None, app: None, chain: vec![], code_query, from: HOME };
         let key_of = |login: &str| fixture.server.api_key(&format!("{account}/{login}"));
         found.secret = match kind {
             Kind::AccessToken => fixture.access_token(account).await,
@@ -179,6 +199,9 @@ impl Presented {
             }
             Kind::LoginCode => fixture.login_code(account).await,
             Kind::SessionKey => fixture.redeem(account, &fixture.login_code(account).await).await,
+            Kind::Ticket => {
+                found.app.insert(fixture.begin_enrollment(account).await).ticket.clone()
+            }
             Kind::Invitation => {
                 let uri = "/invitations/demo/alice";
                 let reply = fixture.server.send_as("demo/admin", &Method::POST, uri, "").await;
@@ -280,6 +303,7 @@ impl Presented {
             }
             Kind::AccessToken
             | Kind::Invitation
+            | Kind::Ticket
             | Kind::KeyToken
             | Kind::Basic
             | Kind::ApiKey
@@ -337,7 +361,9 @@ impl Presented {
             Kind::Basic => {
                 // A role may only use its own password for its own key.
                 draft.uri = draft.uri.replace("user:bob", "user:alice");
-                PASSWORD.clone_into(&mut draft.body);
+                if route.name != "enrollments.begin" {
+                    PASSWORD.clone_into(&mut draft.body);
+                }
                 draft.headers.push(("authorization", basic_header("alice", secret)));
             }
             Kind::HostFactoryToken => {
@@ -346,12 +372,16 @@ impl Presented {
             Kind::SecretId => {
                 draft.body = json!({ "role_id": "host/app", "secret_id": secret }).to_string();
             }
+            Kind::Ticket => {
+                let code = self.app.as_ref().unwrap().code(&fixture.server);
+                draft.body = json!({ "ticket": secret, "totp": code }).to_string();
+            }
             Kind::LoginCode => draft.body = redemption(secret),
             Kind::Invitation => {
                 draft.body = json!({ "invitation": secret, "password": PASSWORD }).to_string();
             }
             Kind::ApiKey | Kind::SessionKey | Kind::Jwt | Kind::Oidc => {
-                self.add_to_login(draft, fixture, route)
+                self.add_to_login(draft, fixture, route);
             }
             Kind::Certificate | Kind::AcmeAccount => {}
         }
@@ -401,6 +431,16 @@ impl Fixture<'_> {
         let uri = format!("/authn/{account}/session_key");
         let reply = self.send(HOME, &Method::POST, &uri, &[], redemption(code)).await;
         reply.json()["session_key"].as_str().unwrap().to_owned()
+    }
+
+    async fn begin_enrollment(&self, account: &str) -> App {
+        let send = async |method, route: &str, password: &str, body: &'static str| {
+            let header = ("authorization", &*basic_header("alice", password));
+            self.send(HOME, &method, &format!("/authn/{account}/{route}"), &[header], body).await
+        };
+        send(Method::PUT, "password", &self.server.api_key(&format!("{account}/alice")), PASSWORD)
+            .await;
+        App::of(&send(Method::POST, "enrollment", PASSWORD, "").await.json())
     }
 
     async fn log_out(&self, session_key: &str) -> Reply {

@@ -91,6 +91,8 @@ pub(super) enum Case {
     Disabled,
     /// The role was disabled for a moment.
     EnabledAgain,
+    /// The role has joined the group whose users need a second factor.
+    NeedsFactor,
     Deleted,
     /// The role was deleted and declared again.
     Recreated,
@@ -104,7 +106,7 @@ pub(super) enum Case {
 }
 
 impl Case {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Valid,
         Self::Missing,
         Self::Forged,
@@ -114,6 +116,7 @@ impl Case {
         Self::RotatedAtBarrier,
         Self::Disabled,
         Self::EnabledAgain,
+        Self::NeedsFactor,
         Self::Deleted,
         Self::Recreated,
         Self::OtherAccount,
@@ -240,6 +243,10 @@ impl<'a> Fixture<'a> {
                 if case == Case::EnabledAgain {
                     self.update_policy(CALLERS).await;
                 }
+            }
+            Case::NeedsFactor => {
+                let grant = "- !grant {role: !group conjur/mfa/required, member: !group callers}";
+                self.update_policy(&format!("- !group conjur/mfa/required\n{grant}")).await;
             }
             Case::Deleted => self.update_policy(delete).await,
             Case::Recreated => {

@@ -30,7 +30,8 @@ const LOGOUTS: [&str; 2] = ["console.log_out", "session_keys.revoke"];
 /// Routes that serve anonymous callers, but refuse an invalid credential.
 const ANONYMOUS: [&str; 2] = ["public_keys.show", "console.session"];
 /// Routes that end the credential that they are called with.
-const ENDS_CREDENTIAL: [&str; 5] = [
+const ENDS_CREDENTIAL: [&str; 6] = [
+    "enrollments.finish",
     "vault.revoke_token",
     "authn.rotate",
     "authn.password",
@@ -68,6 +69,9 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         Case::Disabled => (kind != Kind::HostFactoryToken).then_some(Refused),
         Case::EnabledAgain => (kind != Kind::HostFactoryToken)
             .then(|| if kind.is_of_one_incarnation() { Refused } else { Served }),
+        Case::NeedsFactor => refused_if(
+            kind.role() == "demo:user:alice" && !matches!(kind, Kind::Invitation | Kind::Ticket),
+        ),
         Case::Recreated => refused_if(!kind.is_external()),
         Case::OtherAccount
             if kind.is_external() || matches!(kind, Kind::HostFactoryToken | Kind::Invitation) =>
@@ -122,8 +126,15 @@ impl Observed {
     /// A response that withholds everything: no stored data, no new credential and no change.
     fn check_nothing_leaks(&self, may_name_account: bool) -> Result<(), &'static str> {
         let text = self.reply.text();
-        let secrets =
-            [CANARY, "PRIVATE KEY", "client_token", "\"protected\"", "api_key", "session_key"];
+        let secrets = [
+            CANARY,
+            "PRIVATE KEY",
+            "client_token",
+            "\"protected\"",
+            "api_key",
+            "session_key",
+            "otpauth",
+        ];
         if secrets.iter().any(|secret| text.contains(secret)) {
             return Err("the response contains a secret");
         }
@@ -286,6 +297,7 @@ matrix! {
     login_codes: LoginCode,
     session_keys: SessionKey,
     invitations: Invitation,
+    tickets: Ticket,
     vault_tokens: VaultToken,
     key_tokens: KeyToken,
     basic_credentials: Basic,

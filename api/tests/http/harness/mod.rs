@@ -11,6 +11,7 @@ pub(crate) mod pki;
 pub(crate) mod request_text;
 mod sites;
 pub(crate) mod tls_client;
+pub(crate) mod totp;
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -14,8 +14,10 @@ use super::model::{Change, Fault, Intent, Model};
 use super::steps::Branch;
 use crate::harness::acme::AcmeClient;
 use crate::harness::console::{self, cookie};
+use crate::harness::totp::{App, ENROLLMENT};
 use crate::harness::{TestServer, token_header};
 
+pub(super) const PASSWORD: &str = "Correct-Horse-9-Battery";
 pub(super) const DYNAMIC_VARIABLE: &str = "data/dynamic/db";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +95,10 @@ impl Held {
                 let reply =
                     console::log_in(server, &json!({ "login": login, "password": key })).await;
                 reply.status.is_success().then(|| cookie(&reply))?
+            }
+            Secret::Derived(Kind::LoginTicket) => {
+                let prompt = App::begin(server, &login, PASSWORD).await;
+                prompt.status.is_success().then(|| App::of(&prompt.json()).ticket)?
             }
             Secret::Derived(Kind::SessionKey) => console::session_key(server, &login, key).await?,
             Secret::Derived(Kind::HostFactoryToken) => {
@@ -175,6 +181,10 @@ impl Held {
                 let uri = format!("/authn/demo/{login}/authenticate");
                 server.send(&Method::POST, &uri, &[], self.text.clone()).await.status.is_success()
             }
+            Secret::Derived(Kind::LoginTicket) => {
+                let without_factor = json!({ "ticket": self.text }).to_string();
+                server.send(&Method::PUT, ENROLLMENT, &[], without_factor).await.status == 422
+            }
             Secret::Derived(Kind::Invitation) => {
                 let body = json!({ "invitation": self.text, "password": "too weak to be set" });
                 server.send(&Method::POST, "/invitations", &[], body.to_string()).await.status
@@ -211,6 +221,11 @@ impl Held {
         }
     }
 
+    /// Whether it gives access to secrets through the API, and therefore needs a second factor.
+    pub(super) fn is_login(&self) -> bool {
+        !matches!(self.kind, Secret::Derived(Kind::Invitation | Kind::LoginTicket | Kind::Lease))
+    }
+
     fn ends_with(&self, source: Source) -> bool {
         match self.kind {
             Secret::ApiKey => matches!(source, Source::Role | Source::ApiKey),
@@ -231,12 +246,21 @@ impl Held {
                 stored.map(|row| (row.api_key_digest, &row.password_hash)).unzip();
             (side.incarnation(&self.role), key, password, stored.is_some_and(|row| row.disabled))
         });
+        let [was_enrolled, is_enrolled] = [change.before, change.after]
+            .map(|side| side.state.credential(&self.role).is_some_and(|row| row.factors.is_some()));
         let is_restoration = self.is_restored_by(change);
-        if before == after && !is_restoration {
+        if before == after && was_enrolled == is_enrolled && !is_restoration {
             return;
         }
         let changed = [
-            (Source::Role, before.0 != after.0 || after.3 && self.kind != Secret::ApiKey),
+            (
+                Source::Role,
+                before.0 != after.0
+                    || (after.3
+                        || was_enrolled != is_enrolled
+                            && self.kind != Secret::Derived(Kind::Lease))
+                        && self.kind != Secret::ApiKey,
+            ),
             (Source::ApiKey, before.1 != after.1),
             (Source::Password, before.2 != after.2),
         ];
@@ -249,6 +273,9 @@ impl Held {
             self.ended_by = None;
         }
         let fault = if works { Fault::RevokedCredentialWorks } else { Fault::ValidCredentialFails };
+        if !works && model.needs_second_factor == Some(self.role.clone()) {
+            return;
+        }
         model.require(works == (self.ended_by.is_none() && !after.3), fault, || {
             format!("{:?} of {} at {}", self.kind, self.role, change.index)
         });

@@ -131,7 +131,9 @@ fn every_kind_of_credential_can_be_obtained_and_ends_with_its_sources() {
         for kind in revocable() {
             let is_for_users = matches!(
                 kind,
-                Secret::Derived(Kind::ConsoleSession | Kind::SessionKey | Kind::Invitation)
+                Secret::Derived(
+                    Kind::ConsoleSession | Kind::SessionKey | Kind::LoginTicket | Kind::Invitation
+                )
             );
             let holder = if is_for_users { Holder::Eve } else { Holder::Host("a") };
             world.take(&Step::Obtain(kind, holder)).await;
@@ -174,6 +176,7 @@ fn model_finds_the_faults_of_the_previous_feature_level() {
     let mut missing = BTreeSet::from([
         Fault::RevokedRowIsBack,
         Fault::RevokedCredentialWorks,
+        Fault::SecondFactorBypassed,
         Fault::InheritedGrant,
         Fault::InheritedValue,
         Fault::InheritedReply,

@@ -17,6 +17,8 @@ pub(super) enum Fault {
     RevokedRowIsBack,
     RevokedCredentialWorks,
     ValidCredentialFails,
+    /// A user who needs a second factor has access without one.
+    SecondFactorBypassed,
     DestroyedValueIsBack,
     /// The response does not list a restored row.
     Unreported,
@@ -101,6 +103,7 @@ pub(super) struct Model {
     pub(super) violations: Vec<Violation>,
     pub(super) entries: Vec<Entry>,
     pub(super) trash: BTreeMap<Value, Deletion>,
+    pub(super) needs_second_factor: Option<Id>,
     /// For each row, the entries that removed it and are not undone, with its parties at that time.
     removals: BTreeMap<RowKey, BTreeMap<u64, Vec<Incarnation>>>,
     destroyed: BTreeSet<Value>,

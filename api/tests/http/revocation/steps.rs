@@ -89,6 +89,10 @@ pub(super) enum Step {
     ToggleEve,
     /// Disables `eve`, reapplies her declaration, and enables her again.
     SuspendEve,
+    /// Requires a second factor of `eve`, who may enroll one. Then `admin` resets it, and lifts the requirement.
+    RequireFactor {
+        enrolls: bool,
+    },
     /// `admin` changes its `restricted_to`, and `ops` tries to undo that.
     RestrictAdmin,
     Set(Branch, usize),
@@ -180,6 +184,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (branch(), 0..3_usize).prop_map(|(branch, record)| Step::PartnerDeletes(branch, record)),
         10 => Just(Step::ToggleEve),
         6 => Just(Step::SuspendEve),
+        3 => any::<bool>().prop_map(|enrolls| Step::RequireFactor { enrolls }),
         4 => Just(Step::RestrictAdmin),
         15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),
         10 => branch().prop_map(Step::KvWrite),
@@ -209,7 +214,11 @@ impl Step {
     }
 
     pub(super) fn needs_disabled_users(&self) -> bool {
-        matches!(self, Self::SuspendEve | Self::Obtain(Secret::Derived(Kind::Invitation), _))
+        matches!(
+            self,
+            Self::SuspendEve
+                | Self::Obtain(Secret::Derived(Kind::Invitation | Kind::LoginTicket), _)
+        )
     }
 
     pub(super) fn needs_folders(&self) -> bool {

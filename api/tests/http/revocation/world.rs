@@ -10,11 +10,12 @@ use conclave_domain::id::{AccountName, Id};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::credentials::{DYNAMIC_VARIABLE, Held, Holder, Secret, factory};
+use super::credentials::{DYNAMIC_VARIABLE, Held, Holder, PASSWORD, Secret, factory};
 use super::model::{Change, Fault, Intent, Model};
 use super::snapshot::{Incarnation, Snapshot};
 use super::steps::{Branch, Grantee, OWNERS, RECORDS, Statement, Step, Who};
-use crate::harness::{Reply, TestServer, basic_header, token_header};
+use crate::harness::totp::{App, ENROLLMENT};
+use crate::harness::{Reply, TestServer, basic_header, console, token_header};
 
 const ROOT: &str = "
 - [!user ann, !user ben, !user ops, !user eve]
@@ -116,6 +117,7 @@ impl World {
                 self.load(&admin, "PATCH", "root", text).await;
             }
             Step::SuspendEve => self.suspend_eve().await,
+            Step::RequireFactor { enrolls } => self.require_factor(enrolls).await,
             Step::RestrictAdmin => {
                 let text = format!(
                     "- !user {{id: admin, restricted_to: [192.0.0.0/{}]}}",
@@ -158,17 +160,7 @@ impl World {
                 let request = self.request(&admin, "PUT", uri, "");
                 self.send(request).await;
             }
-            Step::ChangePassword => {
-                let Some(key) = self.api_key(&user("eve")) else { return };
-                let request = self.request(
-                    &user("eve"),
-                    "PUT",
-                    "/authn/demo/password".into(),
-                    "Correct-Horse-9-Battery",
-                );
-                self.send(Request { authorization: Some(basic_header("eve", &key)), ..request })
-                    .await;
-            }
+            Step::ChangePassword => self.change_password().await,
             Step::Enroll(branch) => self.enroll(branch).await,
             Step::RevokeFactoryToken(branch) => self.revoke_factory_token(branch).await,
             Step::RevokeSecretId(branch) => self.revoke_secret_id(branch).await,
@@ -211,6 +203,80 @@ impl World {
         self.set(&user(owner), &id(&format!("variable:{branch}/x"))).await;
     }
 
+    async fn change_password(&mut self) {
+        let Some(key) = self.api_key(&user("eve")) else { return };
+        let request = self.request(&user("eve"), "PUT", "/authn/demo/password".into(), PASSWORD);
+        self.send(Request { authorization: Some(basic_header("eve", &key)), ..request }).await;
+    }
+
+    async fn require_factor(&mut self, enrolls: bool) {
+        let (admin, eve) = (user("admin"), user("eve"));
+        if self.now.state.credential(&eve).is_none() {
+            return;
+        }
+        if enrolls {
+            self.change_password().await;
+        }
+        let entries = self.model.entries.len();
+        let grant = "- !group conjur/mfa/required\n- !grant {role: !group conjur/mfa/required, member: !user eve}";
+        self.model.needs_second_factor = Some(eve.clone());
+        self.load(&admin, "POST", "root", grant).await;
+        self.try_without_factor().await;
+        if enrolls {
+            self.enroll_eve().await;
+        }
+        self.load(&admin, "PATCH", "root", "- !delete {record: !group conjur/mfa/required}").await;
+        if self.now.state.credential(&eve).unwrap().factors.is_some() {
+            self.try_without_factor().await;
+            self.send(self.request(&admin, "DELETE", "/factors/demo/eve".into(), "")).await;
+            self.forget_logins(&eve);
+        }
+        self.model.needs_second_factor = None;
+        // Undoing or repeating these would leave the other steps without `eve`.
+        self.model.entries.truncate(entries);
+        self.sent.retain(|sent| !sent.request.body.contains("conjur/mfa"));
+    }
+
+    async fn enroll_eve(&mut self) {
+        let prompt = App::begin(&self.server, "eve", PASSWORD).await;
+        if prompt.status.is_success() {
+            let answer = App::of(&prompt.json()).answer(&self.server);
+            let request = self.request(&user("eve"), "PUT", ENROLLMENT.into(), &answer);
+            let reply = self.send(Request { authorization: Some(String::new()), ..request }).await;
+            self.model
+                .require(reply.status.is_success(), Fault::ValidCredentialFails, || reply.text());
+        }
+    }
+
+    /// Tries what `eve` holds, and every way to get more with her API key or password.
+    async fn try_without_factor(&mut self) {
+        let (eve, admin) = (user("eve"), self.token(&user("admin")).await);
+        let mut new = Vec::new();
+        for secret in [self.api_key(&eve).unwrap(), PASSWORD.to_owned()] {
+            for kind in [Kind::AccessToken, Kind::VaultToken] {
+                new.extend(
+                    Held::obtain(&self.server, Secret::Derived(kind), Holder::Eve, &secret, &admin)
+                        .await,
+                );
+            }
+            let page =
+                console::log_in(&self.server, &json!({ "login": "eve", "password": secret })).await;
+            let has_session = page.status.is_success() && page.json()["role"].is_string();
+            self.model.require(!has_session, Fault::SecondFactorBypassed, || page.text());
+        }
+        for held in self.held.iter().chain(&new).filter(|held| held.role == eve && held.is_login())
+        {
+            let works = held.works(&self.server).await;
+            self.model.require(!works, Fault::SecondFactorBypassed, || format!("{:?}", held.kind));
+        }
+    }
+
+    /// Tokens and idempotency keys belong to an incarnation.
+    fn forget_logins(&mut self, role: &Id) {
+        self.tokens.retain(|(holder, _), _| holder != role);
+        self.sent.retain(|sent| sent.request.actor != *role);
+    }
+
     async fn suspend_eve(&mut self) {
         let (admin, eve) = (user("admin"), user("eve"));
         let set_disabled = async |world: &mut Self, disabled: bool| {
@@ -226,9 +292,7 @@ impl World {
         self.model
             .require(is_disabled, Fault::RevokedCredentialWorks, || "a load enabled eve".into());
         set_disabled(self, false).await;
-        self.tokens.retain(|(role, _), _| *role != eve);
-        // Idempotency keys belong to an incarnation.
-        self.sent.retain(|sent| sent.request.actor != eve);
+        self.forget_logins(&eve);
     }
 
     async fn lend(&mut self, branch: Branch) {
@@ -323,6 +387,9 @@ impl World {
             let text = reply.status.is_success().then(|| reply.json()["invitation"].take());
             self.held.extend(text.map(|text| Held::invitation(text.as_str().unwrap())));
             return;
+        }
+        if kind == Secret::Derived(Kind::LoginTicket) {
+            self.change_password().await;
         }
         if kind == Secret::Derived(Kind::Lease) {
             let role = holder.role();
