@@ -48,6 +48,13 @@ fn conjur_cli_from_pypi_logs_in_ldap_users() {
 }
 
 #[test]
+fn clients_log_in_with_codes_and_passkeys() {
+    let conjur = python_environment("conjur-cli").with_file_name("conjur");
+    let programs = [Path::new(env!("CARGO_BIN_EXE_conclave")), &conjur];
+    run_python_in_dev_cluster(&python_environment("fido2"), "second_factors.py", &programs);
+}
+
+#[test]
 fn every_method_of_conjur_api_from_pypi_works() {
     let python = python_environment("conjur-api");
     run_python_in_dev_cluster(&python, "conjur_api_methods.py", &[]);

@@ -72,6 +72,11 @@ fn colleague_is_invited_logs_in_through_the_browser_and_is_offboarded() {
 }
 
 #[test]
+fn passkeys_and_authenticator_apps_are_enrolled_used_and_reset() {
+    run_script(1, 1, &python_environment("issuing"), "tasks/factors.py");
+}
+
+#[test]
 fn certificates_are_issued_renewed_and_revoked() {
     run_script(1, 0, Path::new("node"), "tasks/certificates.mjs");
 }

@@ -11,9 +11,9 @@ const asAdmin = (...args) => execFileSync(process.env.CONCLAVE, args, { encoding
 
 credentials.add(PASSWORD);
 for (const name of ['READ', 'UNREAD']) asAdmin('secret', 'create', `shop/dev/${name}`, '-v', `value of ${name}`);
-asAdmin('group', 'create', 'developers');
-asAdmin('grant', 'group:developers', 'shop/dev/');
-const invitation = asAdmin('user', 'add', 'carol', '--group', 'developers').trim();
+asAdmin('group', 'create', 'shoppers');
+asAdmin('grant', 'group:shoppers', 'shop/dev/');
+const invitation = asAdmin('user', 'add', 'carol', '--group', 'shoppers').trim();
 
 async function setPassword(page) {
   await page.getByLabel('New password').fill(PASSWORD);
@@ -44,6 +44,7 @@ await inBrowser(async (browser) => {
     await page.getByLabel('Your password').fill(PASSWORD);
     await browser.check(page, 'command line login');
     await button(page, choice).click();
+    await sees(page, 'You can close this page');
   };
   await test('a denied login saves nothing', { needs: [joined] }, async () => {
     assert.equal(await terminal.logIn(answer('Deny')), 4);
