@@ -38,7 +38,7 @@ use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
 use conclave_domain::retention_time::Cutoff;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
 
 pub use self::apply::{CommittedEntry, EntryKind};
 use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
@@ -156,10 +156,12 @@ pub struct StateVersion {
     state: State,
     mark: Option<AppliedMark>,
     /// Declared before the generation, so that it is dropped before the database's files are removed.
-    rows: Box<dyn EngineSnapshot>,
+    rows: Arc<dyn EngineSnapshot>,
     generation: Arc<Generation>,
     /// The last entry that destroyed a value. Versions share it, so that a scrub can tell when all older ones are gone.
     epoch: Arc<u64>,
+    /// The last result of [`Self::at`], with the number of memberships that it lacks.
+    without_expired: Mutex<Option<(usize, Arc<StateVersion>)>>,
 }
 
 impl StateVersion {
@@ -169,13 +171,37 @@ impl StateVersion {
         generation: Arc<Generation>,
         previous: Option<&Self>,
     ) -> Self {
-        let rows = Arc::clone(generation.engine()).snapshot();
+        let rows = Arc::clone(generation.engine()).snapshot().into();
         let last_destroy = state.retention().map_or(0, |retention| retention.last_destroy.0);
         let epoch = match previous {
             Some(previous) if *previous.epoch == last_destroy => Arc::clone(&previous.epoch),
             _ => Arc::new(last_destroy),
         };
-        Self { state, mark, rows, generation, epoch }
+        Self { state, mark, rows, generation, epoch, without_expired: Mutex::default() }
+    }
+
+    /// This version without the temporary memberships that have expired by a time. A member enforces their expiry in
+    /// this way even if the entry that removes them never arrives.
+    #[must_use]
+    pub fn at(self: Arc<Self>, now: Timestamp) -> Arc<Self> {
+        let count = self.state.access_requests().expired_memberships(now).count();
+        let mut cached = self.without_expired.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, version)) = cached.as_ref().filter(|(lacking, _)| *lacking == count) {
+            return Arc::clone(version);
+        }
+        let Some(state) = self.state.without_expired_memberships(now) else {
+            return Arc::clone(&self);
+        };
+        let version = Arc::new(Self {
+            state,
+            mark: self.mark.clone(),
+            rows: Arc::clone(&self.rows),
+            generation: Arc::clone(&self.generation),
+            epoch: Arc::clone(&self.epoch),
+            without_expired: Mutex::default(),
+        });
+        *cached = Some((count, Arc::clone(&version)));
+        version
     }
 
     pub(crate) fn generation_number(&self) -> u64 {

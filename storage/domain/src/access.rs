@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::access_request_types::TemporaryMembership;
 use crate::id::{Id, ResourceId, ResourceKind, RoleId};
 use crate::state::State;
 
@@ -39,6 +40,8 @@ pub struct Grant {
     pub target: Id,
     /// The policy that declares the grant; `None` if it was made through the API.
     pub policy: Option<ResourceId>,
+    /// Present if it is a temporary membership.
+    pub temporary: Option<Box<TemporaryMembership>>,
 }
 
 #[derive(Debug)]
@@ -60,7 +63,8 @@ impl Access {
         if record.is_none() && resource.kind() != ResourceKind::Folder {
             return Self(BTreeMap::new());
         }
-        let grant = |kind, role, target, policy| (Grant { kind, role, target, policy }, 1);
+        let grant =
+            |kind, role, target, policy| (Grant { kind, role, target, policy, temporary: None }, 1);
         let rows =
             state.permissions(resource).into_iter().chain(state.inherited_permissions(resource));
         let mut pending: VecDeque<(Grant, usize)> = rows
@@ -77,10 +81,32 @@ impl Access {
                 Entry::Vacant(place) => {
                     pending.extend(state.members(&grant.role).into_iter().map(|(key, row)| {
                         let kind = if key.ownership { GrantKind::Owner } else { GrantKind::Member };
-                        let next =
-                            Grant { kind, role: key.member, target: key.role, policy: row.policy };
+                        let next = Grant {
+                            kind,
+                            role: key.member,
+                            target: key.role,
+                            policy: row.policy,
+                            temporary: None,
+                        };
                         (next, chain_length + 1)
                     }));
+                    let temporary = state.temporary_memberships(&grant.role).into_iter();
+                    pending.extend(temporary.filter(|(key, _)| key.group == grant.role).map(
+                        |(key, row)| {
+                            let (kind, temporary) =
+                                (GrantKind::Member, Some(Box::new(row.clone())));
+                            (
+                                Grant {
+                                    kind,
+                                    role: key.member,
+                                    target: key.group,
+                                    policy: None,
+                                    temporary,
+                                },
+                                chain_length + 1,
+                            )
+                        },
+                    ));
                     place.insert(Holder { grant, chain_length, other_grants: 0 });
                 }
             }

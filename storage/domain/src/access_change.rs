@@ -97,6 +97,8 @@ impl<'a> Preview<'a> {
             let key = effect.key();
             if let RowKey::Membership(key) = key {
                 self.granted_roles.insert(key.role);
+            } else if let RowKey::TemporaryMembership(key) = key {
+                self.granted_roles.insert(key.group);
             } else if let RowKey::Permission(key) = key {
                 self.changed_resources.insert(key.resource);
             } else if let RowKey::Resource(id) = key {

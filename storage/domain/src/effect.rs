@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::access_request_types::{AccessRequest, RequestKey, TemporaryKey, TemporaryMembership};
 use crate::audit::{AuditBlock, AuditHead};
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::cluster_types::ClusterSettings;
@@ -78,6 +79,8 @@ pub enum Row {
     LoginRevocation(LoginKey, i64),
     RejectedRotation(ResourceId, RejectedRotation),
     RecoverySet(RecoveryRecord),
+    AccessRequest(RequestKey, Box<AccessRequest>),
+    TemporaryMembership(TemporaryKey, Box<TemporaryMembership>),
 }
 
 /// Key of a row.
@@ -125,6 +128,8 @@ pub enum RowKey {
     LoginRevocation(LoginKey),
     RejectedRotation(ResourceId),
     RecoverySet,
+    AccessRequest(RequestKey),
+    TemporaryMembership(TemporaryKey),
 }
 
 impl Row {
@@ -173,6 +178,8 @@ impl Row {
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
             Self::LoginRevocation(key, _) => RowKey::LoginRevocation(key.clone()),
+            Self::AccessRequest(key, _) => RowKey::AccessRequest(key.clone()),
+            Self::TemporaryMembership(key, _) => RowKey::TemporaryMembership(key.clone()),
             Self::RejectedRotation(id, _) => RowKey::RejectedRotation(id.clone()),
             Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),
             Self::SecretId(key, _) => RowKey::SecretId(key.clone()),

@@ -53,6 +53,11 @@ pub(crate) fn renewals(
 }
 
 impl Envelope {
+    /// The state in which a role's command is decided, if temporary memberships have expired by the command's own time.
+    pub(crate) fn without_expired_access(&self, state: &State) -> Option<State> {
+        (self.actor != Actor::Node).then(|| state.without_expired_memberships(self.at))?
+    }
+
     /// Refuses the command of a role that has been replaced. The node that proposed it may not have known that.
     pub(crate) fn check_incarnation(&self, state: &State) -> Result<(), Rejection> {
         if let (Actor::Role(role), Command::AsMember { incarnation: Some(claimed), .. }) =

@@ -13,6 +13,8 @@
 
 pub mod access;
 pub mod access_change;
+pub mod access_request;
+pub mod access_request_types;
 pub mod audit;
 pub mod budget;
 pub mod ca_policy;

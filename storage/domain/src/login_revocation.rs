@@ -97,6 +97,13 @@ impl<'a> Entry<'a> {
                     self.suspect(&key.member, webservice);
                 }
             }
+            Effect::Delete(RowKey::TemporaryMembership(key))
+                if self.after.role(&key.member).is_some() =>
+            {
+                for webservice in self.usable_by(&key.group) {
+                    self.suspect(&key.member, webservice);
+                }
+            }
             Effect::Delete(RowKey::Resource(id)) if self.after.resource(id).is_none() => {
                 self.obsolete.extend(self.after.login_revocations_of(id));
                 self.deletes_authenticator |= is_authenticator(id);

@@ -66,6 +66,8 @@ fn is_member(state: &State, subject: Subject<'_>, group: &RoleId) -> bool {
         if seen.insert(role.clone()) {
             let grants = state.memberships(&role).into_iter().filter(|(key, _)| !key.ownership);
             pending.extend(grants.map(|(key, _)| key.role));
+            pending
+                .extend(state.temporary_memberships(&role).into_iter().map(|(key, _)| key.group));
         }
     }
     false

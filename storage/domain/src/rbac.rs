@@ -170,6 +170,15 @@ pub fn is_allowed<'a>(
     AccessCheck::new(state, subject.into(), resource).is_some_and(|sight| sight.allows(privilege))
 }
 
+/// Whether a subject can obtain the credentials of a user or host: it can rotate the API key, or can load the policy in
+/// which it would permit itself to.
+pub fn controls(state: &State, subject: Subject<'_>, role: &RoleId) -> bool {
+    let loads =
+        |policy| ["create", "update"].iter().any(|name| is_allowed(state, subject, name, policy));
+    is_allowed(state, subject, "update", role)
+        || state.resource(role).and_then(|record| record.policy.as_ref()).is_some_and(loads)
+}
+
 /// Whether a role has a privilege on everything in a folder: on its keys, and on all of its subfolders.
 pub fn is_allowed_throughout(
     state: &State,

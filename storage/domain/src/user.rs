@@ -9,15 +9,13 @@ use crate::id::{ResourceKind, RoleId};
 use crate::keys::KeyEvent;
 use crate::mfa;
 use crate::outcome::{Rejection, reason};
-use crate::rbac::{Subject, admin_role, is_allowed, is_visible};
+use crate::rbac::{Subject, admin_role, controls, is_visible};
 use crate::records::Credential;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::user_types::{UserAction, UserCommand};
 
 /// Checks that an actor may invite, disable, enable and reset a user, and returns the user's credential.
-///
-/// Whoever can load the user's policy could permit themselves `update` on the user, so that is enough too.
 ///
 /// # Errors
 /// When the user is hidden, is `admin` or the actor, or the actor has none of these privileges.
@@ -27,15 +25,14 @@ pub fn authorize_change<'a>(
     user: &RoleId,
 ) -> Result<&'a Credential, Rejection> {
     let not_found = || Rejection::NotFound { resource: user.clone() };
-    let found = state.credential(user).zip(state.resource(user));
-    let (credential, record) =
-        found.filter(|_| user.kind() == ResourceKind::User).ok_or_else(not_found)?;
+    let credential = state
+        .credential(user)
+        .filter(|_| user.kind() == ResourceKind::User)
+        .ok_or_else(not_found)?;
     if actor.role == user {
         return Err(Rejection::Invalid(reason::own_user()));
     }
-    let loads =
-        |policy| ["create", "update"].iter().any(|name| is_allowed(state, actor, name, policy));
-    if !is_allowed(state, actor, "update", user) && !record.policy.as_ref().is_some_and(loads) {
+    if !controls(state, actor, user) {
         if !is_visible(state, actor, user) {
             return Err(not_found());
         }

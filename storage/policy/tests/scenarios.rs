@@ -487,6 +487,8 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::Certificate(..)
         | Row::ServiceCa(_)
         | Row::RootKeys(_)
+        | Row::AccessRequest(..)
+        | Row::TemporaryMembership(..)
         | Row::RecoverySet(_)
         | Row::Retention(_)
         | Row::Sites(_)

@@ -80,6 +80,8 @@ use conclave_domain::time::LogIndex;
 /// | 59 | revocation of logins | id of the role or webservice NUL id of the webservice | `i64` |
 /// | 5a | rejected rotation | id of the variable | `RejectedRotation` |
 /// | 5b | set of recovery shares | | `RecoveryRecord` |
+/// | 5c | request for access | account NUL id (6) | `AccessRequest` |
+/// | 5d | temporary membership | id of the group NUL id of the member | `TemporaryMembership` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -153,11 +155,13 @@ pub enum Table {
     LoginRevocation = 0x59,
     RejectedRotation = 0x5a,
     RecoverySet = 0x5b,
+    AccessRequest = 0x5c,
+    TemporaryMembership = 0x5d,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 54] = [
+    pub const ROWS: [Self; 56] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -212,6 +216,8 @@ impl Table {
         Self::LoginRevocation,
         Self::RejectedRotation,
         Self::RecoverySet,
+        Self::AccessRequest,
+        Self::TemporaryMembership,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -275,6 +281,15 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
             id_key(out, Table::LoginRevocation, &key.subject);
             out.push(0);
             put_id(out, &key.webservice);
+        }
+        RowKey::AccessRequest(key) => {
+            out.push(Table::AccessRequest as u8);
+            out.extend(key.account.as_str().bytes().chain([0]).chain(key.number.0));
+        }
+        RowKey::TemporaryMembership(key) => {
+            id_key(out, Table::TemporaryMembership, &key.group);
+            out.push(0);
+            put_id(out, &key.member);
         }
         RowKey::RejectedRotation(id) => id_key(out, Table::RejectedRotation, id),
         RowKey::SecretId(key) => {

@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use conclave_domain::access_request_types::{RequestKey, RequestNumber, TemporaryKey};
 use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
 use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
@@ -344,6 +345,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
         Row::LoginRevocation(_, stamp) => put(out, stamp),
+        Row::AccessRequest(_, request) => put(out, request),
+        Row::TemporaryMembership(_, membership) => put(out, membership),
         Row::RejectedRotation(_, rejection) => put(out, rejection),
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
@@ -656,6 +659,18 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             let (subject, webservice) = parser.split(key)?;
             let key = LoginKey { subject: parser.id(subject)?, webservice: parser.id(webservice)? };
             Row::LoginRevocation(key, parser.body(body)?)
+        }
+        Table::AccessRequest => {
+            let (account, number) = parser.split(key)?;
+            let account = AccountName::new(parser.text(account)?);
+            let account = account.map_err(|error| parser.damaged(error))?;
+            let number = RequestNumber(parser.array(number)?);
+            Row::AccessRequest(RequestKey { account, number }, parser.body(body)?)
+        }
+        Table::TemporaryMembership => {
+            let (group, member) = parser.split(key)?;
+            let key = TemporaryKey { group: parser.id(group)?, member: parser.id(member)? };
+            Row::TemporaryMembership(key, parser.body(body)?)
         }
         Table::RejectedRotation => Row::RejectedRotation(parser.id(key)?, parser.body(body)?),
         Table::PeriodicToken => Row::PeriodicToken(TokenId(parser.array(key)?), parser.body(body)?),

@@ -80,6 +80,7 @@ impl Journal<'_> {
         let is_wanted = |key: &[u8]| {
             let (Some(ids), Some((table, rest))) = (&ids, key.split_first()) else { return true };
             *table == Table::Membership as u8
+                || *table == Table::TemporaryMembership as u8
                 || ids.iter().any(|id| rest.starts_with(id.as_bytes()))
         };
         let [from, to] = [through, after].map(|entry| entry_key(Table::Delta, entry));

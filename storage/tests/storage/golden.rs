@@ -5,6 +5,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
+use conclave_domain::access_request_types::{
+    self, AccessRequest, Approval, Closure, RequestKey, RequestNumber, TemporaryKey,
+    TemporaryMembership, Terms,
+};
 use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
 use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
@@ -379,7 +383,50 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     ));
     let at = rows.iter().position(|(row, _)| matches!(row, Row::Credential(..))).unwrap();
     rows.insert(at + 1, disabled_user_row());
+    rows.extend(temporary_access_rows());
     rows
+}
+
+fn temporary_access_rows() -> [(Row, RowKey); 2] {
+    let role = |text: &str| format!("demo:{text}").parse().unwrap();
+    let number = RequestNumber([0, 2, 3, 4, 5, 6]);
+    let key =
+        RequestKey { account: conclave_domain::id::AccountName::new("demo").unwrap(), number };
+    let membership = TemporaryKey { group: role("group:ops"), member: role("user:bob") };
+    let approval = Approval {
+        approver: role("user:alice"),
+        incarnation: Some(Timestamp(1)),
+        groups: vec![role("group:leads")],
+        at: Timestamp(3),
+    };
+    let request = AccessRequest {
+        terms: Terms { key: membership.clone(), ttl_seconds: 3600, reason: "why".to_owned() },
+        groups: vec![role("group:staff")],
+        granted_by: Some(role("user:admin")),
+        created_at: Timestamp(2),
+        approvals_required: 1,
+        approvals: vec![approval],
+        started_at: Some(Timestamp(4)),
+        closure: Some(Closure {
+            cause: access_request_types::Cause::Ended,
+            by: Some(role("user:bob")),
+            at: Timestamp(5),
+        }),
+        changed_in: LogIndex(6),
+    };
+    let row = TemporaryMembership {
+        request: number,
+        expires_at: Timestamp(7),
+        reason: "why".to_owned(),
+        approvers: vec![role("user:alice")],
+    };
+    [
+        (Row::AccessRequest(key.clone(), Box::new(request)), RowKey::AccessRequest(key)),
+        (
+            Row::TemporaryMembership(membership.clone(), Box::new(row)),
+            RowKey::TemporaryMembership(membership),
+        ),
+    ]
 }
 
 fn disabled_user_row() -> (Row, RowKey) {

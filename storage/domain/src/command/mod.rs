@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use ipnet::IpNet;
 
+use crate::access_request_types::AccessCommand;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::cluster_types::ClusterCommand;
@@ -403,6 +404,8 @@ pub enum Command {
     RecordRejectedRotation(ResourceId, RejectedRotation),
     /// Invites, disables or enables a user.
     User(UserCommand),
+    /// Requests, approves or ends temporary access.
+    Access(AccessCommand),
 }
 
 impl Command {

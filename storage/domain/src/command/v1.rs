@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
+use crate::access_request_types::AccessCommand;
 use crate::audit::AuditTexts;
 use crate::cluster_types::ClusterCommand;
 use crate::codec::{self, Bytes, DecodeError};
@@ -242,6 +243,7 @@ enum CommandV1 {
     RevokeSecretId(SecretIdKey),
     RecordRejectedRotation(ResourceId, RejectedRotation),
     User(UserCommand),
+    Access(AccessCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -437,6 +439,7 @@ impl From<&Command> for CommandV1 {
                 Self::RecordRejectedRotation(id.clone(), rejection.clone())
             }
             Command::User(command) => Self::User(command.clone()),
+            Command::Access(command) => Self::Access(command.clone()),
             Command::RevokeSecretId(key) => Self::RevokeSecretId(key.clone()),
             Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
@@ -609,6 +612,7 @@ impl TryFrom<CommandV1> for Command {
                 Self::RecordRejectedRotation(id, rejection)
             }
             CommandV1::User(command) => Self::User(command),
+            CommandV1::Access(command) => Self::Access(command),
             CommandV1::RevokeSecretId(key) => Self::RevokeSecretId(key),
             CommandV1::WriteFolder(write) => Self::WriteFolder(write),
             CommandV1::Lease(now, command) => Self::Lease { now, command },

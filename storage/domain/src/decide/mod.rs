@@ -36,7 +36,7 @@ use crate::outcome::{Outcome, Rejection, reason};
 use crate::state::State;
 use crate::time::LogIndex;
 use crate::user_types::UserAction;
-use crate::{folder_write, kv, lease, secret_id, user};
+use crate::{access_request, folder_write, kv, lease, secret_id, user};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -51,7 +51,8 @@ pub fn decide(
     envelope: &Envelope,
 ) -> Result<(Vec<Event>, Outcome), Rejection> {
     envelope.check_incarnation(state)?;
-    let (groups, command) = envelope.unwrapped();
+    let current = envelope.without_expired_access(state);
+    let (state, (groups, command)) = (current.as_ref().unwrap_or(state), envelope.unwrapped());
     let context = DecisionContext { state, index, at: envelope.at, actor: &envelope.actor, groups };
     let (mut events, outcome) = context.decide(envelope, command)?;
     if let Command::WithAudit { node, records, .. } = &envelope.body {
@@ -88,6 +89,13 @@ impl DecisionContext<'_> {
             }
             Command::RevokeSecretId(key) => {
                 Ok((secret_id::revoke(self.state, envelope.subject(), key)?, Outcome::Done))
+            }
+            Command::Access(command) => {
+                let entry = (self.index, self.at);
+                Ok((
+                    access_request::decide(self.state, envelope.subject(), command, entry)?,
+                    Outcome::Done,
+                ))
             }
             Command::User(command) => {
                 let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;

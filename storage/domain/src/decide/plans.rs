@@ -261,6 +261,7 @@ fn check_policy_change(
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
         | Event::Factor(..)
+        | Event::Access(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_a_policy_change());
         }
@@ -343,6 +344,7 @@ fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Res
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
         | Event::Factor(..)
+        | Event::Access(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_an_api_change());
         }

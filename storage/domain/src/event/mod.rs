@@ -8,6 +8,7 @@ pub(crate) mod v1;
 
 use ipnet::IpNet;
 
+use crate::access_request_types::AccessEvent;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::cluster_types::ClusterEvent;
@@ -165,6 +166,8 @@ pub enum Event {
     UserDisabled { role: RoleId, disabled: bool },
     /// The second factors of a user have changed, or one was used.
     Factor(RoleId, FactorEvent),
+    /// A request for temporary access has changed.
+    Access(Box<AccessEvent>),
 }
 
 impl Event {

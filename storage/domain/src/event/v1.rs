@@ -4,6 +4,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::Event;
+use crate::access_request_types::AccessEvent;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
 use crate::cluster_types::ClusterEvent;
@@ -244,6 +245,7 @@ pub(crate) enum EventV1 {
         disabled: bool,
     },
     Factor(RoleId, FactorEvent),
+    Access(Box<AccessEvent>),
 }
 
 impl EventV1 {
@@ -431,6 +433,7 @@ impl EventV1 {
                     CiphertextMode::Omit => event.without_ciphertext(),
                 },
             ),
+            Event::Access(event) => Self::Access(event.clone()),
             Event::SecretIdRevoked(key) => Self::SecretIdRevoked(key.clone()),
             Event::Cluster(event) => Self::Cluster(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
@@ -593,6 +596,7 @@ impl TryFrom<EventV1> for Event {
             EventV1::SecretIdsAdded(new) => Self::SecretIdsAdded(new),
             EventV1::UserDisabled { role, disabled } => Self::UserDisabled { role, disabled },
             EventV1::Factor(user, event) => Self::Factor(user, event),
+            EventV1::Access(event) => Self::Access(event),
             EventV1::SecretIdRevoked(key) => Self::SecretIdRevoked(key),
             EventV1::Cluster(event) => Self::Cluster(event),
             EventV1::Keys(event) => Self::Keys(event),

@@ -20,6 +20,7 @@ mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::access_request;
 use crate::audit::{self, AuditBlock, AuditHead, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus};
 use crate::command::{Command, Envelope};
@@ -138,7 +139,7 @@ pub(crate) fn removal_effects(state: &State, ids: impl Iterator<Item = ResourceI
     writer.effects
 }
 
-/// The versions of KV paths and the leases follow from an entry as a whole.
+/// The versions of KV paths, the requests for access and the leases follow from an entry as a whole.
 fn apply_consequences(
     state: &mut State,
     index: LogIndex,
@@ -149,7 +150,9 @@ fn apply_consequences(
     if state.feature_level() >= feature_level::SECRET_DELIVERY {
         let (of_paths, of_variables) = kv::consequences(state, at, events, effects);
         apply(state, of_paths, effects);
-        for event in of_variables {
+        let (of_requests, removals) = access_request::consequences(state, (index, at), effects);
+        apply(state, removals, effects);
+        for event in of_variables.into_iter().chain(of_requests) {
             apply(state, evolve(state, index, at, &event), effects);
             events.push(event);
         }
@@ -279,6 +282,9 @@ impl EffectWriter<'_> {
                     let record = Credential { disabled: *disabled, ..credential.clone() };
                     self.put(Row::Credential(role.clone(), record));
                 }
+            }
+            Event::Access(event) => {
+                self.effects.extend(access_request::effects_of_event(self.state, event));
             }
             Event::Factor(user, event) => {
                 self.effects.extend(mfa::effect(self.state, user, event, self.at));
@@ -788,6 +794,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::PolicyVersion(id, ..) => [Some(id.account()), None],
         Row::Membership(key, _) => [Some(key.role.account()), Some(key.member.account())],
         Row::Permission(key, _) => [Some(key.resource.account()), Some(key.role.account())],
+        Row::TemporaryMembership(key, _) => [Some(key.group.account()), None],
         Row::Issuer(key, _) => [Some(&key.account), None],
         Row::Account(..)
         | Row::Credential(..)
@@ -818,6 +825,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::PeriodicToken(..)
         | Row::LoginRevocation(..)
         | Row::RejectedRotation(..)
+        | Row::AccessRequest(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
         | Row::Level(_)
@@ -832,6 +840,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::Resource(id)
         | RowKey::Annotation(id, _)
         | RowKey::PolicyVersion(id, _) => [Some(id.account()), None],
+        RowKey::TemporaryMembership(key) => [Some(key.group.account()), None],
         RowKey::Membership(key) => [Some(key.role.account()), Some(key.member.account())],
         RowKey::Permission(key) => [Some(key.resource.account()), Some(key.role.account())],
         RowKey::Issuer(key) => [Some(&key.account), None],
@@ -864,6 +873,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::PeriodicToken(_)
         | RowKey::LoginRevocation(_)
         | RowKey::RejectedRotation(_)
+        | RowKey::AccessRequest(_)
         | RowKey::SecretId(_)
         | RowKey::SecretIdRevocation(_)
         | RowKey::Level

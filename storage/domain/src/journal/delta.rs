@@ -24,7 +24,7 @@ pub enum Origin {
     Api,
     /// The undo of this entry.
     Undo(LogIndex),
-    /// The creation or deletion of an account or of a built-in CA, which is final.
+    /// A change that is final, such as the creation of an account or the start of a temporary membership.
     System,
 }
 
@@ -242,7 +242,8 @@ impl Delta {
     pub(super) fn governors(&self, state: &State) -> BTreeSet<ResourceId> {
         // Grants and resources with the same declaring policy have the same result.
         let mut previous = None;
-        let rows = self.changes.iter().flat_map(RowChange::rows).filter(|&row| {
+        let rows = self.changes.iter().flat_map(RowChange::rows);
+        let rows = rows.filter(|row| !matches!(row, Row::TemporaryMembership(..))).filter(|&row| {
             let policy =
                 declaring_policy(row).filter(|_| is_grant(row) || matches!(row, Row::Resource(..)));
             policy.is_none_or(|policy| previous.replace(policy) != Some(policy))

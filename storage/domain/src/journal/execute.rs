@@ -23,6 +23,7 @@ use crate::rbac::Subject;
 use crate::records::Fingerprint;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
+use crate::user_types::{UserAction, UserCommand};
 use crate::{incarnation, lease, login_revocation, mfa};
 
 /// As [`evolve::execute`], and also returns the writes to the archive.
@@ -54,9 +55,16 @@ pub fn execute<A: Archive>(
     let (mut writes, mut trashed) = (Vec::new(), kv_trash::Added::new());
     let mut execution = match command {
         Command::Journal(command) if is_active(state) => {
-            let actor = envelope.subject();
+            let (actor, current) = (envelope.subject(), envelope.without_expired_access(state));
             let decision = match envelope.check_incarnation(state) {
-                Ok(()) => decide(state, archive, index, envelope.at, actor, command)?,
+                Ok(()) => decide(
+                    current.as_ref().unwrap_or(state),
+                    archive,
+                    index,
+                    envelope.at,
+                    actor,
+                    command,
+                )?,
                 Err(rejection) => Err(rejection),
             };
             let decision = decision.map(|changes| {
@@ -155,6 +163,9 @@ fn origin(command: &Command) -> Option<Origin> {
         // An undo would revert only the added keys of a write. Paths and variables have versions instead.
         | Command::Kv(_)
         | Command::WriteFolder(_)
+        // These start and end temporary memberships, which no undo restores.
+        | Command::Access(_)
+        | Command::User(UserCommand { action: UserAction::SetDisabled(true), .. })
         | Command::Keys(KeyCommand::ResetAdmin { .. })
         | Command::ServiceCa(CaCommand::Configure { .. }) => Some(Origin::System),
         _ => None,

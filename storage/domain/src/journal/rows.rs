@@ -15,6 +15,10 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
         RowKey::Role(id) => Row::Role(id.clone(), state.role(id)?.clone()),
         RowKey::Resource(id) => Row::Resource(id.clone(), state.resource(id)?.clone()),
         RowKey::Membership(key) => Row::Membership(key.clone(), state.membership(key)?),
+        RowKey::TemporaryMembership(key) => Row::TemporaryMembership(
+            key.clone(),
+            Box::new(state.access_requests().membership(key)?.clone()),
+        ),
         RowKey::Permission(key) => Row::Permission(key.clone(), state.permission(key)?),
         RowKey::Annotation(id, name) => {
             Row::Annotation(id.clone(), name.clone(), state.annotation(id, name)?.clone())
@@ -123,6 +127,7 @@ pub fn subject(row: &Row) -> Option<&Id> {
         | Row::PolicyVersion(id, ..)
         | Row::AuthenticatorConfig(id, _) => Some(id),
         Row::Membership(key, _) => Some(&key.role),
+        Row::TemporaryMembership(key, _) => Some(&key.group),
         Row::Permission(key, _) => Some(&key.resource),
         Row::HostFactoryToken(_, token) => Some(&token.factory),
         Row::SecretId(key, _) => Some(&key.host),
@@ -147,6 +152,7 @@ pub fn grantee(row: &Row) -> Option<&Id> {
     match row {
         Row::Resource(_, resource) => Some(&resource.owner),
         Row::Membership(key, _) => Some(&key.member),
+        Row::TemporaryMembership(key, _) => Some(&key.member),
         Row::Permission(key, _) => Some(&key.role),
         _ => None,
     }

@@ -254,6 +254,9 @@ impl<'a> Planner<'a> {
 
     fn revert(&mut self, change: &RowChange, now: Timestamp) {
         let RowChange { key, before, .. } = change;
+        if matches!(key, RowKey::TemporaryMembership(_)) {
+            return;
+        }
         let verdict = match &self.selection {
             Some(selection) => selection.of(change),
             None => compare(self.current, change),

@@ -8,6 +8,7 @@
 //! by role and by member, permissions by resource and by role, resources by owner, and all rows by
 //! the policy that declared them.
 
+mod access_requests;
 mod closure;
 mod folders;
 mod handle;
@@ -24,6 +25,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::access_request_types::{TemporaryKey, TemporaryMembership};
 use crate::audit::AuditHead;
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::cluster_types::ClusterSettings;
@@ -44,6 +46,7 @@ use crate::recovery_set::{RecoveryRecord, RecoverySet};
 use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
+pub use access_requests::AccessRequests;
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
 pub(crate) use handle::Handle;
@@ -121,6 +124,7 @@ pub struct State {
     kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
+    access_requests: Arc<AccessRequests>,
     recovery_set: Option<Arc<RecoveryRecord>>,
     rejected_rotations: Map<ResourceId, RejectedRotation>,
     /// By subject and webservice.
@@ -330,6 +334,34 @@ impl State {
                 ownership: *ownership,
             };
             Some((key, self.membership_record(*link)))
+        }))
+    }
+
+    /// The requests for temporary access, and their memberships.
+    pub fn access_requests(&self) -> &AccessRequests {
+        &self.access_requests
+    }
+
+    /// The temporary members of a group, or the temporary memberships of a user or host, sorted.
+    pub fn temporary_memberships(
+        &self,
+        role: &RoleId,
+    ) -> Vec<(TemporaryKey, &TemporaryMembership)> {
+        let Some(side) = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref()) else {
+            return Vec::new();
+        };
+        let id = |other: &Handle| self.slots[*other].id.clone();
+        let members = side
+            .temporary_members
+            .iter()
+            .map(|other| TemporaryKey { group: role.clone(), member: id(other) });
+        let groups = side
+            .temporary_groups
+            .iter()
+            .map(|other| TemporaryKey { group: id(other), member: role.clone() });
+        sorted(members.chain(groups).filter_map(|key| {
+            let row = self.access_requests.membership(&key)?;
+            Some((key, row))
         }))
     }
 
@@ -681,6 +713,7 @@ impl State {
         );
         rows.extend(self.leases.rows());
         rows.extend(self.secret_ids.rows());
+        rows.extend(self.access_requests.rows());
         let rejected = self.rejected_rotations.iter();
         rows.extend(rejected.map(|(id, one)| Row::RejectedRotation(id.clone(), one.clone())));
         rows.extend(self.login_revocations().map(|(key, stamp)| Row::LoginRevocation(key, stamp)));

@@ -80,6 +80,10 @@ pub(crate) struct RoleData {
     pub(crate) members: InlineMap<(Handle, bool), MembershipEntry>,
     /// Membership rows whose member this is, by role and ownership.
     pub(crate) memberships: Set<(Handle, bool)>,
+    /// The temporary members of this group.
+    pub(crate) temporary_members: Set<Handle>,
+    /// The groups of which this is a temporary member.
+    pub(crate) temporary_groups: Set<Handle>,
     /// Resources that it owns.
     pub(crate) owned_resources: HandleSet,
     /// Resources and folders that it has a permission row on.
@@ -92,6 +96,8 @@ pub(crate) struct RoleData {
 impl RoleData {
     fn is_empty(&self) -> bool {
         self.members.is_empty()
+            && self.temporary_members.is_empty()
+            && self.temporary_groups.is_empty()
             && self.memberships.is_empty()
             && self.owned_resources.is_empty()
             && self.permitted_resources.is_empty()
@@ -142,12 +148,24 @@ impl Slot {
 
     /// Roles that this one holds directly.
     pub(crate) fn memberships(&self) -> impl Iterator<Item = Handle> {
-        self.role_data.iter().flat_map(|side| side.memberships.iter().map(|(role, _)| *role))
+        self.role_data.iter().flat_map(|side| {
+            side.memberships
+                .iter()
+                .map(|(role, _)| role)
+                .chain(side.temporary_groups.iter())
+                .copied()
+        })
     }
 
     /// Roles that hold this one directly.
     pub(crate) fn members(&self) -> impl Iterator<Item = Handle> {
-        self.role_data.iter().flat_map(|side| side.members.iter().map(|((member, _), _)| *member))
+        self.role_data.iter().flat_map(|side| {
+            side.members
+                .iter()
+                .map(|((member, _), _)| member)
+                .chain(side.temporary_members.iter())
+                .copied()
+        })
     }
 
     /// Its data as a role, created if missing.

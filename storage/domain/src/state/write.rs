@@ -7,6 +7,7 @@ use super::slots::{MembershipEntry, PermissionEntry, Privilege};
 use super::{
     CERTIFICATE_ANNOTATION, KV_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position,
 };
+use crate::access_request_types::{TemporaryKey, TemporaryMembership};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::persistent::InlineMap;
@@ -14,6 +15,7 @@ use crate::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, Resource, Role, SecretVersion, Version,
 };
+use crate::time::Timestamp;
 
 impl State {
     /// Applies one write. Deleting a row that does not exist does nothing.
@@ -104,6 +106,10 @@ impl State {
             Row::RejectedRotation(id, rejection) => {
                 self.rejected_rotations.insert(id.clone(), rejection.clone());
             }
+            Row::AccessRequest(key, request) => {
+                Arc::make_mut(&mut self.access_requests).put(key, request);
+            }
+            Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
             Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
         }
     }
@@ -142,6 +148,8 @@ impl State {
             RowKey::Certificate(key) => {
                 self.certificates.remove(key);
             }
+            RowKey::AccessRequest(key) => Arc::make_mut(&mut self.access_requests).delete(key),
+            RowKey::TemporaryMembership(key) => self.set_temporary_membership(key, None),
             RowKey::RecoverySet => self.recovery_set = None,
             RowKey::RootKeys => self.root_keys = None,
             RowKey::RetentionTime => self.retention_time = None,
@@ -299,6 +307,45 @@ impl State {
         self.closure_cache.record_change(member);
         self.slots.release(role);
         self.slots.release(member);
+    }
+
+    fn set_temporary_membership(&mut self, key: &TemporaryKey, row: Option<&TemporaryMembership>) {
+        if Arc::make_mut(&mut self.access_requests).set_membership(key, row) == row.is_some() {
+            return;
+        }
+        if row.is_some() {
+            let (group, member) = (self.slots.acquire(&key.group), self.slots.acquire(&key.member));
+            self.slots[group].role_data_mut().temporary_members.insert(member);
+            self.slots[member].role_data_mut().temporary_groups.insert(group);
+            self.closure_cache.record_change(member);
+        } else if let Some((group, member)) =
+            self.slots.find(&key.group).zip(self.slots.find(&key.member))
+        {
+            self.slots[group].role_data_mut().temporary_members.remove(&member);
+            self.slots[member].role_data_mut().temporary_groups.remove(&group);
+            self.closure_cache.record_change(member);
+            self.slots.release(group);
+            self.slots.release(member);
+        }
+    }
+
+    /// A copy without the temporary memberships that have expired by a time; `None` if there are none.
+    pub fn without_expired_memberships(&self, now: Timestamp) -> Option<Self> {
+        self.access_requests
+            .has_expired_membership(now)
+            .then(|| self.without_memberships_until(now))
+    }
+
+    pub(crate) fn without_temporary_memberships(&self) -> Self {
+        self.without_memberships_until(Timestamp(i64::MAX))
+    }
+
+    fn without_memberships_until(&self, time: Timestamp) -> Self {
+        let mut copy = self.clone();
+        for key in self.access_requests.expired_memberships(time) {
+            copy.set_temporary_membership(key, None);
+        }
+        copy
     }
 
     fn put_permission(&mut self, key: &PermissionKey, permission: &Permission) {

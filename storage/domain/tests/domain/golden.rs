@@ -22,15 +22,16 @@ use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use crate::support::{
-    ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
-    CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, FACTOR_EVENTS, JOURNAL_COMMANDS,
-    JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS,
-    OUTCOMES, REJECTIONS, SITE_COMMANDS, USER_ACTIONS, acme_command_name, acme_event_name,
-    ca_command_name, ca_event_name, certificate_command_name, certificate_event_name,
-    cluster_command_name, cluster_event_name, command_name, envelopes, event_name, events,
-    factor_event_name, journal_command_name, journal_event_name, key_command_name, key_event_name,
-    kv_command_name, kv_event_name, lease_command_name, lease_event_name, policy_load_with,
-    replies, reply_name, site_command_name, user_action_name, without_ciphertext,
+    ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,
+    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, FACTOR_EVENTS,
+    JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
+    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, USER_ACTIONS,
+    access_command_name, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
+    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
+    command_name, envelopes, event_name, events, factor_event_name, journal_command_name,
+    journal_event_name, key_command_name, key_event_name, kv_command_name, kv_event_name,
+    lease_command_name, lease_event_name, policy_load_with, replies, reply_name, site_command_name,
+    user_action_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -41,6 +42,7 @@ const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
 const INCARNATION_COMMAND: &str = "AsIncarnation";
 const CA_RESEAL: &str = "ResealServiceCa";
 const TOTP_RESEAL: &str = "ResealTotpSeed";
+const ACCESS_EVENT: &str = "AccessChanged";
 /// Unlike the command `Sites`, the event has no variants inside.
 const SITES_EVENT: &str = "SitesChanged";
 
@@ -64,6 +66,7 @@ fn names(
                 | "Cluster"
                 | "User"
                 | "Factor"
+                | "Access"
         )
     };
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
@@ -81,6 +84,7 @@ fn nested_commands() -> Vec<&'static str> {
         SITE_COMMANDS,
         CLUSTER_COMMANDS,
         USER_ACTIONS,
+        ACCESS_COMMANDS,
     ]
     .concat()
 }
@@ -97,7 +101,7 @@ fn nested_events() -> Vec<&'static str> {
         &[SITES_EVENT],
         CLUSTER_EVENTS,
         FACTOR_EVENTS,
-        &[TOTP_RESEAL],
+        &[TOTP_RESEAL, ACCESS_EVENT],
     ]
     .concat()
 }
@@ -128,6 +132,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         site_command_name(command)
     } else if let Command::Cluster(command) = body {
         cluster_command_name(command)
+    } else if let Command::Access(command) = body {
+        access_command_name(command)
     } else if let Command::User(command) = body {
         user_action_name(&command.action)
     } else if let Command::Keys(command) = body {
@@ -157,6 +163,8 @@ fn golden_event_name(event: &Event) -> &'static str {
         SITES_EVENT
     } else if let Event::Cluster(event) = event {
         cluster_event_name(event)
+    } else if matches!(event, Event::Access(_)) {
+        ACCESS_EVENT
     } else if let Event::Factor(_, event) = event {
         factor_event_name(event)
     } else if matches!(event, Event::Resealed { values } if matches!(values[0].location, SealedLocation::TotpSeed(..)))

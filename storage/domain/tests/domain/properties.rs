@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::decide::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
@@ -258,6 +259,14 @@ fn assert_no_dangling_references(state: &State) {
             Row::Annotation(id, _, record) => {
                 resource(&id);
                 policy(&record.policy);
+            }
+            Row::AccessRequest(_, request) => {
+                role(&request.terms.key.group);
+                role(&request.terms.key.member);
+            }
+            Row::TemporaryMembership(key, _) => {
+                role(&key.group);
+                role(&key.member);
             }
             Row::Credential(id, _) => role(&id),
             Row::SecretVersion(id, ..) => resource(&id),
@@ -934,6 +943,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::SweepHostFactoryTokens
                 | Command::RotateSecret { .. }
                 | Command::RotateSecrets(_)
+                | Command::Access(AccessCommand::Expire(_))
                 | Command::RecordRejectedRotation(..)
                 | Command::Sites(_)
                 | Command::RetentionTime(_)

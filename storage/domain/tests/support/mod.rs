@@ -1,6 +1,7 @@
 //! Sample values of every command, event and reply, with lists of all variants that the compiler
 //! keeps complete.
 
+use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
@@ -33,6 +34,7 @@ use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
 use conclave_domain::user_types::{UserAction, UserCommand};
 
+mod access;
 pub(crate) mod acme;
 pub(crate) mod certificates;
 mod cluster;
@@ -69,7 +71,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User,
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User, Access,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -82,7 +84,10 @@ variants!(EVENTS, event_name, Event:
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
     Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
-    SecretIdsAdded, SecretIdRevoked, UserDisabled, Factor,
+    SecretIdsAdded, SecretIdRevoked, UserDisabled, Factor, Access,
+);
+variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
+    Request, Grant, Approve, Deny, End, Expire,
 );
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
@@ -450,6 +455,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([Command::Keys(KeyCommand::ReplaceRecoverySet(keys::recovery_set()))])
         .chain([Command::Keys(KeyCommand::RemoveRecoverySet)])
         .chain(user_commands())
+        .chain(access::commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -582,6 +588,7 @@ pub(crate) fn events() -> Vec<Event> {
         .extend([Event::SecretIdsAdded(new_secret_ids()), Event::SecretIdRevoked(secret_id_key())]);
     events.push(Event::Keys(KeyEvent::RecoverySetReplaced(keys::recovery_set())));
     events.push(Event::Keys(KeyEvent::RecoverySetRemoved));
+    events.push(access::event());
     events.push(Event::UserDisabled { role: id("user:bob"), disabled: true });
     let changes = [
         FactorEvent::Enrolled(totp_factor()),
@@ -735,6 +742,7 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         | Event::Cluster(_)
         | Event::SecretIdsAdded(_)
         | Event::SecretIdRevoked(_)
+        | Event::Access(_)
         | Event::UserDisabled { .. }
         | Event::LevelRaised { .. } => {}
     }

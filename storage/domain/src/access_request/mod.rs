@@ -1,0 +1,14 @@
+//! Temporary access: a group membership with an expiry, which its member requests and others approve.
+//!
+//! The membership is one more edge in the graph of roles, so every permission check includes it. It is not one of the
+//! rows that policy declares, so loads, exports and undo do not see it. Between its expiry and the entry that removes it,
+//! readers and commands use [`crate::state::State::without_expired_memberships`].
+
+mod decide;
+mod effects;
+mod rules;
+
+pub(crate) use decide::decide;
+pub use decide::{authorize, due};
+pub(crate) use effects::{consequences, effects_of_event};
+pub use rules::{MAX_TTL_ANNOTATION, Rules, may_decide, may_end, may_see};

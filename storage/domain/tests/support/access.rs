@@ -1,0 +1,57 @@
+//! Samples of the commands and events of temporary access.
+
+use conclave_domain::access_request_types::{
+    AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, RequestKey, RequestNumber,
+    TemporaryKey, Terms,
+};
+use conclave_domain::command::Command;
+use conclave_domain::event::Event;
+use conclave_domain::time::{LogIndex, Timestamp};
+
+use super::{account, id};
+
+fn key() -> RequestKey {
+    RequestKey { account: account("demo"), number: RequestNumber([1, 2, 3, 4, 5, 6]) }
+}
+
+fn terms() -> Terms {
+    let key = TemporaryKey { group: id("group:ops"), member: id("user:bob") };
+    Terms { key, ttl_seconds: 3600, reason: "why".to_owned() }
+}
+
+pub(super) fn commands() -> [Command; 6] {
+    [
+        AccessCommand::Request(key(), terms()),
+        AccessCommand::Grant(key(), terms()),
+        AccessCommand::Approve(key()),
+        AccessCommand::Deny(key()),
+        AccessCommand::End(key()),
+        AccessCommand::Expire(vec![key()]),
+    ]
+    .map(Command::Access)
+}
+
+pub(super) fn event() -> Event {
+    let approval = Approval {
+        approver: id("user:alice"),
+        incarnation: Some(Timestamp(1)),
+        groups: vec![id("group:leads")],
+        at: Timestamp(3),
+    };
+    let request = AccessRequest {
+        terms: terms(),
+        groups: vec![id("group:staff")],
+        granted_by: Some(id("user:admin")),
+        created_at: Timestamp(2),
+        approvals_required: 1,
+        approvals: vec![approval],
+        started_at: Some(Timestamp(4)),
+        closure: Some(Closure {
+            cause: Cause::Replaced,
+            by: Some(id("user:bob")),
+            at: Timestamp(5),
+        }),
+        changed_in: LogIndex(6),
+    };
+    Event::Access(Box::new(AccessEvent { key: key(), request }))
+}
