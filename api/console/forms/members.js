@@ -1,14 +1,15 @@
 // Lists, adds and removes the members of a group or layer.
 
+import { link } from '../lib/address.js';
 import { changes, get, send, useAction, useLoaded } from '../lib/api.js';
 import { FormDialog, NOTHING_PICKED, Picker, useDraft } from '../lib/form.js';
 import { policyPrivileges } from '../lib/identity.js';
-import { Card, EmptyState, IdLink, annotation, shown, split, table, useFirst } from '../lib/parts.js';
+import { Card, EmptyState, IdLink, Time, annotation, shown, split, table, useFirst } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
 import { session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
-/** @typedef {{role: string, member: string, ownership: boolean, policy?: string}} Membership */
+/** @typedef {{role: string, member: string, ownership: boolean, policy?: string, request?: string, expires_at?: string}} Membership */
 
 /** @param {{group: Resource, path: string}} props */
 export function Members({ group, path }) {
@@ -28,13 +29,13 @@ export function Members({ group, path }) {
   /** @param {Membership} row */
   const cells = (row) => [
     h(IdLink, { id: row.member }),
-    row.policy ? h(IdLink, { id: row.policy }) : 'API request',
-    can('update', row.policy) && html`<button type="button" class="small" aria-label="Remove ${split(row.member)[1]}"
+    row.policy ? h(IdLink, { id: row.policy }) : row.request ? html`<a href=${link('request', row.request)}>Temporary, until ${h(Time, { at: row.expires_at ?? '' })}</a>` : 'API request',
+    !row.request && can('update', row.policy) && html`<button type="button" class="small" aria-label="Remove ${split(row.member)[1]}"
       onClick=${() => setDialog(h(RemoveMember, { ...row, path, close }))}>Remove</button>`,
   ];
   const columns = [more ? 'Member' : { name: 'Member', sort: (/** @type {Membership} */ row) => split(row.member)[1] }, 'Granted by', 'Action'];
   const show = () => (some.length
-    ? [table('Members', columns, some, cells, (row) => row.member), more]
+    ? [table('Members', columns, some, cells, (row) => row.member + row.request), more]
     : h(EmptyState, { icon: 'users', title: 'No members yet.' }, 'Members inherit all privileges of this role.'));
   const actions = can('create') && html`<button type="button" class="main"
     onClick=${() => setDialog(h(AddMember, { role: group.id, close }))}>Add member</button>`;

@@ -34,7 +34,7 @@ function ProofDialog({ resolve, close }) {
   return h(
     FormDialog,
     { title: 'Confirm your identity', text: 'Confirm', action, submit: () => confirm().then(resolve), close },
-    html`<p>This change affects how users or applications log in.</p>`,
+    html`<p>This change affects who can log in or get access.</p>`,
     field,
   );
 }

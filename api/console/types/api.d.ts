@@ -16,7 +16,7 @@ interface Session {
   /** Seconds until it ends without further use. */
   ends_in: number;
   ways: Way[];
-  sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'leases' | 'root_policy' | 'identities' | 'policies' | 'creates', boolean>;
+  sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'leases' | 'root_policy' | 'identities' | 'policies' | 'creates' | 'requests', boolean>;
   takes_writes: boolean;
   leader_url: string | null;
 }
@@ -269,3 +269,32 @@ interface FactorPrompt {
 }
 
 type FactorDialog = (prompt: FactorPrompt, send: (answer: object) => Promise<SessionResponse>) => Promise<SessionResponse>;
+
+/** `GET /requests/{account}/{id}`. The list omits the last three fields. */
+interface AccessRequest {
+  id: string;
+  status: string;
+  group: string;
+  member: string;
+  ttl: number;
+  reason: string;
+  created_at: string;
+  approvals_required: number;
+  approvers: string[];
+  granted_by: string | null;
+  started_at: string | null;
+  expires_at: string | null;
+  closed_at: string | null;
+  closed_by: string | null;
+  can_decide: boolean;
+  can_end: boolean;
+  access: AccessChanges | null;
+  warnings: string[];
+  fetched: string[] | null;
+}
+
+interface RequestableGroup {
+  group: string;
+  max_ttl: number;
+  approvals_required: number;
+}

@@ -105,6 +105,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/new-secret.js",
     "pages/overview.js",
     "pages/policy.js",
+    "pages/requests.js",
     "pages/secret.js",
     "pages/secrets.js",
     "vendor.js",
