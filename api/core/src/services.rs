@@ -25,6 +25,7 @@ use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::pki::fetches::FetchLog;
 use crate::pki::inventory::count_behind;
 use crate::pki::port::CertificateIssuer;
+use crate::ports::StateVersion;
 use crate::ports::{
     Cipher, CipherSource, Clock, ClusterPort, Proposer, RaftRole, SeedIssuer, StateStore,
 };
@@ -281,6 +282,17 @@ impl Services {
     /// The requests since the last call, without health checks.
     pub fn take_request_counts(&self) -> RequestCounts {
         self.metrics.take_counts()
+    }
+
+    /// The newest version of the state, without the temporary memberships that have expired by this node's clock.
+    pub fn current_state(&self) -> Arc<StateVersion> {
+        let version = self.state.current();
+        let requests = version.view().state.access_requests();
+        let now = requests.has_memberships().then(|| self.clock.now());
+        match now.filter(|now| requests.has_expired_membership(*now)) {
+            Some(now) => version.at(now),
+            None => version,
+        }
     }
 
     /// The refusal of writes by a follower that does not forward them.

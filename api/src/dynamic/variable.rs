@@ -36,7 +36,7 @@ pub(crate) fn in_vault_path(call: &RequestContext) -> Option<ResourceId> {
 /// Whether a request takes or manages a lease.
 pub(crate) fn is_lease_request(call: &RequestContext) -> bool {
     let is_leased = |id: ResourceId| {
-        let (settings, version) = (call.services.settings(), call.services.state.current());
+        let (settings, version) = (call.services.settings(), call.services.current_state());
         is_dynamic(&settings, version.view().state, &id)
             && has_database_issuer(version.view().state, &id)
     };

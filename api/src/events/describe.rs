@@ -130,6 +130,23 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::Factor(role, FactorEvent::CodeAccepted(_) | FactorEvent::CodeRejected) => {
             event_fields!("factor-used", role = role.to_string())
         }
+        Event::Access(event) => {
+            let request = &event.request;
+            let name = match (&request.closure, request.started_at, request.approvals.is_empty()) {
+                (Some(_), ..) => "access-ended",
+                (None, Some(_), _) => "access-started",
+                (None, None, false) => "access-approved",
+                (None, None, true) => "access-requested",
+            };
+            event_fields!(
+                name,
+                request = event.key.number.to_string(),
+                role = request.terms.key.group.to_string(),
+                member = request.terms.key.member.to_string(),
+                status = request.status(request.created_at),
+                expires_at = request.expires_at().map(whole_seconds),
+            )
+        }
         Event::ApiKeyRotated { role, .. } => {
             event_fields!("api-key-rotated", role = role.to_string())
         }

@@ -82,6 +82,7 @@ fn grantees(delta: &Delta) -> BTreeSet<RoleId> {
     let roles = changes.flat_map(RowChange::rows).filter_map(|row| match row {
         Row::Resource(_, resource) => Some(&resource.owner),
         Row::Membership(key, _) => Some(&key.member),
+        Row::TemporaryMembership(key, _) => Some(&key.member),
         Row::Permission(key, _) => Some(&key.role),
         _ => None,
     });

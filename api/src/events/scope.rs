@@ -73,6 +73,7 @@ pub(super) fn resource_of(event: &Event) -> Option<&ResourceId> {
         | Event::Factor(role, _)
         | Event::Keys(KeyEvent::PasswordRemoved(role))
         | Event::PasswordChanged { role, .. } => Some(role),
+        Event::Access(event) => Some(&event.request.terms.key.group),
         Event::SecretIdsAdded(new) => Some(&new.host),
         Event::SecretIdRevoked(key) => Some(&key.host),
         Event::ResourceAdded { resource, .. }

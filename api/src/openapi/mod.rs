@@ -15,6 +15,7 @@ mod folders;
 mod kv;
 mod leases;
 mod operation;
+mod requests;
 mod secret_ids;
 mod undo;
 mod untyped;
@@ -44,6 +45,7 @@ fn operations() -> Vec<Operation> {
         folders::operations(),
         kv::operations(),
         leases::operations(),
+        requests::operations(),
         secret_ids::operations(),
         undo::operations(),
         users::operations(),

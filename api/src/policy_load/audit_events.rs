@@ -196,6 +196,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
         | Event::Factor(..)
+        | Event::Access(_)
         | Event::ServiceCa(_) => return None,
     })
 }

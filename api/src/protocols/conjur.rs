@@ -218,6 +218,20 @@ pub(super) static ROUTES: &[Route] = &[
         "secret_ids.add" => @logins routes::secret_ids::add),
     route!(DELETE "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "secret-id" "revoke",
         "secret_ids.revoke" => routes::secret_ids::revoke),
+    route!(GET "/requests/:account", Token Scan, "request" "list", "requests.list"
+        => routes::requests::list::show),
+    route!(POST "/requests/:account", Token Write, "request" "create", "requests.create"
+        => routes::requests::change::create),
+    route!(GET "/requests/:account/:name", Token Scan, "request" "show", "requests.show"
+        => routes::requests::show::show),
+    route!(GET "/requests/:account/:name/decision", Token Watch, "request" "watch", "requests.decision"
+        => routes::requests::show::decision),
+    route!(POST "/requests/:account/:name/approve", Token Write, "request" "approve", "requests.approve"
+        => routes::requests::change::approve),
+    route!(POST "/requests/:account/:name/deny", Token Write, "request" "deny", "requests.deny"
+        => routes::requests::change::deny),
+    route!(POST "/requests/:account/:name/end", Token Write, "request" "end", "requests.end"
+        => routes::requests::change::end),
     route!(PATCH "/users/:account/*id", Token Write, "user" "change", "users.change"
         => routes::users::change::update),
     route!(GET "/factors/:account/*id", Token Read, "user" "list-factors", "users.factors"

@@ -41,6 +41,7 @@ const MOUNTED: &[&str] = &[
     "ldap_sync.",
     "leases.",
     "policies.",
+    "requests.",
     "resources.",
     "roles.",
     "secrets.",

@@ -7,7 +7,8 @@ use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
-use conclave_api_types::access::{GrantStep, RoleAccess};
+use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::access::{GrantStep, RoleAccess, TemporaryGrant};
 use conclave_domain::access::{Access, Grant, GrantKind};
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac::{self, Subject};
@@ -57,7 +58,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         }
         body.extend_from_slice(b",\"roles\":");
         let page = access.roles().skip(offset).take(limit);
-        write_array(&mut body, page.map(|role| document(&access, role, is_shown)), budget)?;
+        write_array(
+            &mut body,
+            page.map(|role| document(&access, role, is_shown, at.is_some())),
+            budget,
+        )?;
         body.push(b'}');
         Ok(body)
     })?;
@@ -72,12 +77,28 @@ fn is_visible(state: &State, viewer: Subject<'_>, grant: &Grant) -> bool {
         || [&grant.role, &grant.target].into_iter().any(|id| rbac::is_visible(state, viewer, id))
 }
 
-fn document(access: &Access, role: &RoleId, is_shown: impl Fn(&Grant) -> bool) -> RoleAccess {
+fn document(
+    access: &Access,
+    role: &RoleId,
+    is_shown: impl Fn(&Grant) -> bool,
+    is_for_auditor: bool,
+) -> RoleAccess {
     let shown = access.chain(role).take(CHAIN_MAX).take_while(|grant| is_shown(grant));
     let chain = shown.map(|grant| GrantStep {
         grant: grant.kind.as_str().to_owned(),
         of: grant.target.to_string(),
         policy: grant.policy.as_ref().map(ToString::to_string),
+        temporary: grant.temporary.as_ref().map(|row| TemporaryGrant {
+            request: row.request.to_string(),
+            expires_at: whole_seconds(row.expires_at),
+            approvers: row
+                .approvers
+                .iter()
+                .filter(|_| is_for_auditor)
+                .map(ToString::to_string)
+                .collect(),
+            reason: is_for_auditor.then(|| row.reason.clone()),
+        }),
     });
     let chain: Vec<GrantStep> = chain.collect();
     let is_whole = access.chain(role).nth(chain.len()).is_none();

@@ -60,6 +60,7 @@ impl Cursor {
                 require_cluster_read(state, subject, &settings.cluster_accounts).is_ok();
             let sees_account = rbac::sees_anything(state, subject);
             let policy = state.account(account).map_or(0, |account| account.revision.0);
+            let policy = policy.max(state.access_requests().last_change(account).0);
             Ok(Self {
                 audit: if reads_audit { state.audit_head().last } else { 0 },
                 certificates: if sees_account { certificates_revision(state, account) } else { 0 },

@@ -1,6 +1,7 @@
 //! What the routes that read the journal share.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::journal::{RowAttributes, RowDifference};
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::feature_level;
@@ -32,6 +33,9 @@ pub(crate) fn row_document(change: &RowChange) -> Option<RowDifference> {
     let (kind, id, role, name) = match &change.key {
         RowKey::Resource(id) => ("resource", id, None, None),
         RowKey::Membership(key) => ("membership", &key.role, Some(&key.member), None),
+        RowKey::TemporaryMembership(key) => {
+            ("temporary-membership", &key.group, Some(&key.member), None)
+        }
         RowKey::Permission(key) => {
             ("permission", &key.resource, Some(&key.role), Some(&key.privilege))
         }
@@ -62,6 +66,9 @@ fn attributes(row: &Row) -> RowAttributes {
     match row {
         Row::Resource(_, resource) => attributes.owner = Some(resource.owner.to_string()),
         Row::Membership(_, membership) => attributes.admin_option = Some(membership.admin_option),
+        Row::TemporaryMembership(_, membership) => {
+            attributes.expires_at = Some(whole_seconds(membership.expires_at));
+        }
         Row::Annotation(_, _, annotation) => attributes.value = Some(annotation.value.clone()),
         Row::Credential(_, credential) => {
             attributes.restricted_to =

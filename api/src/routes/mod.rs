@@ -24,6 +24,7 @@ pub(crate) mod operations;
 mod past;
 pub(crate) mod policies;
 pub(crate) mod public_keys;
+pub(crate) mod requests;
 pub(crate) mod resources;
 pub(crate) mod roles;
 pub(crate) mod secret_ids;

@@ -42,4 +42,20 @@ pub struct GrantStep {
     pub of: String,
     /// The policy that declares the grant.
     pub policy: Option<String>,
+    /// Present if the grant is a temporary membership.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub temporary: Option<TemporaryGrant>,
+}
+
+/// A temporary membership in a chain.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TemporaryGrant {
+    /// The ID of its request.
+    pub request: String,
+    /// When it expires.
+    pub expires_at: String,
+    /// The users who approved or granted it. Only with `at`.
+    pub approvers: Vec<String>,
+    /// The reason of its request. Only with `at`.
+    pub reason: Option<String>,
 }

@@ -137,6 +137,9 @@ pub struct VisiblePages {
     pub leases: bool,
     /// Policies.
     pub policies: bool,
+    /// Requests for temporary access.
+    #[serde(default)]
+    pub requests: bool,
     /// The root policy.
     pub root_policy: bool,
 }

@@ -33,6 +33,9 @@ pub struct RowAttributes {
     /// Whether a membership has the admin option.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_option: Option<bool>,
+    /// When a temporary membership expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<String>,
     /// The value of an annotation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,

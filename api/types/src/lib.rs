@@ -21,6 +21,7 @@ pub mod leases;
 pub mod mfa;
 pub mod policies;
 pub mod policy_edits;
+pub mod requests;
 pub mod resources;
 pub mod secret_ids;
 pub mod status;

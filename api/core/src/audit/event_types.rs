@@ -2,6 +2,10 @@
 
 /// In alphabetical order.
 pub const EVENT_TYPES: &[&str] = &[
+    "access-approved",
+    "access-ended",
+    "access-requested",
+    "access-started",
     "account-created",
     "account-deleted",
     "acme-account-set",

@@ -224,6 +224,8 @@ pub struct AuditEvent {
     pub policy: Option<(String, u32)>,
     /// Whether a success has the severity notice instead of info.
     pub is_notice: bool,
+    /// Whether a success has the severity warning.
+    pub is_warning: bool,
     /// The message on success.
     pub success_message: String,
     /// The message on failure; the reason follows after a colon.
@@ -246,6 +248,7 @@ impl AuditEvent {
         failure_reason: Option<&str>,
     ) -> Record {
         let (outcome, severity, message) = match failure_reason {
+            None if self.is_warning => (Outcome::Success, Severity::Warning, self.success_message),
             None if self.is_notice => (Outcome::Success, Severity::Notice, self.success_message),
             None => (Outcome::Success, Severity::Info, self.success_message),
             Some("") => (Outcome::Failure, Severity::Warning, self.failure_message),

@@ -1,6 +1,7 @@
 //! The commands that change how roles log in. A session needs reauthentication for them, because a stolen
 //! cookie could otherwise make the server trust the thief's identity provider.
 
+use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::command::Command;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
@@ -19,6 +20,9 @@ use conclave_domain::user_types::UserAction;
 pub(crate) fn changes_login(command: &Command) -> bool {
     match command {
         Command::ToggleAuthenticator { enabled, .. } => *enabled,
+        Command::Access(command) => {
+            matches!(command, AccessCommand::Grant(..) | AccessCommand::Approve(_))
+        }
         Command::User(command) => command.action != UserAction::SetDisabled(true),
         Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. } => {
             configures_login(resource)

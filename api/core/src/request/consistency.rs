@@ -141,7 +141,7 @@ impl RequestContext {
 
     /// Makes the newest version of the state the one that this request reads.
     pub fn fix_view(&mut self) {
-        self.progress.version = Some(self.services.state.current());
+        self.progress.version = Some(self.services.current_state());
         self.progress.is_caller_checked = false;
     }
 
@@ -167,7 +167,7 @@ impl RequestContext {
     /// The version of the state that this request reads.
     pub fn version(&mut self) -> Arc<StateVersion> {
         let version = self.progress.version.clone();
-        let version = version.unwrap_or_else(|| self.services.state.current());
+        let version = version.unwrap_or_else(|| self.services.current_state());
         self.log_index = self.log_index.max(version.view().applied.0);
         version
     }

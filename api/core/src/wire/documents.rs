@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_domain::access_request_types::{TemporaryKey, TemporaryMembership};
 use conclave_domain::host_factory;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject};
@@ -347,6 +348,33 @@ pub struct MembershipDocument {
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
+    /// When a temporary membership expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
+    /// The ID of the request of a temporary membership.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<String>,
+}
+
+impl MembershipDocument {
+    /// The member.
+    pub fn member(&self) -> &RoleId {
+        &self.member
+    }
+}
+
+impl From<(TemporaryKey, &TemporaryMembership)> for MembershipDocument {
+    fn from((key, membership): (TemporaryKey, &TemporaryMembership)) -> Self {
+        Self {
+            admin_option: false,
+            ownership: false,
+            role: key.group,
+            member: key.member,
+            policy: None,
+            expires_at: Some(time::whole_seconds(membership.expires_at)),
+            request: Some(membership.request.to_string()),
+        }
+    }
 }
 
 impl From<(MembershipKey, Membership)> for MembershipDocument {
@@ -357,6 +385,8 @@ impl From<(MembershipKey, Membership)> for MembershipDocument {
             role: key.role,
             member: key.member,
             policy: membership.policy,
+            expires_at: None,
+            request: None,
         }
     }
 }
@@ -389,21 +419,29 @@ pub fn role(state: &State, viewer: Subject<'_>, id: &RoleId) -> Option<RoleDocum
         created_at: time::with_offset(created_at),
         id: id.clone(),
         policy: record.policy.clone(),
-        members: members(state, id).into_iter().map(MembershipDocument::from).collect(),
+        members: members(state, id),
         folder_permissions: on_folders.map(Into::into).collect(),
     })
 }
 
-/// The direct members of a role, in order. The state has no row for a role that owns itself, such
+/// The direct members of a role, in order, with the temporary ones last. The state has no row for a role that owns itself, such
 /// as the administrator of an account created by the operator, but it is still its own member.
-pub fn members(state: &State, id: &RoleId) -> Vec<(MembershipKey, Membership)> {
+pub fn members(state: &State, id: &RoleId) -> Vec<MembershipDocument> {
     let mut rows = state.members(id);
     if state.resource(id).is_some_and(|record| record.owner == *id) {
         let key = MembershipKey { role: id.clone(), member: id.clone(), ownership: true };
         let at = rows.partition_point(|(before, _)| before.member < key.member);
         rows.insert(at, (key, Membership { admin_option: true, policy: None }));
     }
-    rows
+    let temporary = state.temporary_memberships(id).into_iter().filter(|(key, _)| key.group == *id);
+    rows.into_iter().map(Into::into).chain(temporary.map(Into::into)).collect()
+}
+
+/// The roles of which a role is a direct member, in order, with the temporary memberships last.
+pub fn memberships(state: &State, id: &RoleId) -> Vec<MembershipDocument> {
+    let temporary =
+        state.temporary_memberships(id).into_iter().filter(|(key, _)| key.member == *id);
+    state.memberships(id).into_iter().map(Into::into).chain(temporary.map(Into::into)).collect()
 }
 
 /// One record in a dry run. Responses have the fields in alphabetical order.
@@ -483,7 +521,15 @@ pub fn dry_run_item(
     }
     let (permissions, permitted) =
         if is_role { (Some(grouped), None) } else { (None, Some(grouped)) };
-    let members = || names(members(state, id).into_iter().map(|(key, _)| key.member).collect());
+    let members = || {
+        names(
+            members(state, id)
+                .into_iter()
+                .filter(|row| row.request.is_none())
+                .map(|row| row.member)
+                .collect(),
+        )
+    };
     let memberships =
         || names(state.memberships(id).into_iter().map(|(key, _)| key.role).collect());
     Some(DryRunItem::Visible(Box::new(DryRunDocument {

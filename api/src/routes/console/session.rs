@@ -18,6 +18,7 @@ use conclave_api_types::console::{
 };
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
+use conclave_domain::access_request::{MAX_TTL_ANNOTATION, may_see};
 use conclave_domain::cluster_ca::ROOT_CA;
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
@@ -151,6 +152,8 @@ fn groups(state: &State, caller: &VerifiedToken) -> Vec<String> {
         if state.role(&role).is_some() && roles.insert(role.clone()) {
             let grants = state.memberships(&role).into_iter().filter(|(key, _)| !key.ownership);
             pending.extend(grants.map(|(key, _)| key.role));
+            pending
+                .extend(state.temporary_memberships(&role).into_iter().map(|(key, _)| key.group));
         }
     }
     let groups = roles.iter().filter(|role| role.kind() == ResourceKind::Group);
@@ -213,6 +216,13 @@ fn sight(state: &State, caller: &VerifiedToken, settings: &Settings) -> VisibleP
         policies: creates || sees_kind(ResourceKind::Policy),
         audit: rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account)),
         cluster,
+        requests: visible(ResourceKind::Group)
+            .any(|(id, _)| state.annotation(id, MAX_TTL_ANNOTATION).is_some())
+            || state
+                .access_requests()
+                .of_account(account)
+                .iter()
+                .any(|(_, request)| may_see(state, subject, request)),
         root_policy: rbac::is_visible(state, subject, &rbac::root_policy(account)),
         certificates: cluster || sees(|id| id.split('/').any(|segment| segment == "ca")),
         authenticators: may_declare || operates_authenticator,

@@ -195,6 +195,7 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::SecretIdRevoked(_)
         | Event::UserDisabled { .. }
         | Event::Factor(..)
+        | Event::Access(_)
         | Event::ServiceCa(_) => {}
     }
 }

@@ -4,10 +4,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_core::wire::documents::{self, MembershipDocument};
+use conclave_api_core::wire::documents;
 use conclave_api_types::resources::Count;
 use conclave_domain::id::ResourceKind;
-use conclave_domain::records::{Membership, MembershipKey};
 
 use super::add_audit_event;
 
@@ -30,14 +29,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         authorize::require_visible(view.state, caller.as_subject(), &role)?;
         Ok(documents::members(view.state, &role))
     })?;
-    rows.retain(|(key, _): &(MembershipKey, Membership)| {
-        let of_kind = |kind: &String| kind.parse::<ResourceKind>() == Ok(key.member.kind());
-        let found = |search: &String| key.member.identifier().to_lowercase().contains(search);
+    rows.retain(|row| {
+        let of_kind = |kind: &String| kind.parse::<ResourceKind>() == Ok(row.member().kind());
+        let found = |search: &String| row.member().identifier().to_lowercase().contains(search);
         (kinds.is_empty() || kinds.iter().any(of_kind)) && search.as_ref().is_none_or(found)
     });
     let rows = rows.into_iter().skip(offset.unwrap_or(0)).take(limit);
     if call.query.has("count") {
         return Ok(ApiResponse::json(&Count { count: rows.count() }));
     }
-    Ok(ApiResponse::json(&rows.map(MembershipDocument::from).collect::<Vec<_>>()))
+    Ok(ApiResponse::json(&rows.collect::<Vec<_>>()))
 }

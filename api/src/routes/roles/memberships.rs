@@ -5,7 +5,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_core::wire::documents::MembershipDocument;
+use conclave_api_core::wire::documents;
 use conclave_api_types::resources::Count;
 
 use super::{add_audit_event, role_filter};
@@ -16,7 +16,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let is_asked_for = role_filter(call, &role).is_none_or(|filter| filter.contains(&role));
     let mut rows = call.with_view(|view, caller| {
         authorize::require_visible(view.state, caller.as_subject(), &role)?;
-        Ok(view.state.memberships(&role))
+        Ok(documents::memberships(view.state, &role))
     })?;
     if !is_asked_for {
         rows.clear();
@@ -24,6 +24,6 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     Ok(if call.query.has("count") {
         ApiResponse::json(&Count { count: rows.len() })
     } else {
-        ApiResponse::json(&rows.into_iter().map(MembershipDocument::from).collect::<Vec<_>>())
+        ApiResponse::json(&rows)
     })
 }

@@ -3,6 +3,7 @@
 
 #![deny(clippy::disallowed_types)]
 
+mod access_expiry;
 mod addresses;
 mod audit_checkpoints;
 mod audit_compaction;
@@ -64,6 +65,7 @@ pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
         row(member, member_files::MemberFiles),
         row(member, scrub::Scrub::new),
         row(member, |_| token_expiry::TokenExpiry),
+        row(member, |_| access_expiry::AccessExpiry),
         row(member, history_retention::HistoryRetention),
         row(member, journal_expiry::JournalExpiry),
         row(member, audit_retention::AuditRetention::new),

@@ -6,6 +6,7 @@
 
 use conclave_api::events::describe_event;
 use conclave_common::clock::format_time;
+use conclave_domain::access_request_types::Cause;
 use conclave_domain::command::{Command, Envelope};
 use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
@@ -86,6 +87,9 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
 
 fn is_revocation(event: &Event) -> bool {
     match event {
+        Event::Access(event) => {
+            event.request.closure.as_ref().is_some_and(|closure| closure.cause != Cause::Expired)
+        }
         Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. } => {
             name.starts_with(AUTHENTICATOR_PREFIX)
         }

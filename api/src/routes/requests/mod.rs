@@ -1,0 +1,7 @@
+//! `/requests/{account}`: requests for temporary access.
+
+pub(crate) mod change;
+mod consequences;
+mod document;
+pub(crate) mod list;
+pub(crate) mod show;

@@ -1,0 +1,60 @@
+//! `GET /requests/{account}/{id}`, and `GET /requests/{account}/{id}/decision`, which waits while it is pending.
+
+use std::time::Duration;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::requests::AccessRequestDetails;
+use tokio::time::{Instant, sleep};
+
+use super::consequences;
+use super::document::{describe, find, named};
+
+const WAIT_SECONDS_MAX: u32 = 25;
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (key, now) = (named(call, "show", "viewed")?, call.now);
+    call.with_budget(|view, caller, budget| {
+        let request = find(view.state, caller.as_subject(), &key)?;
+        let mut warnings = Vec::new();
+        let access = request
+            .is_pending(now)
+            .then(|| consequences::gains(view.state, request, &mut warnings, budget));
+        let fetched = request
+            .started_at
+            .map(|start| consequences::fetched(view, request, start, &mut warnings, budget));
+        Ok(ApiResponse::json(&AccessRequestDetails {
+            request: describe(view.state, caller.as_subject(), (&key, request), now),
+            access: access.transpose()?,
+            fetched: fetched.transpose()?,
+            warnings,
+        }))
+    })
+}
+
+pub(crate) async fn decision(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let key = named(call, "watch", "waited for")?;
+    let seconds = call.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or(WAIT_SECONDS_MAX);
+    let deadline = Instant::now() + Duration::from_secs(seconds.into());
+    loop {
+        let now = call.services.clock.now();
+        let (document, is_pending) = call.with_view(|view, caller| {
+            let request = find(view.state, caller.as_subject(), &key)?;
+            Ok((
+                describe(view.state, caller.as_subject(), (&key, request), now),
+                request.is_pending(now),
+            ))
+        })?;
+        if !is_pending
+            || Instant::now() >= deadline
+            || call.services.ends_waits()
+            || !call.may_wait()
+        {
+            return Ok(ApiResponse::json(&document));
+        }
+        call.begin_waiting()?;
+        sleep(CHECK_INTERVAL).await;
+    }
+}

@@ -1,0 +1,93 @@
+//! Requests for temporary access.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// A new request.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct NewAccessRequest {
+    /// The ID of the group, without the account and the kind.
+    pub group: String,
+    /// How long the membership lasts, in seconds.
+    pub ttl: u32,
+    /// Why the access is needed. It is optional only with `member`.
+    #[serde(default)]
+    pub reason: String,
+    /// A user or host, as `KIND:ID`, to add without approval. This requires `create` on the group's policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+}
+
+/// A request for temporary access.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AccessRequestDocument {
+    /// Its ID.
+    pub id: String,
+    /// `pending`, `active`, `denied`, `lapsed`, `withdrawn`, `expired`, `ended` or `replaced`.
+    pub status: String,
+    /// The ID of the group.
+    pub group: String,
+    /// The ID of the user or host.
+    pub member: String,
+    /// How long the membership lasts, in seconds.
+    pub ttl: u32,
+    /// Why the access is needed. It is untrusted text.
+    pub reason: String,
+    /// When it was created.
+    pub created_at: String,
+    /// The number of approvals that it needs.
+    pub approvals_required: u8,
+    /// The users who have approved it.
+    pub approvers: Vec<String>,
+    /// The administrator who has added the member without a request.
+    pub granted_by: Option<String>,
+    /// When the membership began.
+    pub started_at: Option<String>,
+    /// When the membership expires, or was to expire.
+    pub expires_at: Option<String>,
+    /// When it was closed.
+    pub closed_at: Option<String>,
+    /// The role that has denied or ended it.
+    pub closed_by: Option<String>,
+    /// Whether the caller can approve or deny it.
+    pub can_decide: bool,
+    /// Whether the caller can withdraw or end it.
+    pub can_end: bool,
+}
+
+/// The requests that the caller can see.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AccessRequestList {
+    /// One page, newest first.
+    pub requests: Vec<AccessRequestDocument>,
+    /// The number of requests on all pages.
+    pub count: usize,
+    /// The groups that the caller can request.
+    pub groups: Vec<RequestableGroup>,
+}
+
+/// A group that is available on request.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RequestableGroup {
+    /// Its ID.
+    pub group: String,
+    /// The longest membership, in seconds.
+    pub max_ttl: u64,
+    /// The number of approvals that a request needs.
+    pub approvals_required: u8,
+}
+
+/// A request with its consequences.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AccessRequestDetails {
+    /// The request.
+    #[serde(flatten)]
+    pub request: AccessRequestDocument,
+    /// While it is pending, the privileges that the member would gain, as in a dry run of a policy.
+    pub access: Option<Value>,
+    /// What an approver should consider, or why a list is incomplete.
+    pub warnings: Vec<String>,
+    /// Once it has started, the variables of the group that the member has fetched during the membership.
+    pub fetched: Option<Vec<String>>,
+}
