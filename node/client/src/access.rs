@@ -1,7 +1,7 @@
 //! `conclave access`: who has a privilege on a resource, and by which grants.
 
 use clap::Args;
-use conclave_api_types::access::{Access, GrantStep, RoleAccess};
+use conclave_api_types::access::{Access, GrantStep, RoleAccess, TemporaryGrant};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::id::{Id, ResourceKind};
@@ -118,6 +118,18 @@ pub(super) async fn of_role(
 
 fn describe(step: &GrantStep, privilege: &str) -> String {
     let target = ids::label(&step.of);
+    if let Some(TemporaryGrant { request, expires_at, approvers, reason }) = &step.temporary {
+        let approvers: Vec<_> = approvers.iter().map(|role| ids::without_account(role)).collect();
+        let by =
+            (!approvers.is_empty()).then(|| format!(", approved by {}", approvers.join(" and ")));
+        let reason =
+            reason.as_ref().filter(|reason| !reason.is_empty()).map(|reason| format!(": {reason}"));
+        return format!(
+            "member of {target} until {expires_at} (request {request}{}{})",
+            by.unwrap_or_default(),
+            reason.unwrap_or_default()
+        );
+    }
     match step.grant.as_str() {
         "permit" if ids::without_account(&step.of).starts_with("folder:") => {
             format!("permitted to {privilege} in folder {target}")

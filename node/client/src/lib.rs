@@ -54,6 +54,7 @@ mod policies;
 mod policy_edits;
 pub mod progress;
 mod remaining_access;
+mod requests;
 mod resources;
 mod retry;
 mod revocation_reason;
@@ -101,6 +102,7 @@ pub use login::{
     whoami,
 };
 pub use policies::{PolicyCommand, PolicyLoadArgs, PolicyReplaceArgs, PolicyShowArgs, policy};
+pub use requests::{RequestCommand, request};
 pub use resources::{
     CheckArgs, ExistsArgs, ExitCodeArgs, IdArg, ListArgs, PermittedRolesArgs, PubkeysCommand,
     ResourceCommand, check, list, pubkeys, resource,

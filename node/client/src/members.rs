@@ -1,8 +1,10 @@
 //! `role add-member|remove-member`: change the members of a group or layer.
 
+use std::time::Duration;
+
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Member};
 use reqwest::Method;
 use serde::Deserialize;
@@ -11,10 +13,10 @@ use serde_json::json;
 
 use crate::api::{Caller, ClientRequest};
 use crate::ids::{self, short};
-use crate::lookup;
 use crate::output::{OutputFormat, print_note, shell_word};
 use crate::policy_edits::EditArgs;
 use crate::session::Session;
+use crate::{lookup, requests, time_arg};
 
 /// Arguments of `role add-member` and `role remove-member`.
 #[derive(Debug, Args)]
@@ -25,6 +27,19 @@ pub struct MemberArgs {
     role: String,
     #[command(flatten)]
     edit: EditArgs,
+}
+
+/// Arguments of `role add-member`.
+#[derive(Debug, Args)]
+pub struct AddMemberArgs {
+    #[command(flatten)]
+    member: MemberArgs,
+    /// Add a user or host to a group only for this time, such as 30d. The membership is not part of any policy.
+    #[arg(long, value_name = "DURATION", value_parser = time_arg::duration, conflicts_with_all = ["print", "dry_run", "branch"])]
+    ttl: Option<Duration>,
+    /// Why the temporary membership is needed.
+    #[arg(long, value_name = "TEXT", requires = "ttl")]
+    reason: Option<String>,
 }
 
 impl MemberArgs {
@@ -41,11 +56,28 @@ struct Membership {
     member: Id,
     ownership: bool,
     policy: Option<Id>,
+    /// The ID of the request of a temporary membership.
+    request: Option<String>,
 }
 
-pub(super) async fn add(args: MemberArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(super) async fn add(
+    AddMemberArgs { member: args, ttl, reason }: AddMemberArgs,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let session = Session::open().await?;
     let grant = args.member(session.api.account())?;
+    if let Some(ttl) = ttl {
+        let group = ids::of_kind(session.api.account(), ResourceKind::Group, &args.group)?;
+        let request = requests::submit(
+            &session,
+            &group,
+            Some(&grant.member),
+            ttl,
+            reason.unwrap_or_default(),
+        )
+        .await?;
+        return output.show(&request, || requests::summary(&request));
+    }
     let load = args.edit.addition(&session, &[Edit::Grant(grant.clone())]).await?;
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
@@ -60,13 +92,14 @@ pub(super) async fn remove(args: MemberArgs, output: OutputFormat) -> Result<(),
     let session = Session::open().await?;
     let grant = args.member(session.api.account())?;
     let (group, member) = (short(&grant.role), short(&grant.member));
-    let is_direct = |row: &Membership| row.member == grant.member && !row.ownership;
+    let is_direct =
+        |row: &Membership| row.member == grant.member && !row.ownership && row.request.is_none();
     let before =
         members(&session, &grant.role).await?.ok_or_else(|| lookup::not_found(&grant.role))?;
     let Some(membership) = before.iter().find(|row| is_direct(row)) else {
         report_remaining(&session, &grant, &before).await?;
         let message = format!(
-            "{member} is not a direct member of {group}; run `conclave role members {}` to \
+            "{member} is not a direct, permanent member of {group}; run `conclave role members {}` to \
              list the members",
             shell_word(&group)
         );
@@ -140,8 +173,13 @@ async fn report_remaining(
         return Ok(None);
     };
     for row in rows.iter().filter(|row| held.contains(&row.member)) {
-        let source =
-            if row.member == grant.member { "ownership".to_owned() } else { short(&row.member) };
+        let source = match &row.request {
+            Some(id) => {
+                format!("a temporary membership; to end it, run `conclave request end {id}`")
+            }
+            None if row.member == grant.member => "ownership".to_owned(),
+            None => short(&row.member),
+        };
         print_note(format_args!(
             "Warning: {member} still has the privileges of {group} through {source}."
         ));

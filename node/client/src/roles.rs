@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::api::{ClientRequest, parse_response};
 use super::ids::FullId;
 use super::lookup;
-use super::members::{self, MemberArgs};
+use super::members::{self, AddMemberArgs, MemberArgs};
 use super::resources::{ExistsArgs, IdArg};
 use super::session::{self, Session};
 use crate::output::{self, OutputFormat};
@@ -31,7 +31,7 @@ pub enum RoleCommand {
 Examples:
   conclave role add-member ops user:alice
   conclave role add-member layer:app host:app/web --print")]
-    AddMember(MemberArgs),
+    AddMember(AddMemberArgs),
     /// Remove a member from a group or layer.
     #[command(after_help = "\
 Examples:

@@ -48,12 +48,13 @@ fn details(row: &RowDifference) -> String {
     parts.join(", ")
 }
 
-fn attributes(side: &RowAttributes, row: &RowDifference) -> [(&'static str, Option<String>); 5] {
+fn attributes(side: &RowAttributes, row: &RowDifference) -> [(&'static str, Option<String>); 6] {
     let id = |id: &String| relative(id, row).to_owned();
     let networks = side.restricted_to.as_ref().filter(|networks| !networks.is_empty());
     [
         ("owner", side.owner.as_ref().map(id)),
         ("option", (side.admin_option == Some(true)).then(|| "admin".to_owned())),
+        ("until", side.expires_at.clone()),
         ("value", side.value.as_ref().map(|value| format!("\"{value}\""))),
         ("network restriction", networks.map(|networks| networks.join(" "))),
         ("declared in", side.policy.as_ref().map(id)),

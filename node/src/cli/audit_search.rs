@@ -19,10 +19,10 @@ use super::search::{Newest, TimeRange, parse_id};
 
 /// The operations that this version records, besides those in the table of the operator's operations.
 const OPERATIONS: &str = "\
-    accept-invitation, access, add, append, append-audit, archive-audit, ask, authenticate, authorize, bind, change, \
+    accept-invitation, access, add, append, append-audit, approve, archive-audit, ask, authenticate, authorize, bind, change, \
     change-intention, change-key, check, check-password, configure, connect, create, create-host, create-tokens, create-user, \
-    deactivate, delete, destroy, diff, disable, drop-user, enable, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
-    get, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
+    deactivate, delete, deny, destroy, diff, disable, drop-user, enable, end, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
+    get, grant, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
     lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
     read-roots, read-status, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
     resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
@@ -33,7 +33,7 @@ const OPERATIONS: &str = "\
 const EVENT_TYPES: &str = "\
     account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
     host-factory, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
-    policy, public-keys, resource, role, secret-id, seed, status, update, user";
+    policy, public-keys, request, resource, role, secret-id, seed, status, update, user";
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]

@@ -13,8 +13,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Access control commands",
         &[
-            "user", "group", "app", "grant", "revoke", "policy", "undo", "role", "resource",
-            "access", "diff", "check", "lease",
+            "user", "group", "app", "grant", "revoke", "request", "policy", "undo", "role",
+            "resource", "access", "diff", "check", "lease",
         ],
     ),
     (

@@ -321,6 +321,9 @@ Examples:
     /// Add, disable and offboard users, and change their credentials.
     #[command(subcommand)]
     User(client::UserCommand),
+    /// Request and approve temporary access.
+    #[command(subcommand)]
+    Request(client::RequestCommand),
     /// Create groups of users and hosts.
     #[command(subcommand)]
     Group(client::GroupCommand),
@@ -480,6 +483,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::App(command) => client::app(command, output).await?,
         Command::Role(command) => client::role(command, output).await?,
         Command::User(command) => client::user(command, output).await?,
+        Command::Request(command) => client::request(command, output).await?,
         Command::Group(command) => client::group(command, output).await?,
         Command::Host(command) => client::host(command, output).await?,
         Command::Hostfactory(command) => client::hostfactory(command, output).await?,

@@ -80,6 +80,7 @@ struct Membership {
     admin_option: bool,
     ownership: bool,
     policy: Option<String>,
+    expires_at: Option<String>,
 }
 
 /// Reads all that the login may see.
@@ -157,7 +158,9 @@ pub(super) async fn read_without_values(session: &mut Session) -> Result<Content
                 continue;
             }
         };
-        for grant in document.members.iter().filter(|grant| !grant.ownership) {
+        for grant in
+            document.members.iter().filter(|grant| !grant.ownership && grant.expires_at.is_none())
+        {
             let member = LocalId::parse(&grant.member, &account);
             let relation =
                 Relation::Grant { role: role.clone(), member, is_admin: grant.admin_option };
