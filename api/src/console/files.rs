@@ -4,7 +4,8 @@
 //! The console is a client of the public routes, so it needs no permissions or audit records of its own. It has no
 //! build step, so that `cargo` alone builds the binary.
 
-use std::sync::OnceLock;
+use std::borrow::Cow;
+use std::sync::{LazyLock, OnceLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_api_core::rehearsal;
@@ -25,6 +26,9 @@ const BASE: &str = "%BASE%";
 const BANNER: &str = "<!--BANNER-->";
 const REHEARSAL_BANNER: &str = "<aside class=\"rehearsal\" aria-label=\"Rehearsal\"><strong>This cluster is a \
     rehearsal.</strong> Changes made here do not reach production.</aside>";
+
+/// Its comments are licenses.
+const VENDORED: &str = "vendor.js";
 
 /// All other files.
 pub(super) const FILES: &[(&str, &[u8])] = embed![
@@ -133,7 +137,30 @@ pub(crate) fn index(directory: &str) -> String {
 
 /// The content of an embedded file.
 pub(crate) fn find(name: &str) -> Option<&'static [u8]> {
-    FILES.iter().find(|(known, _)| *known == name).map(|(_, content)| *content)
+    static SERVED: LazyLock<Vec<Cow<'static, [u8]>>> = LazyLock::new(|| {
+        let served = FILES.iter().map(|&(name, content)| {
+            if name == VENDORED { content.into() } else { without_documentation(content).into() }
+        });
+        served.collect()
+    });
+    FILES.iter().position(|(known, _)| *known == name).map(|at| &*SERVED[at])
+}
+
+/// Empties the lines that only the type checker and developers read. The other lines keep their numbers.
+fn without_documentation(content: &[u8]) -> Vec<u8> {
+    let (mut kept, mut is_inside) = (Vec::with_capacity(content.len()), false);
+    for line in content.split_inclusive(|byte| *byte == b'\n') {
+        let text = line.trim_ascii();
+        let end = text.windows(2).position(|pair| pair == b"*/");
+        if is_inside || text.starts_with(b"/**") {
+            kept.extend_from_slice(end.map_or(&[], |at| &text[at + 2..]));
+            kept.push(b'\n');
+            is_inside = end.is_none();
+        } else {
+            kept.extend_from_slice(line);
+        }
+    }
+    kept
 }
 
 /// The media type of a file; `None` if the name cannot be that of a file in the console's directory.
@@ -176,13 +203,19 @@ mod tests {
     }
 
     #[test]
+    fn documentation_is_removed_without_moving_code() {
+        let source = b"/** a */\n/**\n * b\n */\nc('/** d */');\n  /** @type {E} */ (e),\n";
+        assert_eq!(without_documentation(source), b"\n\n\n\nc('/** d */');\n (e),\n");
+    }
+
+    #[test]
     fn all_files_of_the_console_are_embedded_and_small_enough_for_a_first_visit() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("console");
         let mut found = BTreeSet::new();
         files_below(&root, &root, &mut found);
         let embedded: BTreeSet<String> = FILES.iter().map(|(name, _)| (*name).to_owned()).collect();
         assert_eq!(embedded, found);
-        let bytes: usize = FILES.iter().map(|(_, content)| content.len()).sum();
+        let bytes: usize = FILES.iter().map(|(name, _)| find(name).unwrap().len()).sum();
         assert!(bytes <= 480_000, "{bytes} bytes");
         assert!(INDEX.contains(BASE) && !index(".").contains(BASE));
     }

@@ -1,7 +1,7 @@
 // Sizes and times of the console, with 100,000 secrets. It prints what it measures.
 
 import assert from 'node:assert/strict';
-import { readdirSync, statSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { account, admin, api, load, until } from './cluster.mjs';
 import { inBrowser, link, sees, settled, test, visit } from './support.mjs';
 
@@ -46,7 +46,7 @@ await inBrowser(async (browser) => {
     assert.ok(kilobytes > 50 && kilobytes <= kilobytesMax);
     return files.size;
   }
-  await test('a first visit loads at most 16 files and 160 KB, all pages 490 KB', async () => {
+  await test('a first visit loads at most 16 files and 160 KB, all pages 480 KB', async () => {
     await sees(page, 'Healthy 1 voter');
     assert.ok((await checkSize('first visit', 160)) <= 16);
     for (const address of ['secret/app/db/url', 'folder/app/db', 'compare/app/db', 'identities', 'policies', 'history', 'audit', 'cluster', 'leases', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
@@ -54,12 +54,15 @@ await inBrowser(async (browser) => {
       await page.locator('main section').first().waitFor();
       await settled(page);
     }
-    await checkSize('all pages', 490);
+    await checkSize('all pages', 480);
     // This also counts the forms that were not opened above.
     const source = new URL('../../../api/console/', import.meta.url);
     const files = ['.', 'forms', 'lib', 'pages'].flatMap((directory) => readdirSync(new URL(directory, source)).map((name) => `${directory}/${name}`));
-    const bytes = files.filter((name) => /\.(js|css|svg)$/.test(name)).reduce((sum, name) => sum + statSync(new URL(name, source)).size, 0);
-    assert.ok(bytes <= 490_000, `the console has ${bytes} bytes`);
+    const [app] = (await sizes()).find(([url]) => url.endsWith('/app.js'));
+    const urls = files.filter((name) => /\.(js|css|svg)$/.test(name)).map((name) => new URL(name, app).href);
+    const bodies = await page.evaluate((all) => Promise.all(all.map(async (url) => (await (await fetch(url)).blob()).size)), urls);
+    const bytes = bodies.reduce((sum, size) => sum + size);
+    assert.ok(bytes <= 480_000, `the console has ${bytes} bytes`);
   });
   await visit(page, 'secrets');
   await test('the list of many secrets is accessible', async () => {
