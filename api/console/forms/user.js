@@ -9,7 +9,7 @@ import { h, html, useState } from '../lib/ui.js';
 import { useReauthentication } from './reauthentication.js';
 
 /** @typedef {{kind: keyof typeof KINDS, id: string, seen_at: string}} KnownSecret */
-/** @typedef {{items: KnownSecret[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage */
+/** @typedef {{items: KnownSecret[], users_to_verify: string[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage */
 
 /** In the order of rotation. */
 const KINDS = {
@@ -23,9 +23,9 @@ const KINDS = {
 /** @param {string} collection @param {string} name */
 const pathOf = (collection, name) => `/${collection}/${part(account.value)}/${part(name)}`;
 
-/** Returns the link. @param {string} name @param {import('../lib/api.js').Options} proof */
-export async function invite(name, proof) {
-  const { invitation } = await get(pathOf('invitations', name), { method: 'POST', ...proof });
+/** Returns the link. @param {string} name @param {import('../lib/api.js').Options} options */
+export async function invite(name, options) {
+  const { invitation } = await get(pathOf('invitations', name), { method: 'POST', ...options });
   return `${ROOT}#/invitation/${invitation}`;
 }
 
@@ -52,12 +52,14 @@ function Invite({ name, close }) {
   const action = useAction();
   const reauthentication = useReauthentication();
   const [url, setUrl] = useState('');
+  const [resets, setResets] = useState(false);
   if (url) return h(InvitationDialog, { name, url, close });
-  const submit = async () => setUrl(await invite(name, await reauthentication.confirm()));
+  const submit = async () => setUrl(await invite(name, { query: { reset_password: resets ? 'true' : undefined }, ...(await reauthentication.confirm()) }));
   return h(
     FormDialog,
     { title: 'Invite user', text: 'Create invitation', staysOpen: true, action, submit, close },
     html`<p>An invitation lets <code>${name}</code> set a first password. Their API key and any earlier invitation stop working immediately.</p>`,
+    html`<label class="check"><input type="checkbox" checked=${resets} onChange=${() => setResets(!resets)} /> Remove the current password, which the user has forgotten</label>`,
     reauthentication.field,
   );
 }
@@ -77,7 +79,7 @@ function SetDisabled({ name, disabled, close }) {
     { title: `${text} user`, text, isDanger: disabled, action, submit, close },
     disabled
       ? html`<p><code>${name}</code> can no longer log in, and all of their sessions, tokens and database leases are revoked. You can enable the user again.</p>`
-      : html`<p>The password and the API key of <code>${name}</code> become valid again.</p>`,
+      : html`<p><code>${name}</code> can log in again with the same credentials.</p>`,
     !disabled && reauthentication.field,
   );
 }
@@ -86,17 +88,20 @@ function SetDisabled({ name, disabled, close }) {
 async function loadReport(name, signal) {
   /** @type {Map<string, KnownSecret>} */
   const found = new Map();
+  /** @type {Set<string>} */
+  const users = new Set();
   let hasGaps = false;
   for (let before; ; ) {
     /** @type {OffboardingPage} */
     const page = await get(pathOf('offboarding', name), { query: { before }, signal });
     for (const item of page.items) if (!found.has(item.kind + item.id)) found.set(item.kind + item.id, item);
+    for (const user of page.users_to_verify) users.add(user);
     hasGaps ||= page.has_gaps;
     before = page.next ?? undefined;
     if (before !== undefined) continue;
     const order = Object.keys(KINDS);
     const items = [...found.values()].sort((one, other) => order.indexOf(one.kind) - order.indexOf(other.kind));
-    return { ...page, items, has_gaps: hasGaps };
+    return { ...page, items, users_to_verify: [...users], has_gaps: hasGaps };
   }
 }
 
@@ -107,10 +112,12 @@ export function Offboarding({ name }) {
   /** @param {KnownSecret} item */
   const cells = ({ kind, id, seen_at }) => [h(IdLink, { id }), KINDS[kind], h(Time, { at: seen_at, isRelative: true })];
   /** @param {OffboardingPage} report */
-  const show = ({ items, has_gaps, audited_since }) => html`
+  const show = ({ items, users_to_verify: users, has_gaps, audited_since }) => html`
     ${audited_since !== null && html`<p class="callout warn">This list may be incomplete, because older audit records have been deleted.</p>`}
     ${has_gaps && html`<p class="callout warn">This list may be incomplete, because a node has lost audit records.</p>`}
     <p>${items.length ? 'These secrets have not changed since this user saw them.' : 'No secret that this user has seen remains to be rotated.'}</p>
-    ${items.length > 0 && table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}`;
+    ${items.length > 0 && table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}
+    ${users.length > 0 && html`<p>This user could also have set the passwords of these users. Confirm that each belongs to a colleague who has chosen the password.</p>
+      <ul class="list">${users.map((id) => html`<li>${h(IdLink, { id })}</li>`)}</ul>`}`;
   return h(Card, { title: 'Secrets to rotate', isWide: true }, shown({ from: found, show }), h(Command, { text: `conclave user offboard ${quoted(name)}` }));
 }

@@ -190,3 +190,26 @@ async fn report_lists_exactly_what_the_user_has_seen_until_it_is_replaced() {
     let refused = server.send_as("demo/lead", &Method::GET, "/offboarding/demo/carol", "").await;
     assert!(refused.status.is_client_error());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_names_invited_users_survives_a_deletion_and_refuses_an_unknown_name() {
+    let server = start(NEWEST).await;
+    set(&server, "carol", "written", "hers").await;
+    succeed(&server, "carol", Method::POST, "/policies/demo/policy/apps", "- !user sam").await;
+    let invitation =
+        succeed(&server, "carol", Method::POST, "/invitations/demo/sam@apps", "").await;
+    server.clock.advance(Duration::from_mins(1));
+    assert_eq!(accept(&server, &invitation, PASSWORD).await, 200);
+    set(&server, "carol", "rotated", "hers").await;
+    assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    server.clock.advance(Duration::from_secs(1));
+    set(&server, "admin", "rotated", "second").await;
+    ship_audit_records(&server);
+    let report = async |name: &str| {
+        server.send_as("demo/auditor", &Method::GET, &format!("/offboarding/demo/{name}"), "").await
+    };
+    assert_eq!(report("carol").await.json()["users_to_verify"], json!(["demo:user:sam@apps"]));
+    succeed(&server, "admin", Method::PATCH, ROOT, "- !delete {record: !user carol}").await;
+    assert_eq!(known_secrets(&server).await, ["variable demo:variable:written"]);
+    assert_eq!(report("carl").await.status, 404);
+}

@@ -57,6 +57,8 @@ pub struct InvitedUser {
 pub struct OffboardingPage {
     /// The secrets that have not changed since. Another page can repeat one.
     pub items: Vec<KnownSecret>,
+    /// The enabled users whose password this user could have chosen, with their invitation or API key.
+    pub users_to_verify: Vec<String>,
     /// The value of `before` for the next page, or null if this is the last one.
     pub next: Option<u64>,
     /// Whether records in this section were lost.

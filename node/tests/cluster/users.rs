@@ -40,12 +40,12 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
         "secret create shop/a -v 1",
         "secret create shop/b -v 2",
         "secret create shop/unread -v 3",
-        "group create developers",
-        "grant group:developers shop/",
+        "group create shoppers",
+        "grant group:shoppers shop/",
     ] {
         admin(&cluster, line).await.assert_success();
     }
-    cluster.write("link", admin(&cluster, "user add carol -g developers").await.assert_success());
+    cluster.write("link", admin(&cluster, "user add carol -g shoppers").await.assert_success());
     cluster.write("password", PASSWORD);
     let accept = "user accept-invitation --invitation-file link --password-file password";
     colleague(&cluster, accept).await.assert_success();
@@ -72,6 +72,8 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
         secrets_to_rotate(&cluster).await == ["a", "b"]
     })
     .await;
+    cluster.leader().await.operator_cli(&["keys", "rotate-root"]).await.assert_success();
+    admin(&cluster, "secret set shop/b -v 2").await.assert_success();
     admin(&cluster, "secret set shop/a --generate").await.assert_success();
     assert_eq!(secrets_to_rotate(&cluster).await, ["b"]);
 
@@ -81,4 +83,16 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
     admin(&cluster, "user delete carol").await.assert_exit_code(2);
     admin(&cluster, "user delete carol --yes").await.assert_success();
     assert_eq!(secrets_to_rotate(&cluster).await, ["b"]);
+}
+
+#[tokio::test]
+async fn user_is_added_in_the_branch_of_its_name_unless_it_could_not_log_in() {
+    let cluster = DevCluster::start().await;
+    cluster.admin().await.load_policy("- !policy {id: my-org, body: [!policy ops]}").await;
+    let output = admin(&cluster, "--output json user add pat@my-org-ops --print").await;
+    let loads: Value = serde_json::from_str(output.assert_success()).unwrap();
+    assert_eq!(loads[0]["branch"], "my-org/ops");
+    for name in ["a:b", "a/b", " lead"] {
+        cluster.admin_cli(&["user", "add", name]).await.assert_exit_code(2);
+    }
 }

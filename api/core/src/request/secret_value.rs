@@ -8,6 +8,7 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::pki::records::LeafId;
 use conclave_domain::rbac::Permit;
 use conclave_domain::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
+use conclave_domain::time::Timestamp;
 use conclave_policy::dynamic::ISSUER_ANNOTATION;
 
 use crate::credentials::api_keys::matches_digest;
@@ -154,4 +155,21 @@ pub fn seal_value(
         ApiError::Internal(format!("cannot encrypt the value of {resource}: {fault}"))
     })?;
     Ok((sealed, cipher.fingerprint(resource, secret)))
+}
+
+/// When the newest stored value of a variable was first set, which reveals no value. A deleted value can be restored, so
+/// it counts, and so does one that cannot be read.
+pub fn first_set(view: &View<'_>, cipher: &Cipher, variable: &ResourceId) -> Option<Timestamp> {
+    let secret = view.state.secret(variable)?;
+    let stored = || secret.versions.iter().filter(|(_, one)| one.is_stored());
+    // The stored fingerprints may have been made with different root keys.
+    let fingerprint = |version| {
+        let sealed = view.stored_value(variable, version).ok()??;
+        Some(cipher.fingerprint(variable, &cipher.open(variable, &sealed).ok()?))
+    };
+    let current = fingerprint(*stored().next_back()?.0);
+    let same = stored().filter(|(version, _)| {
+        current.zip(fingerprint(**version)).is_none_or(|(one, other)| one == other)
+    });
+    same.map(|(_, one)| one.created_at).min()
 }

@@ -3,22 +3,23 @@
 //! The audit trail says what the user saw and when, and the state says when each secret was set. The list is therefore
 //! stored nowhere, and shrinks as secrets are rotated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::AuditFilter;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601, whole_seconds};
 use conclave_api_types::users::{KnownSecret, KnownSecretKind as Kind, OffboardingPage};
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
 use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
-use conclave_domain::records::Secret;
-use conclave_domain::state::State;
+use conclave_domain::records::Credential;
 use conclave_domain::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
@@ -40,131 +41,199 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if *user.account() != call.caller()?.account {
         return Err(ApiError::not_found(&user));
     }
-    let (since, now) = (access.since(None), call.now);
+    let (since, now, cipher) = (access.since(None), call.now, call.services.cipher()?);
     let page = access.search(call, move |view, budget| {
+        let unreadable = |fault| request::unreadable_chain(&fault);
         let first = first_own_record(view, user.account(), budget)?;
-        let page = search(view, &user, since, first..before.max(first), now, budget);
-        Ok(ApiResponse::json(&page.map_err(|fault| request::unreadable_chain(&fault))?))
+        let disabled_at = disabled_at(view, &user, budget).map_err(unreadable)?;
+        let leaver = Leaver { view, cipher: &cipher, user: &user, disabled_at, now };
+        let (page, is_active) =
+            leaver.search(since, first..before.max(first), budget).map_err(unreadable)?;
+        // A misspelled name must not look like a clean result.
+        if before == u64::MAX
+            && !is_active
+            && disabled_at.is_none()
+            && view.state.role(&user).is_none()
+        {
+            return Err(ApiError::not_found(&user));
+        }
+        Ok(ApiResponse::json(&page))
     });
     page.await
 }
 
-fn search(
+/// When the user was disabled. After a deletion, only the audit trail knows.
+fn disabled_at(
     view: &View<'_>,
     user: &RoleId,
-    since: Option<String>,
-    numbers: Range<u64>,
-    now: Timestamp,
     budget: Budget<'_>,
-) -> Result<OffboardingPage, StorageError> {
-    let (state, chain) = (view.state, view.audit_chain());
-    let result = Some("success".to_owned());
-    let mut filter =
-        AuditFilter { user: Some(user.to_text()), result, since, ..AuditFilter::default() };
-    let (mut page, mut seen, mut examined) = (OffboardingPage::default(), BTreeMap::new(), 0);
-    let visit = |_, record: AuditRecord| {
-        if let Some(stored) = StoredRecord::from_text(&record.text) {
-            if stored.user == filter.user
-                && filter.matches_content(&[], &stored)
-                && let Some(key) = known_secret(state, user, &stored, now)
-            {
-                seen.entry(key).or_insert(stored.at);
-            }
-        } else {
-            page.has_gaps |= AuditCheckpoint::from_text(&record.text).is_none();
-        }
-        examined += 1;
-        if examined == EXAMINED_MAX || budget.check().is_err() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    };
-    let remaining = chain.search(&filter.query(), numbers, Order::NewestFirst, visit)?.remaining;
-    let items = seen.into_iter().map(|((kind, id), seen_at)| KnownSecret {
-        kind,
-        id: id.to_text(),
-        seen_at,
-    });
-    page.items = items.collect();
-    if remaining.is_empty() {
-        filter.since =
-            filter.since.max(state.resource(user).map(|row| milliseconds(row.created_at)));
-        page.audited_since = filter.retention_boundary(chain)?;
-    } else {
-        page.next = Some(remaining.end);
+) -> Result<Option<Timestamp>, StorageError> {
+    if let Some(credential) = view.state.credential(user) {
+        return Ok(view.state.incarnation(user).filter(|_| credential.disabled));
     }
-    Ok(page)
+    let filter = AuditFilter {
+        subject: Some(user.to_text()),
+        operation: Some("disable".to_owned()),
+        result: Some("success".to_owned()),
+        ..AuditFilter::default()
+    };
+    let mut found = None;
+    view.audit_chain().search(
+        &filter.query(),
+        0..u64::MAX,
+        Order::NewestFirst,
+        |_, record: AuditRecord| {
+            let stored = StoredRecord::from_text(&record.text)
+                .filter(|one| filter.matches_content(&[], one));
+            found = stored.and_then(|one| parse_iso8601(&one.at));
+            if found.is_some() || budget.check().is_err() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        },
+    )?;
+    Ok(found)
 }
 
-/// The secret that a successful request has shown to the user, unless it has been replaced since.
-fn known_secret(
-    state: &State,
-    user: &RoleId,
-    record: &StoredRecord,
+struct Leaver<'a> {
+    view: &'a View<'a>,
+    cipher: &'a Cipher,
+    user: &'a RoleId,
+    disabled_at: Option<Timestamp>,
     now: Timestamp,
-) -> Option<(Kind, Id)> {
-    let field = |wanted: &str| {
-        record.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
-    };
-    let id = |name| Id::parse(field(name)?, Some(user.account())).ok();
-    let seen_until = seen_until(state, user, parse_iso8601(&record.at)?);
-    let (kind, id, is_known) = match (record.msgid.as_str(), record.operation.as_str()) {
-        ("fetch", "fetch") | ("update", "update") => {
-            let variable = id("resource").filter(|id| id.kind() == ResourceKind::Variable)?;
-            let is_known = has_value_from(state.secret(&variable)?, seen_until);
-            (Kind::Variable, variable, is_known)
-        }
-        // The records of memberships and permits name a role too.
-        ("policy", "add")
-            if record.subject.iter().any(|(name, _)| name != "role" && name != "account") =>
-        {
-            return None;
-        }
-        ("policy", "add") | ("api-key", "rotate") | ("user", "invite") => {
-            let role = id("role").filter(|role| role != user)?;
-            // LDAP Sync shows nobody the keys of the users that it creates.
-            let is_synced =
-                record.msgid == "policy" && state.annotation(&role, "ldap-sync/profile").is_some();
-            let is_known = !is_synced && state.credential(&role)?.rotated_at <= seen_until;
-            let kind =
-                if role.kind() == ResourceKind::User { Kind::UserApiKey } else { Kind::HostApiKey };
-            (kind, role, is_known)
-        }
-        ("secret-id", "add") => {
-            let host = id("resource")?;
-            let mut all = state.secret_ids().of_host(&host).into_iter();
-            let is_known = all.any(|(_, one)| one.created_at <= seen_until && !one.is_expired(now));
-            (Kind::SecretId, host, is_known)
-        }
-        ("host-factory", "create-tokens") => {
-            let factory = id("resource")?;
-            // Tokens have no time of creation, and the records of release 0.1.0 have no expiry.
-            let is_known = state.host_factory_tokens(&factory).any(|(_, token)| {
-                token.expires_at > now
-                    && field("expiration").is_none_or(|at| at == whole_seconds(token.expires_at))
-            });
-            (Kind::HostFactoryToken, factory, is_known)
-        }
-        _ => return None,
-    };
-    is_known.then_some((kind, id))
 }
 
-/// The latest time at which a secret can have been set, if a request at this time returned it.
-fn seen_until(state: &State, user: &RoleId, at: Timestamp) -> Timestamp {
-    let is_disabled = state.credential(user).is_some_and(|credential| credential.disabled);
-    let disabled_at = state.incarnation(user).filter(|_| is_disabled);
-    let latest = at.after(CLOCK_SKEW_MAX);
-    disabled_at.map_or(latest, |disabled_at| disabled_at.clamp(at, latest))
-}
+impl Leaver<'_> {
+    /// Also returns whether the user has made any request.
+    fn search(
+        &self,
+        since: Option<String>,
+        numbers: Range<u64>,
+        budget: Budget<'_>,
+    ) -> Result<(OffboardingPage, bool), StorageError> {
+        let (state, chain) = (self.view.state, self.view.audit_chain());
+        let result = Some("success".to_owned());
+        let mut filter = AuditFilter {
+            user: Some(self.user.to_text()),
+            result,
+            since,
+            ..AuditFilter::default()
+        };
+        let (mut page, mut seen, mut examined) = (OffboardingPage::default(), BTreeMap::new(), 0);
+        let (mut users, mut compared, mut is_active) = (BTreeSet::new(), BTreeMap::new(), false);
+        let visit = |_, record: AuditRecord| {
+            if let Some(stored) = StoredRecord::from_text(&record.text) {
+                is_active |= stored.user == filter.user;
+                if stored.user == filter.user
+                    && filter.matches_content(&[], &stored)
+                    && let Some((kind, id, is_known)) = self.shown_secret(&stored, &mut compared)
+                {
+                    let can_log_in =
+                        |one: &Credential| one.password_hash.is_some() && !one.is_disabled();
+                    if kind == Kind::UserApiKey && state.credential(&id).is_some_and(can_log_in) {
+                        users.insert(id.to_text());
+                    }
+                    if is_known {
+                        seen.entry((kind, id)).or_insert(stored.at);
+                    }
+                }
+            } else {
+                page.has_gaps |= AuditCheckpoint::from_text(&record.text).is_none();
+            }
+            examined += 1;
+            if examined == EXAMINED_MAX || budget.check().is_err() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let remaining =
+            chain.search(&filter.query(), numbers, Order::NewestFirst, visit)?.remaining;
+        let items = seen.into_iter().map(|((kind, id), seen_at)| KnownSecret {
+            kind,
+            id: id.to_text(),
+            seen_at,
+        });
+        (page.items, page.users_to_verify) = (items.collect(), users.into_iter().collect());
+        if remaining.is_empty() {
+            filter.since =
+                filter.since.max(state.resource(self.user).map(|row| milliseconds(row.created_at)));
+            page.audited_since = filter.retention_boundary(chain)?;
+        } else {
+            page.next = Some(remaining.end);
+        }
+        Ok((page, is_active))
+    }
 
-/// Whether the newest stored value equals one that was set by that time. A deleted value can be restored, so it counts.
-fn has_value_from(secret: &Secret, time: Timestamp) -> bool {
-    let stored =
-        || secret.versions.iter().map(|(_, version)| version).filter(|one| one.is_stored());
-    stored().next_back().is_some_and(|current| {
-        stored()
-            .any(|old| old.created_at <= time && old.fingerprint.is_same_value(current.fingerprint))
-    })
+    /// The secret that a successful request has shown to the user, and whether it is still the same. `compared` caches
+    /// [`secret_value::first_set`].
+    fn shown_secret(
+        &self,
+        record: &StoredRecord,
+        compared: &mut BTreeMap<Id, Option<Timestamp>>,
+    ) -> Option<(Kind, Id, bool)> {
+        let (state, user, now) = (self.view.state, self.user, self.now);
+        let field = |wanted: &str| {
+            record.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+        };
+        let id = |name| Id::parse(field(name)?, Some(user.account())).ok();
+        let seen_until = self.seen_until(parse_iso8601(&record.at)?);
+        Some(match (record.msgid.as_str(), record.operation.as_str()) {
+            ("fetch", "fetch") | ("update", "update") => {
+                let variable = id("resource").filter(|id| id.kind() == ResourceKind::Variable)?;
+                let is_known = (*compared.entry(variable.clone()).or_insert_with(|| {
+                    secret_value::first_set(self.view, self.cipher, &variable)
+                }))? <= seen_until;
+                (Kind::Variable, variable, is_known)
+            }
+            // The records of memberships and permits name a role too.
+            ("policy", "add")
+                if record.subject.iter().any(|(name, _)| name != "role" && name != "account") =>
+            {
+                return None;
+            }
+            ("policy", "add") | ("api-key", "rotate") | ("user", "invite") => {
+                let role = id("role").filter(|role| role != user)?;
+                // LDAP Sync shows nobody the keys of the users that it creates.
+                if record.msgid == "policy"
+                    && state.annotation(&role, "ldap-sync/profile").is_some()
+                {
+                    return None;
+                }
+                let is_known = state.credential(&role)?.rotated_at <= seen_until;
+                let kind = if role.kind() == ResourceKind::User {
+                    Kind::UserApiKey
+                } else {
+                    Kind::HostApiKey
+                };
+                (kind, role, is_known)
+            }
+            ("secret-id", "add") => {
+                let host = id("resource")?;
+                let mut all = state.secret_ids().of_host(&host).into_iter();
+                let is_known =
+                    all.any(|(_, one)| one.created_at <= seen_until && !one.is_expired(now));
+                (Kind::SecretId, host, is_known)
+            }
+            ("host-factory", "create-tokens") => {
+                let factory = id("resource")?;
+                // Tokens have no time of creation, and the records of release 0.1.0 have no expiry.
+                let is_known = state.host_factory_tokens(&factory).any(|(_, token)| {
+                    token.expires_at > now
+                        && field("expiration")
+                            .is_none_or(|at| at == whole_seconds(token.expires_at))
+                });
+                (Kind::HostFactoryToken, factory, is_known)
+            }
+            _ => return None,
+        })
+    }
+
+    /// The latest time at which a secret can have been set, if a request at this time returned it.
+    fn seen_until(&self, at: Timestamp) -> Timestamp {
+        let latest = at.after(CLOCK_SKEW_MAX);
+        let disabled_at = self.disabled_at.filter(|time| time.after(CLOCK_SKEW_MAX) >= at);
+        disabled_at.map_or(latest, |disabled_at| disabled_at.clamp(at, latest))
+    }
 }

@@ -45,7 +45,7 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         }
         with_hint(
             &failure,
-            "The list of secrets requires the read privilege on webservice:conjur/audit.",
+            "Check the name. The list of secrets also requires the read privilege on webservice:conjur/audit.",
         )
     })?;
     if let Some(since) = &report.audited_since {
@@ -56,9 +56,9 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     if report.has_gaps {
         print_note("Warning: the list may be incomplete, because a node has lost audit records.");
     }
-    let OffboardingPage { items, has_gaps, audited_since, .. } = &report;
-    let document = json!({ "role": user, "items": items, "has_gaps": has_gaps, "audited_since": audited_since });
-    output.show(&document, || text(&user, items))?;
+    let OffboardingPage { items, users_to_verify, has_gaps, audited_since, .. } = &report;
+    let document = json!({ "role": user, "items": items, "users_to_verify": users_to_verify, "has_gaps": has_gaps, "audited_since": audited_since });
+    output.show(&document, || with_users(text(&user, items), users_to_verify))?;
     if args.check && !items.is_empty() {
         return Err(Failure::new(Exit::Failed, "some secrets have not been rotated"));
     }
@@ -77,7 +77,15 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
         // The sort is stable, so the latest time of each secret remains.
         items.sort_by(|one, other| (one.kind, &one.id).cmp(&(other.kind, &other.id)));
         items.dedup_by(|one, other| (one.kind, &one.id) == (other.kind, &other.id));
-        report = OffboardingPage { items, has_gaps: report.has_gaps || page.has_gaps, ..page };
+        let mut users_to_verify = [report.users_to_verify, page.users_to_verify].concat();
+        users_to_verify.sort();
+        users_to_verify.dedup();
+        report = OffboardingPage {
+            items,
+            users_to_verify,
+            has_gaps: report.has_gaps || page.has_gaps,
+            ..page
+        };
         if report.next.is_none() {
             return Ok(report);
         }
@@ -110,4 +118,15 @@ fn text(user: &Id, items: &[KnownSecret]) -> Text {
         short(user)
     ))
     .then(Text::table(&rows))
+}
+
+fn with_users(text: Text, users: &[String]) -> Text {
+    if users.is_empty() {
+        return text;
+    }
+    let head = "They could also have set the passwords of these users. Confirm that each belongs to a colleague who \
+                has chosen the password. Otherwise, run `conclave user disable NAME`:";
+    text.then("")
+        .then(head)
+        .then(Text::lines(users.iter().map(|id| format!("  {}", without_account(id)))))
 }
