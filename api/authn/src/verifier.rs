@@ -165,7 +165,7 @@ impl Verifier {
     ) -> Result<Identity, Denied> {
         let role: RoleId = session.role.parse().map_err(|_| Denied::new(INVALID_CREDENTIALS))?;
         let refused = |reason| Denied::new(reason).for_role(&role);
-        if session.seconds_left(call.now) <= 0 {
+        if session.seconds_left(call.now) <= 0 || session.is_postdated(call.now) {
             return Err(refused("the session has expired"));
         }
         let cipher = call.services.cipher()?;

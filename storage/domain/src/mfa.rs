@@ -25,6 +25,8 @@ pub const FACTORS_MAX: usize = 10;
 pub const NAME_BYTES_MAX: usize = 100;
 const FAILURES_MAX: u8 = 5;
 const BLOCK_MS: u64 = 15 * 60 * 1000;
+/// A used code that is this many steps ahead was accepted by a wrong clock, and must not lock its user out until then.
+const POSTDATED_STEPS: i64 = 120;
 
 /// The group [`REQUIRED_GROUP`], if the account has it and all members enforce it.
 pub fn required_group(state: &State, account: &AccountName) -> Option<RoleId> {
@@ -97,6 +99,11 @@ fn replaces(new: &Factor, old: &Factor) -> bool {
     new.totp().is_some() && old.totp().is_some()
 }
 
+/// Whether wrong codes have blocked an app. A node whose clock is far ahead cannot block it until that time.
+pub fn is_blocked(totp: &Totp, now: Timestamp) -> bool {
+    totp.blocked_at.is_some_and(|at| at.0.abs_diff(now.0) < BLOCK_MS)
+}
+
 /// Decides about a code. `step` is the time step whose code it is, and `None` if it is wrong.
 pub(crate) fn decide_code(
     credential: &Credential,
@@ -106,13 +113,14 @@ pub(crate) fn decide_code(
 ) -> Result<FactorEvent, Rejection> {
     let totp = credential.factors().iter().find(|factor| factor.id == *id).and_then(Factor::totp);
     let totp = totp.ok_or(Rejection::Unauthenticated)?;
-    // A node whose clock is far ahead cannot block the user until that time.
-    if totp.blocked_at.is_some_and(|at| at.0.abs_diff(now.0) < BLOCK_MS) {
+    if is_blocked(totp, now) {
         return Err(Rejection::Invalid(reason::totp_blocked()));
     }
     match step {
         None => Ok(FactorEvent::CodeRejected),
-        Some(step) if step > totp.last_step => Ok(FactorEvent::CodeAccepted(step)),
+        Some(step) if !(step..step.saturating_add(POSTDATED_STEPS)).contains(&totp.last_step) => {
+            Ok(FactorEvent::CodeAccepted(step))
+        }
         Some(_) => Err(Rejection::Invalid(reason::totp_code_used())),
     }
 }

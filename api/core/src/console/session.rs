@@ -133,6 +133,11 @@ impl Session {
         (self.used + IDLE_SECONDS).min(self.began + LIFE_SECONDS) - now.seconds()
     }
 
+    /// Whether a clock that was ahead has dated it, so that it would last too long.
+    pub fn is_postdated(&self, now: Timestamp) -> bool {
+        Timestamp(self.began * 1000).is_postdated(now)
+    }
+
     /// The same session, except that it does not end for lack of use.
     #[must_use]
     pub fn without_idle_limit(self) -> Self {
