@@ -352,3 +352,31 @@ async fn log_refuses_an_enrollment_that_was_verified_before_the_password_changed
     let reply = server.consensus.commit(server.envelope(proposal.actor, Command::User(late))).reply;
     assert_eq!(outcome::codec::decode(&reply).unwrap(), Err(Rejection::Unauthenticated));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn login_under_a_fast_clock_neither_locks_the_user_out_nor_lasts_longer() {
+    const AHEAD: Duration = Duration::from_hours(96);
+    let server = start().await;
+    let app = enroll(&server, "carol").await;
+    server.clock.advance(AHEAD);
+    let key = log_in(&server, "carol", PASSWORD, &[(TOTP_HEADER, &app.code(&server))]).await.text();
+    assert_eq!(authenticate(&server, "carol", &key).await.status, 200);
+    server.clock.set_back(AHEAD);
+    assert_eq!(authenticate(&server, "carol", &key).await.status, 401);
+    let code = app.code(&server);
+    assert_eq!(try_code(&server, &code).await, "ok");
+    assert_ne!(try_code(&server, &code).await, "ok");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_that_lifts_the_requirement_has_a_warning() {
+    let server = start().await;
+    for (text, count) in [
+        ("- !delete {record: !user lead}", 0),
+        ("- !revoke {role: !group conjur/mfa/required, member: !group staff}", 1),
+        ("- !delete {record: !group conjur/mfa/required}", 1),
+    ] {
+        let reply = as_admin(&server, Method::PATCH, &format!("{ROOT}?dryRun=true"), text).await;
+        assert_eq!(reply.json()["warnings"].as_array().map_or(0, Vec::len), count, "{text}");
+    }
+}
