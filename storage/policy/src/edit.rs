@@ -143,11 +143,29 @@ pub fn enclosing_policies(edits: &[Edit]) -> Vec<ResourceId> {
         path.is_some_and(|path| may_be_unnamed || !path.is_empty())
     };
     let path = first.path();
-    std::iter::once(path)
-        .chain(path.rmatch_indices('/').map(|(end, _)| &path[..end]))
+    let branches = if first.kind() == ResourceKind::User {
+        path.rsplit_once('@').map(|(_, suffix)| branches_named(suffix)).unwrap_or_default()
+    } else {
+        let above = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
+        std::iter::once(path).chain(above).map(str::to_owned).collect()
+    };
+    branches
+        .into_iter()
         .filter(|branch| edits.iter().all(|edit| contains(branch, edit.target())))
-        .filter_map(|branch| Id::new(first.account().clone(), ResourceKind::Policy, branch).ok())
+        .filter_map(|branch| Id::new(first.account().clone(), ResourceKind::Policy, &branch).ok())
         .collect()
+}
+
+/// The branches whose users have this suffix, in which a hyphen can stand for a slash. Only the first few vary.
+fn branches_named(suffix: &str) -> Vec<String> {
+    let mut parts = suffix.splitn(5, '-');
+    let first = Vec::from_iter(parts.next().map(str::to_owned));
+    parts.fold(first, |starts, part| {
+        starts
+            .iter()
+            .flat_map(|start| ['/', '-'].map(|joint| format!("{start}{joint}{part}")))
+            .collect()
+    })
 }
 
 /// One `!deny` for each policy in `granted`, which lists privileges with the policy that granted them. Any other

@@ -27,6 +27,9 @@ use http::HeaderValue;
 
 use super::new_session;
 
+/// The name must fit into a cookie and a session key.
+const NAME_BYTES_MAX: usize = 1024;
+
 pub(crate) fn is_awaited(call: &RequestContext) -> bool {
     call.extensions.get::<AwaitsSecondFactor>().is_some()
 }
@@ -54,6 +57,12 @@ pub(crate) fn prompt(
     if call.version().view().state.feature_level() < SECOND_FACTORS {
         let text = format!(
             "second factors require feature level {SECOND_FACTORS}; upgrade all members first"
+        );
+        return Err(ApiError::Unprocessable(text));
+    }
+    if user.identifier().len() > NAME_BYTES_MAX {
+        let text = format!(
+            "second factors require a username of at most {NAME_BYTES_MAX} bytes; use a shorter one"
         );
         return Err(ApiError::Unprocessable(text));
     }

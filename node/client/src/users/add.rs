@@ -30,6 +30,13 @@ pub struct AddArgs {
 pub(super) async fn add(args: &AddArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
     let user = route::user_id(&session, &args.name)?;
+    let name = user.identifier();
+    if name.contains('/') || !args.no_invitation && (name.contains(':') || name.trim() != name) {
+        let message = format!(
+            "a user named {name:?} could not log in; use a name without slashes, colons or surrounding spaces"
+        );
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let mut edits = vec![Edit::declare(user.clone())];
     for group in &args.group {
         let role = ids::role(session.api.account(), Some("group"), group)?;
