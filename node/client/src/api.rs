@@ -236,7 +236,7 @@ pub struct ClientResponse {
     /// Why the node is unavailable. Earlier releases send no body with it.
     reason: Option<String>,
     /// The leader's URL, if a follower rejected a write.
-    leader: Option<String>,
+    pub(crate) leader: Option<String>,
     /// The minimum pause before the next attempt, if the response is a temporary error.
     retry_after: Option<Duration>,
 }
@@ -655,7 +655,8 @@ pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
             Exit::Unauthenticated,
             format!(
                 "401 Unauthorized. Unable to authenticate: check the account name ({account}), \
-                 the login name, and the password or API key. An administrator can find the cause, \
+                 the login name, and the password or API key. A user who needs a second factor must log in with a password and a code. \
+                 An administrator can find the cause, \
                  such as a disabled authenticator, with `conclave audit query`"
             ),
         );

@@ -167,7 +167,7 @@ pub(super) async fn save_session_key(
 async fn revoke_saved(settings: &Settings, text: &str, machines: &[String]) -> Result<(), Failure> {
     let saved = netrc::has_entry(text, machines).then(|| netrc::find(text, machines)).flatten();
     match saved.filter(|entry| is_session_key(&entry.api_key)) {
-        Some(entry) => session_key::revoke(&session::api(settings)?, &entry).await,
+        Some(entry) => session_key::revoke(settings, &entry).await,
         None => Ok(()),
     }
 }

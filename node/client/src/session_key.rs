@@ -17,6 +17,8 @@ use crate::login_callback::{self, ExpectedCallback};
 use crate::netrc::NetrcEntry;
 use crate::output::print_note;
 use crate::retry::Retry;
+use crate::session;
+use crate::settings::Settings;
 
 pub(super) fn is_session_key(key: &str) -> bool {
     key.starts_with(SESSION_KEY_PREFIX)
@@ -60,8 +62,16 @@ pub(super) async fn obtain(api: &HttpsClient) -> Result<IssuedSessionKey, Failur
 }
 
 /// Succeeds if the key is no longer valid afterward.
-pub(super) async fn revoke(api: &HttpsClient, entry: &NetrcEntry) -> Result<(), Failure> {
+pub(super) async fn revoke(settings: &Settings, entry: &NetrcEntry) -> Result<(), Failure> {
+    let api = &session::api(settings)?;
     let caller = Caller::Basic(&entry.login, &entry.api_key);
-    let response = api.send(caller, request(api, Method::DELETE)).await?;
+    let mut response = api.send(caller, request(api, Method::DELETE)).await?;
+    // The login is saved under the follower's URL, so the user cannot repeat the command elsewhere.
+    if let Some(url) =
+        response.leader.clone().filter(|_| response.status == StatusCode::METHOD_NOT_ALLOWED)
+    {
+        let leader = HttpsClient::new(&url, &settings.account, settings.roots.clone())?;
+        response = leader.send(caller, request(&leader, Method::DELETE)).await?;
+    }
     if response.status == StatusCode::UNAUTHORIZED { Ok(()) } else { response.success().map(drop) }
 }
