@@ -42,7 +42,7 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
 
 /// As [`OPEN_TO_ANY_TOKEN`], for the tokens of the account in the path.
 const OPEN_TO_OWN_ACCOUNT: &[&str] =
-    &["undo.list", "undo.trash", "leases.list", "leases.list_issuers"];
+    &["requests.list", "undo.list", "undo.trash", "leases.list", "leases.list_issuers"];
 
 /// Whether a route is for the clients of a CA, which these tests do not have, or for browsers.
 fn is_for_others(route: &Route) -> bool {
@@ -78,6 +78,13 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("certificates.renew", 404),
     // The accessor in the table does not exist.
     ("secret_ids.revoke", 404),
+    // Neither does the request, and the group cannot be requested.
+    ("requests.create", 422),
+    ("requests.show", 404),
+    ("requests.decision", 404),
+    ("requests.approve", 404),
+    ("requests.deny", 404),
+    ("requests.end", 404),
     // There is no database issuer.
     ("leases.show", 404),
     ("leases.renew", 404),
@@ -168,7 +175,8 @@ async fn every_route_refuses_and_records_requests_without_a_token() {
     let server = start_server().await;
     for route in ROUTES.iter() {
         let before = server.audit_records().len();
-        let reply = server.send(&route.method, path_of(route.name), &[], "").await;
+        let body = if route.auth == Auth::Login { body_of(route.name, "") } else { "" };
+        let reply = server.send(&route.method, path_of(route.name), &[], body).await;
         let recorded = server.audit_records().len() - before;
         if route.name.starts_with("connect.") {
             let text = "Connect must be enabled in order to use this endpoint";
@@ -254,6 +262,40 @@ async fn every_route_serves_and_records_the_account_owner() {
         assert!(records.iter().all(|record| record["result"] == "success"), "{route:?}");
         assert!(!format!("{records:?}").contains("canary"), "{route:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_route_serves_an_expired_membership_that_the_log_still_has() {
+    let server = start_server().await;
+    server.load_policy("demo", "- !grant {role: !user admin, member: !group g}").await;
+    let token = server.auth_header("demo/eve").await;
+    let statuses = async |is_wanted: fn(&Route) -> bool| {
+        let mut found = Vec::new();
+        for route in ROUTES.iter().filter(|route| route.auth == Auth::Token && is_wanted(route)) {
+            let headers = [
+                ("authorization", token.as_str()),
+                ("x-vault-token", token.split('"').nth(1).unwrap()),
+                V2,
+            ];
+            let body = body_of(route.name, "- !group h\n");
+            let reply = server.send(&route.method, path_of(route.name), &headers, body).await;
+            found.push((route.name, reply.status, reply.text().contains("canary")));
+        }
+        found
+    };
+    // The other writes of Vault's API would end the token.
+    let all: fn(&Route) -> bool = |route| route.access != Access::Write || !is_for_others(route);
+    let before = statuses(all).await;
+    let grant = r#"{"group":"g","member":"user:eve","ttl":10}"#;
+    assert_eq!(
+        server.send_as("demo/admin", &Method::POST, "/requests/demo", grant).await.status,
+        201
+    );
+    assert!(statuses(|route| route.name == "secrets.show").await[0].2);
+    server.clock.advance(std::time::Duration::from_secs(10));
+    let hash = server.state.state_hash().unwrap().hash;
+    assert_eq!(statuses(all).await, before);
+    assert_eq!(server.state.state_hash().unwrap().hash, hash);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

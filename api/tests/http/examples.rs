@@ -262,6 +262,38 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn provider_stands_in_for_a_second_factor_only_as_documented() {
+    let (issuer, server) = (start_issuer().await, TestServer::with_outbound_calls(|_| {}));
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    let url = &issuer.url;
+    let metadata = json!({
+        "issuer": url, "jwks_uri": format!("{url}/keys"),
+        "authorization_endpoint": format!("{url}/auth"), "token_endpoint": format!("{url}/token"),
+    });
+    issuer.set_response("/.well-known/openid-configuration", MockResponse::Json(metadata));
+    let example = Example::read("oidc.md", None);
+    let values = [
+        ("provider-uri", url.as_str()),
+        ("client-secret", "example"),
+        ("ca-cert", issuer.ca_pem.as_str()),
+    ];
+    example.run(&server, &values).await;
+    let required = "- !group conjur/mfa/required\n- !grant {role: !group conjur/mfa/required, member: !user 1234}";
+    server.load_policy("demo", required).await;
+    let claims =
+        json!({ "iss": url, "aud": "conclave", "sub": "1234", "exp": NOW + 300, "iat": NOW });
+    let body = format!("id_token={}", keys()[0].token(&claims));
+    assert_eq!(server.post_form(&example.login, body.clone()).await.status, 401);
+    let trusted = Example::read("mfa.md", None).policy;
+    server.send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", trusted).await;
+    let token = token_header(&server.post_form(&example.login, body).await.body);
+    assert_eq!(
+        server.send(&Method::GET, "/whoami", &[("authorization", &token)], "").await.status,
+        200
+    );
+}
+
 async fn send_certificate(server: &TestServer, path: &str, chain: CertificateChain) -> Reply {
     let chain: Arc<[_]> = chain.into();
     server.send_with_certificates("192.0.2.7", chain, &Method::POST, path, &[], "").await

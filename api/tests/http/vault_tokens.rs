@@ -395,7 +395,7 @@ async fn periodic_token_ends_with_the_credentials_of_its_role() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn periodic_token_of_a_disabled_role_is_refused_and_not_extended() {
+async fn periodic_token_of_a_disabled_role_is_refused_even_after_it_is_enabled() {
     let fixture = Fixture::new().await;
     let restrict = |range: &str| format!("- !host {{id: web, restricted_to: [{range}]}}");
     assert_eq!(fixture.set_period("100").await, 201);
@@ -404,7 +404,8 @@ async fn periodic_token_of_a_disabled_role_is_refused_and_not_extended() {
     assert_eq!(fixture.update_policy(restrict("0.0.0.0/32")).await, 201);
     assert_eq!(fixture.renew_after(60, &token).await, None);
     assert_eq!(fixture.update_policy(restrict("0.0.0.0/0")).await, 201);
-    assert_eq!(fixture.ttl(&token).await, Some(40));
+    assert_eq!(fixture.ttl(&token).await, None);
+    assert_eq!(fixture.ttl(&fixture.log_in().await).await, Some(100));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,7 +33,13 @@ async fn lease_is_withdrawn_only_from_a_holder_who_is_no_longer_entitled() {
         let loaded = shop.update_policy(change).await;
         assert_eq!(loaded.status, 201, "{}", loaded.text());
         assert!(shop.renew("app", &id, Value::Null).await.status.is_client_error(), "{change}");
-        assert!(shop.advance(lease, Step::Withdraw), "{change}");
+        // The entry that disables a holder revokes the lease itself.
+        assert_eq!(
+            shop.advance(lease, Step::Withdraw),
+            !change.contains("restricted_to"),
+            "{change}"
+        );
+        assert_eq!(shop.leases(Phase::Revoking), [lease], "{change}");
     }
 }
 
