@@ -13,11 +13,11 @@ import { useReauthentication } from './reauthentication.js';
 export function Factors({ name, isOwn, canReset }) {
   const path = `/factors/${part(account.value)}/${part(name)}`;
   const found = useLoaded(path, (signal) => get(path, { signal }));
-  const [change, setChange] = useState({ text: '', id: '' });
+  const [change, setChange] = useState({ text: '', id: '', label: '' });
   /** @param {string} text */
-  const offer = (text, id = '') => html`<button type="button" onClick=${() => setChange({ text, id })}>${text}</button>`;
+  const offer = (text, id = '', label = '') => html`<button type="button" onClick=${() => setChange({ text, id, label })}>${text}</button>`;
   /** @param {Factor} one */
-  const cells = (one) => [one.name, one.kind === 'totp' ? 'Authenticator app' : 'Passkey', h(Time, { at: one.created_at }), isOwn && offer('Remove', one.id)];
+  const cells = (one) => [one.name, one.kind === 'totp' ? 'Authenticator app' : 'Passkey', h(Time, { at: one.created_at }), isOwn && offer('Remove', one.id, one.name)];
   /** @param {{required: boolean, factors: Factor[]}} list */
   const show = ({ required, factors }) => (factors.length
     ? table('Second factors', ['Name', 'Type', 'Added', ...(isOwn ? ['Action'] : [])], factors, (one) => cells(one).filter((cell) => cell !== undefined))
@@ -25,14 +25,14 @@ export function Factors({ name, isOwn, canReset }) {
   const canAdd = isOwn && !session.value?.way.startsWith('authn-oidc');
   const actions = canAdd ? offer('Add factor') : canReset && found.data?.required && offer('Reset factors');
   function close() {
-    setChange({ text: '', id: '' });
+    setChange({ text: '', id: '', label: '' });
     found.again();
   }
   return h(Card, { title: 'Second factors', actions }, shown({ from: found, show }), change.text && h(Change, { ...change, path, close }));
 }
 
-/** @param {{text: string, id: string, path: string, close: () => void}} props */
-function Change({ text, id, path, close }) {
+/** @param {{text: string, id: string, label: string, path: string, close: () => void}} props */
+function Change({ text, id, label, path, close }) {
   const action = useAction();
   const reauthentication = useReauthentication();
   const adds = text === 'Add factor';
@@ -42,6 +42,6 @@ function Change({ text, id, path, close }) {
     await send(path, { method: 'DELETE', query: { factor: id || undefined }, ...proof });
     void look();
   }
-  const effect = id ? 'This logs you out everywhere.' : "This ends the user's sessions. Anyone who knows the password can then enroll a new factor.";
+  const effect = id ? `Removing the factor "${label}" logs you out everywhere.` : "This ends the user's sessions. Anyone who knows the password can then enroll a new factor.";
   return h(FormDialog, { title: text, text: 'Continue', isDanger: !adds, action, submit, close }, !adds && html`<p>${effect}</p>`, reauthentication.field);
 }

@@ -66,7 +66,7 @@ export function useReauthentication(label = 'Your password') {
     return { headers: { 'X-Conclave-Reauthentication': issued.proof }, expiresIn: issued.expires_in };
   }
 
-  const hint = `Enter your ${service ? 'directory password' : 'password or API key'} to confirm your identity.`;
+  const hint = `Enter your ${service ? 'directory password' : 'password'} to confirm your identity.${service ? '' : ' If you have none, enter your API key.'}`;
   // Without a username field, password managers would fill in the preceding field.
   const username = service
     ? h(Field, { label: 'Your username', value: login, onChange: setLogin, required: true, autocomplete: 'username' })

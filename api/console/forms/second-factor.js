@@ -4,6 +4,7 @@ import { useAction } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { Field, formError } from '../lib/form.js';
 import { CodeBlock, Result } from '../lib/parts.js';
+import { session } from '../lib/session.js';
 import { h, html, render, useState } from '../lib/ui.js';
 
 /** @param {string} text */
@@ -76,7 +77,8 @@ function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, s
   // The common button is disabled on a node without a leader, where a passkey still works.
   return h(Dialog, { label: title, isLarge: true }, html`<h2>${title}</h2>
     <form class="form" onSubmit=${submitCode}>
-      ${enrollment && html`<p>Every login will require this factor, and your API key will no longer be accepted.</p>
+      ${enrollment && html`<p>${session.value ? '' : 'Your administrator requires a second factor. '}Every login will require a factor, and your API key will not be accepted.
+          A new authenticator app replaces the one that you have.</p>
         ${h(Field, { label: 'Device name (optional)', value: name, onChange: setName })}`}
       ${passkey && html`<p><button type="button" class="main" onClick=${() => submit(() => callPasskey(passkey, Boolean(enrollment)))}>${enrollment ? 'Add' : 'Use'} passkey</button></p>`}
       ${enrollment && html`<p>To use an authenticator app, scan this QR code, and enter the code that the app shows.</p>

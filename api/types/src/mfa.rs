@@ -118,6 +118,10 @@ pub struct PasskeyRegistration {
 pub struct FactorList {
     /// Whether the user needs a second factor. For another user, groups from an identity provider are not considered.
     pub required: bool,
+    /// Whether the user has lost all factors through an undo, and cannot enroll one until they are reset.
+    pub needs_reset: bool,
+    /// Whether codes are blocked after too many wrong ones.
+    pub codes_blocked: bool,
     /// The factors, oldest first.
     pub factors: Vec<ListedFactor>,
 }

@@ -134,7 +134,7 @@ fn require_api_key(entry: &netrc::NetrcEntry) -> Result<(), Failure> {
     if !is_session_key(&entry.api_key) {
         return Ok(());
     }
-    let message = "a session key cannot change your own password or API key; use the Account page of the console";
+    let message = "a session key cannot change your own password or API key; change the password on the Account page of the console, or ask an administrator to rotate the key";
     Err(Failure::new(Exit::Unauthenticated, message))
 }
 

@@ -169,10 +169,10 @@ fn prompt_secret(prompt: &str) -> Result<Zeroizing<String>, Failure> {
 fn first_line(bytes: &[u8]) -> Result<Zeroizing<String>, Failure> {
     let text = text::decode(bytes)
         .map(|text| Zeroizing::new(text.into_owned()))
-        .map_err(|_| Failure::new(Exit::Usage, "the password is not valid UTF-8"))?;
+        .map_err(|_| Failure::new(Exit::Usage, "the input is not valid UTF-8"))?;
     let line = text.lines().next().unwrap_or_default();
     if line.is_empty() {
-        return Err(Failure::new(Exit::Usage, "the password is empty"));
+        return Err(Failure::new(Exit::Usage, "the input is empty"));
     }
     Ok(Zeroizing::new(line.to_owned()))
 }

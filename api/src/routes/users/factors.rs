@@ -16,7 +16,7 @@ use http::StatusCode;
 use super::{add_audit_event, named_user};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let user = named_user(call)?;
+    let (user, now) = (named_user(call)?, call.now);
     add_audit_event(
         call,
         &user,
@@ -28,14 +28,18 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let stored = state
             .credential(&user)
             .filter(|_| is_own || rbac::is_visible(state, caller.as_subject(), &user));
-        let factors = stored
-            .ok_or_else(|| ApiError::not_found(&user))?
-            .factors()
-            .iter()
-            .map(listed)
-            .collect();
+        let stored = stored.ok_or_else(|| ApiError::not_found(&user))?;
         let subject = if is_own { caller.as_subject() } else { (&user).into() };
-        Ok(ApiResponse::json(&FactorList { required: mfa::is_required(state, subject), factors }))
+        Ok(ApiResponse::json(&FactorList {
+            required: mfa::is_required(state, subject),
+            needs_reset: stored.factors.as_ref().is_some_and(|factors| factors.is_empty()),
+            codes_blocked: stored
+                .factors()
+                .iter()
+                .filter_map(Factor::totp)
+                .any(|totp| mfa::is_blocked(totp, now)),
+            factors: stored.factors().iter().map(listed).collect(),
+        }))
     })
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn run(name: &str, disabled: bool, output: OutputFormat) -> Res
         if disabled {
             return disabled_message(&user);
         }
-        format!("Enabled {}. Their password and API key are valid again.", short(&user))
+        format!("Enabled {}. They can log in again with the same credentials.", short(&user))
     })
 }
 

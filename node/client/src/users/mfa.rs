@@ -105,6 +105,14 @@ pub(super) async fn list(name: &str, output: OutputFormat) -> Result<(), Failure
     let user = route::user_id(&session, name)?;
     let list: FactorList =
         route::send(&session, route::request(Method::GET, "factors", &user)).await?;
+    if list.needs_reset {
+        print_note(
+            "The user cannot log in or enroll a factor until you run `conclave user reset-mfa`.",
+        );
+    }
+    if list.codes_blocked {
+        print_note("Codes are blocked for up to 15 minutes, because five wrong ones were entered.");
+    }
     output.show(&list, || {
         if list.factors.is_empty() {
             let need = if list.required { ", but needs one" } else { "" };
@@ -124,7 +132,7 @@ pub(super) async fn reset(name: &str, output: OutputFormat) -> Result<(), Failur
     session.api.send(Caller::Token(&session.token), request).await?.success()?;
     output.show(&json!({ "role": user }), || {
         format!(
-            "{} now has no second factor, and their sessions and tokens have ended. Anyone who knows the password can enroll a new factor.",
+            "{} now has no second factor, and their sessions, tokens and invitation have ended. Anyone who knows the password can enroll a new factor.",
             short(&user)
         )
     })
