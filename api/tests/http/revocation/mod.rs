@@ -9,13 +9,14 @@ mod model;
 mod recovery;
 mod snapshot;
 mod steps;
+mod temporary_access;
 mod world;
 
 use std::collections::BTreeSet;
 
 use conclave_domain::derived::Kind;
 use conclave_domain::feature_level::{
-    DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, VAULT_MIGRATION,
+    DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, TEMPORARY_ACCESS, VAULT_MIGRATION,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -37,6 +38,7 @@ async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
     let mut world = World::new(level).await;
     let steps = steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders());
     let steps = steps.filter(|step| level >= DISABLED_USERS || !step.needs_disabled_users());
+    let steps = steps.filter(|step| level >= TEMPORARY_ACCESS || !matches!(step, Step::Access(_)));
     for step in steps.filter(|step| level >= VAULT_MIGRATION || !step.needs_secret_ids()) {
         world.take(step).await;
     }
@@ -194,4 +196,21 @@ fn model_finds_the_faults_of_the_previous_feature_level() {
         }
     }
     panic!("not found: {missing:?}");
+}
+
+#[test]
+fn model_finds_a_seeded_self_approval() {
+    let (runtime, mut runner) = (runtime(), TestRunner::deterministic());
+    let is_found = (0..SEQUENCES_MAX).any(|_| {
+        let steps = sequence().new_tree(&mut runner).unwrap().current();
+        runtime.block_on(async {
+            let mut world = World::new(NEWEST).await;
+            world.access.confuses_approvers = true;
+            for step in &steps {
+                world.take(step).await;
+            }
+            world.model.violations.iter().any(|violation| violation.fault == Fault::SelfApproval)
+        })
+    });
+    assert!(is_found);
 }

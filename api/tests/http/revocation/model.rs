@@ -19,6 +19,10 @@ pub(super) enum Fault {
     ValidCredentialFails,
     /// A user who needs a second factor has access without one.
     SecondFactorBypassed,
+    /// An approval has counted although its user is the requester, or can act as the requester.
+    SelfApproval,
+    /// A role has temporary access outside an approved period.
+    UnapprovedAccess,
     DestroyedValueIsBack,
     /// The response does not list a restored row.
     Unreported,

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::credentials::{Holder, Secret, revocable};
+use super::temporary_access::{APPROVERS, AccessStep};
 
 pub(super) const BRANCHES: [&str; 2] = ["a", "b"];
 pub(super) const OWNERS: [&str; 2] = ["ann", "ben"];
@@ -121,6 +122,7 @@ pub(super) enum Step {
     Repeat(usize),
     RecreateAccount,
     SetClockBack,
+    Access(AccessStep),
 }
 
 fn branch() -> impl Strategy<Value = Branch> {
@@ -167,6 +169,16 @@ fn load() -> impl Strategy<Value = Step> {
     })
 }
 
+fn access() -> impl Strategy<Value = AccessStep> {
+    let approver = || prop_oneof![Just(APPROVERS[0]), select(&APPROVERS[..])];
+    prop_oneof![
+        5 => prop::option::weighted(0.8, approver()).prop_map(AccessStep::Request),
+        2 => approver().prop_map(AccessStep::Approve),
+        1 => Just(AccessStep::End),
+        2 => any::<bool>().prop_map(|commits| AccessStep::Wait { commits }),
+    ]
+}
+
 fn step() -> impl Strategy<Value = Step> {
     let undo = (
         prop_oneof![7 => who(), 1 => Just(Who::Eve)],
@@ -201,6 +213,7 @@ fn step() -> impl Strategy<Value = Step> {
         15 => (0..8_usize).prop_map(Step::Repeat),
         1 => Just(Step::RecreateAccount),
         4 => Just(Step::SetClockBack),
+        40 => access().prop_map(Step::Access),
     ]
 }
 

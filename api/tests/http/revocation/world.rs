@@ -14,6 +14,7 @@ use super::credentials::{DYNAMIC_VARIABLE, Held, Holder, PASSWORD, Secret, facto
 use super::model::{Change, Fault, Intent, Model};
 use super::snapshot::{Incarnation, Snapshot};
 use super::steps::{Branch, Grantee, OWNERS, RECORDS, Statement, Step, Who};
+use super::temporary_access::TemporaryAccess;
 use crate::harness::totp::{App, ENROLLMENT};
 use crate::harness::{Reply, TestServer, basic_header, console, token_header};
 
@@ -55,7 +56,8 @@ struct Sent {
 }
 
 pub(super) struct World {
-    server: TestServer,
+    pub(super) server: TestServer,
+    pub(super) access: TemporaryAccess,
     pub(super) model: Model,
     pub(super) now: Snapshot,
     pub(super) held: Vec<Held>,
@@ -76,8 +78,8 @@ impl World {
         server.propose(Actor::Node, Command::RaiseLevel { level });
         server.load_policy("demo", ROOT).await;
         let now = Snapshot::of(server.state.read(|view| view.state.clone()));
-        let (model, held, sent, tokens) = Default::default();
-        let mut world = Self { server, model, now, held, sent, tokens, counter: 0 };
+        let (access, model, held, sent, tokens) = Default::default();
+        let mut world = Self { server, access, model, now, held, sent, tokens, counter: 0 };
         world.provision("a", "ann").await;
         world.provision("b", "ben").await;
         world.model.entries.clear();
@@ -172,7 +174,13 @@ impl World {
             Step::RecreateAccount => self.recreate_account().await,
             // The odd milliseconds keep all times distinct.
             Step::SetClockBack => self.server.clock.set_back(Duration::from_millis(30_001)),
+            Step::Access(step) => self.take_access_step(step).await,
         }
+        self.check_temporary_access().await;
+    }
+
+    pub(super) async fn call(&mut self, actor: &Id, method: &str, uri: &str, body: &str) -> Reply {
+        self.send(self.request(actor, method, uri.to_owned(), body)).await
     }
 
     pub(super) async fn load(&mut self, actor: &Id, method: &str, policy: &str, text: &str) {
@@ -287,6 +295,7 @@ impl World {
         if !set_disabled(self, true).await {
             return;
         }
+        self.access.end_with_disabled_member();
         self.load(&admin, "PATCH", "root", "- !user {id: eve, restricted_to: []}").await;
         let is_disabled = self.now.state.credential(&eve).unwrap().is_disabled();
         self.model
@@ -491,7 +500,7 @@ impl World {
         Some(open_api_key(&cipher, role, &stored.api_key).unwrap().to_string())
     }
 
-    async fn token(&mut self, role: &Id) -> String {
+    pub(super) async fn token(&mut self, role: &Id) -> String {
         let incarnation = self.now.incarnation(role).unwrap();
         if !self.tokens.contains_key(&incarnation) {
             let uri = format!("/authn/{}/{}/authenticate", role.account(), role.to_login());
