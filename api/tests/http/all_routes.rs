@@ -291,7 +291,7 @@ async fn no_route_serves_an_expired_membership_that_the_log_still_has() {
         server.send_as("demo/admin", &Method::POST, "/requests/demo", grant).await.status,
         201
     );
-    assert!(statuses(|route| route.name == "secrets.show").await[0].2);
+    assert!(statuses(|route| route.name == "secrets.get").await[0].2);
     server.clock.advance(std::time::Duration::from_secs(10));
     let hash = server.state.state_hash().unwrap().hash;
     assert_eq!(statuses(all).await, before);

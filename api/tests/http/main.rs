@@ -66,6 +66,7 @@ mod seeds;
 mod session_keys;
 mod sites;
 mod spiffe;
+mod temporary_access;
 mod token_groups;
 mod tokens;
 mod undo;

@@ -31,6 +31,7 @@ mod secret_folders;
 mod settings;
 mod site_operations;
 mod status;
+mod temporary_access;
 mod undo;
 mod users;
 mod vault_kv;

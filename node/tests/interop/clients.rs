@@ -55,6 +55,17 @@ fn clients_log_in_with_codes_and_passkeys() {
 }
 
 #[test]
+fn clients_and_database_users_gain_and_lose_temporary_access() {
+    let mut command = conclave();
+    command.args(["dev", "--voters", "1", "--followers", "0", "--run"]);
+    command.arg(python_environment("delivery")).arg(scripts_dir().join("temporary_access.py"));
+    run(
+        command.arg(env!("CARGO_BIN_EXE_conclave")).arg(python_environment("conjur-api")),
+        "temporary_access.py",
+    );
+}
+
+#[test]
 fn every_method_of_conjur_api_from_pypi_works() {
     let python = python_environment("conjur-api");
     run_python_in_dev_cluster(&python, "conjur_api_methods.py", &[]);

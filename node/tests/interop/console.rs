@@ -77,6 +77,11 @@ fn passkeys_and_authenticator_apps_are_enrolled_used_and_reset() {
 }
 
 #[test]
+fn access_is_requested_approved_and_ended() {
+    run_script(1, 0, Path::new("node"), "tasks/requests.mjs");
+}
+
+#[test]
 fn certificates_are_issued_renewed_and_revoked() {
     run_script(1, 0, Path::new("node"), "tasks/certificates.mjs");
 }
