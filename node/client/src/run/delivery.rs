@@ -6,11 +6,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use conclave_common::environment::path_var;
 use conclave_common::exit::{Context, Exit, Failure};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::manifest::{FileSpec, Manifest};
+use super::platform::{Native, Platform as _};
 use super::rendered::{ENV_FILE, Rendered};
 use super::values::Values;
 use crate::atomic_directory::{self, File};
@@ -130,11 +130,18 @@ fn check_destination(file: &FileSpec) -> Result<(), Failure> {
 fn create_private_directory() -> Result<TempDir, Failure> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("conclave-run-").permissions(Permissions::from_mode(0o700));
-    let fallback = |error| builder.tempdir_in(path_var("XDG_RUNTIME_DIR").ok_or(error)?);
-    builder
-        .tempdir_in("/dev/shm")
-        .or_else(fallback)
-        .context(Exit::Configuration, "cannot create a directory in /dev/shm or XDG_RUNTIME_DIR")
+    let mut errors = Vec::new();
+    for parent in Native::private_directories() {
+        match builder.tempdir_in(&parent) {
+            Ok(directory) => return Ok(directory),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    let text = format!(
+        "cannot create a directory: {}; set XDG_RUNTIME_DIR to a writable one",
+        errors.join("; ")
+    );
+    Err(Failure::new(Exit::Configuration, text))
 }
 
 fn stage(file: &FileSpec, contents: &[u8]) -> io::Result<NamedTempFile> {

@@ -2,36 +2,38 @@
 //! would be simpler, but would take the terminal away from the command.
 
 use std::collections::HashMap;
-use std::fs;
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, Signal};
 use tokio::time::{Instant, sleep};
+
+use super::platform::{Native, Platform};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-#[derive(Default)]
-pub(super) struct Descendants {
-    /// Unlike a process ID, a descriptor never refers to another process later. It is readable after the exit.
-    processes: Vec<OwnedFd>,
+pub(super) struct Descendants<P: Platform = Native> {
+    processes: Vec<P::Process>,
     kill_at: Option<Instant>,
 }
 
-impl Descendants {
+impl<P: Platform> Default for Descendants<P> {
+    fn default() -> Self {
+        Self { processes: Vec::new(), kill_at: None }
+    }
+}
+
+impl<P: Platform> Descendants<P> {
     /// The processes below `root`. They can be found only while it is running.
     pub(super) fn of(root: Pid) -> Self {
         let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        for (pid, parent) in entries.filter_map(|entry| with_parent(entry.file_name().to_str()?)) {
+        for (pid, parent) in P::processes() {
             children.entry(parent).or_default().push(pid);
         }
         let (mut pending, mut processes) = (vec![root], Vec::new());
         while let Some(parent) = pending.pop() {
             for pid in children.remove(&parent).unwrap_or_default() {
                 pending.push(pid);
-                processes.extend(pidfd_open(pid, PidfdFlags::empty()));
+                processes.extend(P::open(pid));
             }
         }
         Self { processes, kill_at: None }
@@ -43,7 +45,9 @@ impl Descendants {
             self.signal(Signal::TERM);
         }
         let deadline = *self.kill_at.get_or_insert(Instant::now() + grace_period);
-        while Instant::now() < deadline && !self.processes.iter().all(has_exited) {
+        while Instant::now() < deadline
+            && self.processes.iter().filter(|one| !P::has_exited(one)).count() > 0
+        {
             sleep(POLL_INTERVAL).await;
         }
         self.signal(Signal::KILL);
@@ -51,19 +55,51 @@ impl Descendants {
 
     fn signal(&self, signal: Signal) {
         for process in &self.processes {
-            // Most have exited with the command.
-            pidfd_send_signal(process, signal).ok();
+            P::signal(process, signal);
         }
     }
 }
 
-fn has_exited(process: &OwnedFd) -> bool {
-    poll(&mut [PollFd::new(process, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
-}
+#[cfg(test)]
+mod tests {
+    use std::process::{Command, Stdio};
 
-fn with_parent(name: &str) -> Option<(Pid, Pid)> {
-    let pid = Pid::from_raw(name.parse().ok()?)?;
-    let status = fs::read_to_string(format!("/proc/{name}/status")).ok()?;
-    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-    Some((pid, Pid::from_raw(parent.trim().parse().ok()?)?))
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+    use super::*;
+    use crate::run::platform::portable::Portable;
+
+    async fn stops_a_grandchild_that_ignores_sigterm<P: Platform>() {
+        let script = r#"sh -c 'trap "" TERM; echo ready; exec sleep 600'; echo $?"#;
+        let mut shell = tokio::process::Command::new("sh");
+        let mut child =
+            shell.args(["-c", script]).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next_line().await.unwrap().unwrap(), "ready");
+        let mut found =
+            Descendants::<P>::of(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap());
+        assert_eq!(found.processes.iter().map(P::has_exited).collect::<Vec<_>>(), [false]);
+        found.stop(POLL_INTERVAL).await;
+        assert_eq!(lines.next_line().await.unwrap().unwrap(), "137");
+        assert!(P::has_exited(&found.processes[0]));
+    }
+
+    #[tokio::test]
+    async fn both_platforms_stop_what_a_wrapper_has_started() {
+        stops_a_grandchild_that_ignores_sigterm::<Native>().await;
+        stops_a_grandchild_that_ignores_sigterm::<Portable>().await;
+    }
+
+    #[test]
+    fn fallback_finds_a_directory_and_detects_nohup() {
+        assert!(Portable::private_directories().iter().any(|directory| directory.is_dir()));
+        assert_eq!(Portable::is_hangup_ignored(), Native::is_hangup_ignored());
+        if !Native::is_hangup_ignored() {
+            let mut again = Command::new("nohup");
+            again
+                .arg(std::env::current_exe().unwrap())
+                .arg("fallback_finds_a_directory_and_detects_nohup");
+            assert!(again.output().unwrap().status.success());
+        }
+    }
 }

@@ -14,6 +14,7 @@ mod keys;
 mod layer;
 mod manifest;
 mod outage;
+mod platform;
 mod process;
 mod rendered;
 mod server;

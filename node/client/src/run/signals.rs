@@ -1,12 +1,13 @@
 //! The signals that `conclave run` forwards to its command.
 
-use std::fs;
 use std::future::poll_fn;
 use std::task::Poll;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
+
+use super::platform::{Native, Platform as _};
 
 const FORWARDED: [(&str, Signal); 8] = [
     ("HUP", Signal::HUP),
@@ -41,7 +42,7 @@ impl Signals {
         // A handler would cancel the effect of `nohup`, for the command as well.
         let handled = FORWARDED
             .into_iter()
-            .filter(|(_, signal)| *signal != Signal::HUP || !is_hangup_ignored());
+            .filter(|(_, signal)| *signal != Signal::HUP || !Native::is_hangup_ignored());
         let listeners = handled.map(|(_, signal)| {
             unix::signal(SignalKind::from_raw(signal.as_raw())).map(|listener| (signal, listener))
         });
@@ -70,11 +71,4 @@ impl Signals {
             }
         }
     }
-}
-
-fn is_hangup_ignored() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 != 0)
 }
