@@ -1,4 +1,5 @@
-//! The program `conclave`: the command line, the operator's commands, development clusters and the commands for
+//! The program `conclave`: the server's program. It adds to `conclave_cli` the commands that need a node's files,
+//! development clusters and the commands for
 //! Kubernetes pods. This crate parses arguments and prints results. It must not contain what a node does, which is in
 //! `conclave_server`, or what a user's command does, which is in `conclave_client`.
 
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 pub use former_paths::*;
 
-use conclave_client::output::{check_write, print_note};
-use conclave_common::exit::{Exit, Failure};
+pub use conclave_cli::program::install_crypto;
+use conclave_cli::program::{print_usage, runtime};
 use conclave_server::process::raft_runtime;
 use conclave_server::process::termination::terminate;
 
@@ -29,27 +30,12 @@ fn run(args: Vec<OsString>) -> ExitCode {
     install_crypto();
     let cli = match cli::parse(args.into_iter()) {
         Ok(cli) => cli,
-        Err(error) => {
-            let code = u8::try_from(error.exit_code()).unwrap_or(Exit::Usage as u8);
-            return match check_write(error.print(), "") {
-                Err(failure) if failure.exit == Exit::BrokenPipe => Exit::BrokenPipe.into(),
-                Err(_) => {
-                    print_note("conclave: invalid command line");
-                    ExitCode::from(code)
-                }
-                Ok(()) => ExitCode::from(code),
-            };
-        }
+        Err(error) => return print_usage(&error),
     };
     let output = cli.output();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match runtime() {
         Ok(runtime) => runtime,
-        Err(error) => {
-            return cli::fail(
-                output,
-                &Failure::new(Exit::Failed, format!("cannot start worker threads: {error}")),
-            );
-        }
+        Err(failure) => return cli::fail(output, &failure),
     };
     // The future of a whole node is large, so it goes on the heap.
     let ended = runtime.block_on(Box::pin(cli::run(cli)));
@@ -60,11 +46,4 @@ fn run(args: Vec<OsString>) -> ExitCode {
         runtime.shutdown_timeout(within);
     });
     terminate(ended.unwrap_or_else(|failure| cli::fail(output, &failure)))
-}
-
-/// Makes aws-lc-rs the crypto provider of the process. Calling it again does nothing.
-pub fn install_crypto() {
-    if rustls::crypto::aws_lc_rs::default_provider().install_default().is_err() {
-        tracing::trace!("a crypto provider is already installed");
-    }
 }

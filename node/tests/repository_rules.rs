@@ -48,9 +48,9 @@ fn directory_of(source: &str) -> &str {
 
 /// The crates of the product by their names after `conclave-`, each with those that it may use directly. It may also use
 /// what those may use. ARCHITECTURE.md has the same diagram.
-const LAYERS: [(&str, &[&str]); 17] = [
+const LAYERS: [(&str, &[&str]); 19] = [
     ("domain", &[]),
-    ("api-types", &[]),
+    ("api-types", &["domain"]),
     ("policy", &["domain"]),
     ("storage", &["domain"]),
     ("x509", &["domain"]),
@@ -60,12 +60,14 @@ const LAYERS: [(&str, &[&str]); 17] = [
     ("client", &["common", "policy", "x509", "api-types"]),
     ("api-core", &["raft", "outbound", "policy", "api-types"]),
     ("authn", &["api-core"]),
-    ("operations", &["api-core"]),
+    ("operations", &["api-types"]),
+    ("admin", &["operations", "common"]),
+    ("cli", &["admin", "client"]),
     ("api", &["authn", "operations"]),
     ("control", &["api-core", "common"]),
     ("pki", &["control"]),
     ("databases", &["outbound", "common"]),
-    ("server", &["api", "pki", "databases"]),
+    ("server", &["api", "pki", "databases", "admin"]),
 ];
 
 fn may_use(owner: &str, used: &str) -> bool {
@@ -106,7 +108,7 @@ fn crate_dependencies_follow_the_layers() {
 fn client_depends_on_no_database_consensus_or_server_library() {
     let lock: toml::Table = read("Cargo.lock").parse().expect("TOML");
     let packages = lock["package"].as_array().expect("a list of packages");
-    let (mut reached, mut pending) = (BTreeSet::new(), vec!["conclave-client"]);
+    let (mut reached, mut pending) = (BTreeSet::new(), vec!["conclave-cli"]);
     while let Some(name) = pending.pop() {
         if reached.insert(name) {
             let versions = packages.iter().filter(|package| package["name"].as_str() == Some(name));
@@ -145,7 +147,15 @@ fn each_library_is_used_in_its_own_crate_only() {
         ),
         (
             "clap::",
-            &["node/src/", "node/client/", "node/tests/", "node/fuzz/", "chaos-tests/", "bench/"],
+            &[
+                "node/src/",
+                "node/cli/",
+                "node/client/",
+                "node/tests/",
+                "node/fuzz/",
+                "chaos-tests/",
+                "bench/",
+            ],
         ),
     ];
     for source in

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 pub use conclave_api_types::destroy::ScrubStatus;
+pub use conclave_api_types::filters::HistoryFilter;
+pub use conclave_api_types::operator::Refusal;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
@@ -19,7 +21,6 @@ pub use conclave_storage::seal::{Cipher, Secret};
 pub use conclave_storage::{StateStore, StateVersion, View};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -276,44 +277,6 @@ pub struct RemoteCaller {
     pub request_id: String,
     /// Whether it may read the audit records and the history of its account.
     pub may_audit: bool,
-}
-
-/// Why an operation has failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
-    /// The exit code for the command line.
-    pub exit: u8,
-    /// What is wrong, and what to do.
-    pub message: String,
-}
-
-/// Selects entries of the history. Absent fields match everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct HistoryFilter {
-    /// From this index on.
-    #[serde(default)]
-    pub from: u64,
-    /// Events of the entry `from` to skip, because the previous page had them.
-    #[serde(default)]
-    pub from_event: usize,
-    /// Up to this index.
-    #[serde(default)]
-    pub to: Option<u64>,
-    /// Requested by this role.
-    #[serde(default)]
-    pub role: Option<String>,
-    /// Events about this resource, role, node or certificate.
-    #[serde(default)]
-    pub about: Option<String>,
-    /// Events of this type.
-    #[serde(default)]
-    pub event: Option<String>,
-    /// Requested at this time or later.
-    #[serde(default)]
-    pub since: Option<String>,
-    /// Requested before this time.
-    #[serde(default)]
-    pub until: Option<String>,
 }
 
 /// Why there is no report about the cluster at the moment.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::time::whole_seconds;
 use conclave_domain::time::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

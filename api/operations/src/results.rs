@@ -1,8 +1,8 @@
 //! What a node tells its operator: its status, keys, certificates, backups and history. Only data;
 //! other modules fill it in.
 
-use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_types::issuer_status::IssuerStatus;
+use conclave_api_types::operator::DiskSpace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

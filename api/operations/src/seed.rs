@@ -1,7 +1,6 @@
 //! The seed with which a node joins a cluster.
 
 use conclave_domain::records::MemberRole;
-use conclave_raft::NodeRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,24 +51,6 @@ impl From<MemberRole> for SeedRole {
         match role {
             MemberRole::Voter => Self::Voter,
             MemberRole::Follower => Self::Follower,
-        }
-    }
-}
-
-impl From<SeedRole> for NodeRole {
-    fn from(role: SeedRole) -> Self {
-        match role {
-            SeedRole::Voter => Self::Voter,
-            SeedRole::Follower => Self::Follower,
-        }
-    }
-}
-
-impl From<NodeRole> for SeedRole {
-    fn from(role: NodeRole) -> Self {
-        match role {
-            NodeRole::Voter => Self::Voter,
-            NodeRole::Follower => Self::Follower,
         }
     }
 }

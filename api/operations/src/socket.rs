@@ -3,7 +3,7 @@
 //!
 //! The two ends can be of different versions, so both ignore fields that they do not know.
 
-use conclave_api_core::ports::Refusal;
+use conclave_api_types::operator::Refusal;
 use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

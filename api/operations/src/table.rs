@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use conclave_api_core::audit::filter::{AuditFilter, ChainPage, HistoryFilter};
+use conclave_api_types::audit::ChainPage;
+use conclave_api_types::filters::{AuditFilter, HistoryFilter};
 use conclave_domain::site_types::SITE_LEASE_S;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};

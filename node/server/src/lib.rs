@@ -37,7 +37,6 @@ pub mod cluster;
 pub mod cluster_ca;
 pub mod config;
 pub mod data_dir;
-pub mod haproxy;
 mod hpke;
 pub mod jobs;
 pub mod keys;

@@ -26,13 +26,13 @@ use conclave_storage::seal::{MasterKey, Secret};
 use serde_json::json;
 
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
-use super::config_arg::ConfigArg;
-use super::connection::NodeArg;
+use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::inherited_set::{self, InheritedSetArg};
 use super::rehearsal;
 use super::share_arg::ShareArg;
-use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
+use conclave_cli::connection::NodeArg;
+use conclave_cli::stdout::{is_stdout, label};
 
 /// What the operator does with backups.
 #[derive(Debug, Subcommand)]
@@ -269,7 +269,9 @@ fn prompt_passphrase() -> Result<Secret, Failure> {
 }
 
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
-    let Some(out) = &args.out else { return backup_store::create(&args.target, output).await };
+    let Some(out) = &args.out else {
+        return conclave_cli::backup::create(&args.target, output).await;
+    };
     let data = args.target.config.load()?.node.data;
     let mut bytes = Progress::in_mebibytes("MiB written");
     let advance = |begun: &BackupInfo, more| bytes.advance_bytes(begun.bytes, more);

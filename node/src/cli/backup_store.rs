@@ -1,25 +1,27 @@
-//! The commands that use a backup store: `backup key`, `backup list`, `backup create --store` and `restore --from`.
+//! The commands that use a backup store: `backup key`, `backup list` and `restore --from`.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_cli::backup::show_list;
+use conclave_client::output::OutputFormat;
 use conclave_client::time_arg::past_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
-use conclave_operations::results::{BackupList, NewBackup};
-use conclave_operations::{ListBackups, StoreBackup};
+use conclave_operations::ListBackups;
+use conclave_operations::results::BackupList;
 use conclave_server::backup::{BackupKey, OpenBackup};
-use conclave_server::backup_store::{Catalog, Selection, StoredBackup, load_key};
+use conclave_server::backup_store::{Catalog, Selection, load_key};
 use conclave_server::config::{Config, StoreConfig};
 use conclave_server::data_dir::owner::become_directory_owner;
 use conclave_storage::seal::MasterKey;
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use super::connection::NodeArg;
-use super::stdout::is_stdout;
+use super::config_arg::LoadConfig as _;
+use conclave_cli::connection::NodeArg;
+use conclave_cli::stdout::is_stdout;
 
 /// Arguments of `backup key`.
 #[derive(Debug, Args)]
@@ -132,17 +134,8 @@ pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Res
     })
 }
 
-pub(super) async fn create(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
-    let NewBackup { name, backup, warning } = target.connect().await?.send(&StoreBackup {}).await?;
-    if let Some(warning) = warning {
-        print_note(format_args!("conclave: {warning}"));
-    }
-    output
-        .show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
-}
-
 pub(super) async fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure> {
-    let BackupList { store, backups } = if args.from.is_none() && args.target.is_remote() {
+    let list = if args.from.is_none() && args.target.is_remote() {
         args.target.connect().await?.send(&ListBackups {}).await?
     } else {
         let store = match args.from.as_deref().map(|from| StoreConfig::from_argument(from, None)) {
@@ -152,33 +145,7 @@ pub(super) async fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Fa
         let backups = block_in_place(|| Catalog::open(&store)?.list())?;
         BackupList { store: store.to_string(), backups }
     };
-    if backups.is_empty() {
-        print_note(format_args!("There are no verified backups in {store}."));
-    }
-    let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY", "TIMELINE"]
-        .map(str::to_owned)
-        .to_vec();
-    output.show(&backups, || {
-        Text::table(&[header].into_iter().chain(backups.iter().map(row)).collect::<Vec<_>>())
-    })
-}
-
-fn row(stored: &StoredBackup) -> Vec<String> {
-    let timeline = stored.timeline.as_deref().unwrap_or("-");
-    let Some(info) = stored.backup.clone() else {
-        return ["(unreadable)", &stored.name, "-", "-", "-", "-", timeline]
-            .map(str::to_owned)
-            .to_vec();
-    };
-    vec![
-        info.made_at,
-        info.cluster_id,
-        info.index.to_string(),
-        info.bytes.to_string(),
-        info.node,
-        info.master_key,
-        timeline.to_owned(),
-    ]
+    show_list(list, output)
 }
 
 fn find_store(config: &Config, from: Option<&str>) -> Result<StoreConfig, Failure> {

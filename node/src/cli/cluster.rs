@@ -1,18 +1,14 @@
-//! `conclave cluster …` and `conclave account …`: the members and the accounts of a cluster.
+//! The `cluster` commands that create a node's data directory, or change that of a stopped node.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
+pub use conclave_cli::cluster::{AccountCommand, account};
+use conclave_cli::confirm::confirm_cluster_id;
 use conclave_client::output::{OutputFormat, print_note, refuse_journal};
-use conclave_common::exit::{Exit, Failure};
+use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_operations::results::Leader;
-use conclave_operations::{
-    ConfirmTime, CreateAccount, DeleteAccount, Drain, GetStatus, HashState, LiftFence,
-    ListAccounts, RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
-};
 use conclave_server::cluster::join;
 use conclave_server::config::UnsealConfig;
 use conclave_server::data_dir::NodeDir;
@@ -20,18 +16,8 @@ use conclave_server::data_dir::owner::become_node_user;
 use conclave_server::membership::seed;
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::{bootstrap, recover};
-use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use super::cluster_cert::{self, ClusterCertCommand};
-use super::cluster_haproxy::{self, HaproxyArgs};
-use super::cluster_history::{self, ClusterHistoryArgs};
-use super::cluster_seed::{self, SeedArgs};
-use super::cluster_status::{self, ClusterStatusArgs, members_text};
-use super::config_arg::ConfigArg;
-use super::confirm::confirm_cluster_id;
-use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
+use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
 
@@ -40,47 +26,11 @@ use super::unseal::PassphraseArg;
 pub enum ClusterCommand {
     /// Create a new cluster with this machine as its first voter.
     Init(InitArgs),
-    /// Create a single-use seed file that allows a node to join the cluster.
-    ///
-    /// Over HTTPS, only seeds for followers are available. They require the execute privilege on
-    /// webservice:conjur/seed-generation, and are allowed only for the accounts in api.seed_accounts.
-    Seed(SeedArgs),
     /// Join this node to a cluster using a seed file.
     Join(JoinArgs),
-    /// Show the status of a node and its cluster.
-    #[command(after_help = CLUSTER_HELP)]
-    Status(ClusterStatusArgs),
-    /// List the members with their state, replication lag and version.
-    #[command(after_help = CLUSTER_HELP)]
-    Members(ConfigArg),
-    /// Show elections, replication lag, unreachable members and errors from the last 24 hours.
-    ///
-    /// Each node keeps its own history in memory. The history is cleared when the node restarts.
-    #[command(after_help = CLUSTER_HELP)]
-    History(ClusterHistoryArgs),
-    /// Print an `haproxy.cfg` for the current members and root certificates.
-    #[command(after_help = CLUSTER_HELP)]
-    Haproxy(HaproxyArgs),
-    /// Manage the cluster's own TLS certificates and CA.
-    #[command(subcommand)]
-    Cert(ClusterCertCommand),
-    /// Transfer leadership to another voter without interrupting requests.
-    #[command(after_help = OPERATE_HELP)]
-    TransferLeader(TransferArgs),
-    /// Take a node out of service in preparation for a restart or upgrade.
-    ///
-    /// A drained node fails its health check and transfers leadership, but continues to serve the requests that
-    /// it receives. Wait until the load balancer stops sending requests before you stop the node. To return the
-    /// node to service, restart it or use --undo.
-    #[command(after_help = OPERATE_HELP)]
-    Drain(DrainArgs),
-    /// Remove a member from the cluster immediately.
-    ///
-    /// To remove the leader, run `cluster transfer-leader` first. To add a removed node again, empty its data
-    /// directory and join with a new seed. Before you remove the last voter of an unreachable site, confirm that nobody
-    /// has promoted that site.
-    #[command(after_help = OPERATE_HELP)]
-    Remove(RemoveArgs),
+    /// The commands that the client has too.
+    #[command(flatten)]
+    Shared(conclave_cli::cluster::ClusterCommand),
     /// Create a new cluster from this node's data after a permanent loss of quorum.
     #[command(after_help = "\
 First remove all other nodes from the load balancer, and make sure that they cannot start again.
@@ -104,25 +54,6 @@ Examples:
 Clients keep their API keys and the root certificate that they trust. Wipe the data directories of all
 other members of the old cluster, and join them again with new seeds.")]
     Recover(RecoverArgs),
-    /// Return a cluster to service after a recovered copy has fenced it by mistake.
-    ///
-    /// Stop the recovered copy, start all members of the original cluster, and run this command on a voter. Without
-    /// --confirm, it only shows the ID of the recovered cluster. Never lift the fence if clients have used the
-    /// recovered cluster: the original one would serve outdated secrets and accept revoked credentials.
-    Unfence(UnfenceArgs),
-    /// Confirm that the clocks are right, so that expired data is deleted on time again.
-    ///
-    /// Conclave deletes old audit records, history, trash, backups and CA keys by its retention time, which follows
-    /// the clocks but cannot jump. After a downtime or a correction of all clocks, that time is behind. This command
-    /// moves it to the time of the voters' clocks. Audit records, history, trash and backups keep their age, unless
-    /// you add --after-downtime.
-    ConfirmTime(ConfirmTimeArgs),
-    /// Show a hash of the node's state. Members at the same log index have the same hash.
-    #[command(after_help = CLUSTER_HELP)]
-    StateHash(NodeArg),
-    /// Take a Raft snapshot now, so that the log can be purged.
-    #[command(after_help = OPERATE_HELP)]
-    Snapshot(NodeArg),
 }
 
 /// Arguments of `cluster init`.
@@ -149,61 +80,6 @@ pub struct JoinArgs {
     passphrase: PassphraseArg,
 }
 
-/// Arguments of `cluster transfer-leader`.
-#[derive(Debug, Args)]
-pub struct TransferArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Name or ID of the new leader. Defaults to the most up-to-date voter.
-    #[arg(value_name = "VOTER", conflicts_with = "to")]
-    voter: Option<String>,
-    /// Alternative to the VOTER argument.
-    #[arg(long, value_name = "VOTER")]
-    to: Option<String>,
-}
-
-/// Arguments of `cluster drain`.
-#[derive(Debug, Args)]
-pub struct DrainArgs {
-    #[command(flatten)]
-    target: NodeArg,
-    /// Return the node to service.
-    #[arg(long)]
-    undo: bool,
-    /// Number of seconds to wait before exiting, so that load balancers can detect the change.
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
-    wait: u16,
-}
-
-/// Arguments of `cluster remove`.
-#[derive(Debug, Args)]
-pub struct RemoveArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Name or ID of the member.
-    member: String,
-}
-
-/// Arguments of `cluster confirm-time`.
-#[derive(Debug, Args)]
-pub struct ConfirmTimeArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Today's date, from a source other than the cluster's clocks. Nothing changes unless they show this date in some
-    /// time zone.
-    #[arg(value_name = "YYYY-MM-DD", value_parser = date)]
-    date: String,
-    /// Count the skipped time toward the age of all data, and permanently delete what has then expired. Use it only if
-    /// the cluster was really switched off for that long, and never ran with clocks that were behind.
-    #[arg(long)]
-    after_downtime: bool,
-}
-
-fn date(text: &str) -> Result<String, &'static str> {
-    let midnight = OffsetDateTime::parse(&format!("{text}T00:00:00Z"), &Rfc3339);
-    midnight.map(|_| text.to_owned()).map_err(|_| "specify a date in the form YYYY-MM-DD")
-}
-
 /// Arguments of `cluster recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -222,68 +98,15 @@ pub struct RecoverArgs {
     share: ShareArg,
 }
 
-/// Arguments of `cluster unfence`.
-#[derive(Debug, Args)]
-pub struct UnfenceArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// ID of the recovered cluster that has fenced this one.
-    #[arg(long, value_name = "CLUSTER_ID")]
-    confirm: Option<String>,
-    /// Proceed even if some members do not respond. After a real recovery, the recovered member never does.
-    #[arg(long)]
-    force: bool,
-}
-
-/// What the operator does with accounts.
-#[derive(Debug, Subcommand)]
-pub enum AccountCommand {
-    /// Create an account and print the API key of its admin user.
-    ///
-    /// The API key is shown only once.
-    ///
-    /// The special account `!` manages other accounts over HTTPS. In that account, the read, execute and update
-    /// privileges on `webservice:accounts` allow a role to list, create and delete accounts, respectively.
-    Create(AccountArgs),
-    /// Regain access to the admin user of an account, and print its new API key.
-    ///
-    /// Run this command on any voter. It replaces the API key of admin, and removes its password, its second
-    /// factors, its membership in `conjur/mfa/required` and its `restricted_to` addresses. It also invalidates all
-    /// access tokens of the account, so clients must log in again.
-    ResetAdmin(AccountArgs),
-    /// List the names of all accounts.
-    #[command(after_help = CLUSTER_HELP)]
-    List(ConfigArg),
-    /// Permanently delete an account, including all of its roles, policies and secrets.
-    Delete(DeleteArgs),
-}
-
-/// Arguments of `account delete`.
-#[derive(Debug, Args)]
-pub struct DeleteArgs {
-    #[command(flatten)]
-    account: AccountArgs,
-    /// Account name, repeated to confirm the deletion.
-    #[arg(long, value_name = "NAME")]
-    confirm: String,
-}
-
-/// Arguments of `account create`.
-#[derive(Debug, Args)]
-pub struct AccountArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Name of the account.
-    name: String,
-}
-
 /// Runs `conclave cluster …`.
 ///
 /// # Errors
 /// As the command says.
 pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
     let done = match command {
-        ClusterCommand::Cert(command) => return cluster_cert::run(command, output).await,
+        ClusterCommand::Shared(command) => {
+            return conclave_cli::cluster::cluster(command, output).await;
+        }
         ClusterCommand::Init(args) => {
             if args.account.is_some() {
                 refuse_journal("the admin's API key")?;
@@ -311,112 +134,9 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 .then(format_args!("Delete {}.", args.seed.display()))
             })
         }
-        ClusterCommand::Seed(args) => cluster_seed::create(args, output).await,
-        ClusterCommand::Status(args) => return cluster_status::show(&args, output).await,
-        ClusterCommand::Members(config) => {
-            let status = send(&config, &GetStatus {}).await?;
-            output.show(&status.members, || members_text(&status))
-        }
-        ClusterCommand::Haproxy(args) => cluster_haproxy::show(&args, output).await,
-        ClusterCommand::History(args) => cluster_history::show(&args, output).await,
-        ClusterCommand::TransferLeader(args) => {
-            let Leader { leader } =
-                send(&args.config, &TransferLeader { to: args.voter.or(args.to) }).await?;
-            output.show(&json!({ "leader": leader }), || {
-                leader.map_or_else(
-                    || "Leadership was transferred; the new leader is not known yet".to_owned(),
-                    |leader| format!("Node {leader} is the leader"),
-                )
-            })
-        }
-        ClusterCommand::Drain(DrainArgs { target, undo, wait }) => {
-            target.connect().await?.send(&Drain { undo }).await?;
-            tokio::time::sleep(Duration::from_secs(wait.into())).await;
-            output.show(&json!({ "draining": !undo }), || {
-                let text = if undo {
-                    "Back in service: /health reports healthy again"
-                } else {
-                    "Out of service: /health reports unhealthy, and the node is not the leader. \
-                     You can stop it when the load balancer no longer sends it requests."
-                };
-                text.to_owned()
-            })
-        }
-        ClusterCommand::Remove(args) => {
-            send(&args.config, &RemoveMember { member: args.member.clone() }).await?;
-            output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
-        }
         ClusterCommand::Recover(args) => recover(&args, output).await,
-        ClusterCommand::Unfence(UnfenceArgs { config, confirm, force }) => {
-            let lifted = send(&config, &LiftFence { confirm, force }).await?;
-            output.show(&lifted, || {
-                let remaining = lifted.unconfirmed.iter().map(|name| {
-                    format!("{name} may still be fenced. Start it, and run this command again on a voter.")
-                });
-                Text::line(format_args!("Lifted the fence of cluster {}.", lifted.recovered_cluster))
-                    .then(Text::lines(remaining))
-            })
-        }
-        ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date, after_downtime }) => {
-            let time = send(&config, &ConfirmTime { date, after_downtime }).await?.time;
-            output.show(&json!({ "retention_time": time }), || {
-                let effect = if after_downtime {
-                    "Data has aged by the time that was skipped, and will be deleted if it has expired"
-                } else {
-                    "Audit records, history, trash and backups keep their age"
-                };
-                format!("The retention time is now {time}. {effect}.")
-            })
-        }
-        ClusterCommand::StateHash(target) => {
-            let hash = target.connect().await?.send(&HashState {}).await?;
-            output.show(&hash, || format!("{} at index {}", hash.state_hash, hash.applied))
-        }
-        ClusterCommand::Snapshot(target) => {
-            target.connect().await?.send(&TakeSnapshot {}).await?;
-            output.show(&json!({ "snapshot": true }), || "Snapshot taken".to_owned())
-        }
     };
     done.map(|()| ExitCode::SUCCESS)
-}
-
-/// Runs `conclave account …`.
-///
-/// # Errors
-/// As the command says.
-pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<(), Failure> {
-    let account = match command {
-        AccountCommand::Create(AccountArgs { config, name }) => {
-            refuse_journal("the admin's API key")?;
-            send(&config, &CreateAccount { name }).await?
-        }
-        AccountCommand::ResetAdmin(AccountArgs { config, name }) => {
-            refuse_journal("the admin's API key")?;
-            send(&config, &ResetAdmin { name }).await?
-        }
-        AccountCommand::List(config) => {
-            let names = send(&config, &ListAccounts {}).await?.names;
-            return output.show(&names, || Text::lines(&names));
-        }
-        AccountCommand::Delete(DeleteArgs { account, confirm }) => {
-            if confirm != account.name {
-                let message =
-                    format!("--confirm {confirm} does not match the account {}", account.name);
-                return Err(Failure::new(Exit::Usage, message));
-            }
-            send(&account.config, &DeleteAccount { name: account.name.clone() }).await?;
-            return output.show(&json!({ "deleted": account.name }), || {
-                format!("Deleted account {} and all of its data", account.name)
-            });
-        }
-    };
-    output.show(&account, || {
-        Text::line(format_args!(
-            "Account {}: log in as {} with this API key, which cannot be shown again:",
-            account.account, account.login
-        ))
-        .then(Text::line(&account.api_key))
-    })
 }
 
 async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure> {

@@ -1,24 +1,24 @@
-//! `conclave config …`: the configuration file of a node, and the settings of the cluster.
+//! The `config` commands that read a configuration file.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use conclave_cli::config_settings::{ChangeArgs, change};
+use conclave_cli::connection::{Connection, OPERATE_HELP};
 use conclave_client::output::{OutputFormat, print_note};
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::feature_level;
-use conclave_operations::Reload;
+use conclave_operations::ListSettings;
+use conclave_operations::settings::{SettingChanges, Source};
 use conclave_server::admin::client;
-use conclave_server::config::{ConfigChange, ReloadResult, upgrade_notes};
+use conclave_server::config::{SettingsFile, upgrade_notes};
 use conclave_server::data_dir::NodeDir;
 use serde_json::json;
 
-use super::config_arg::ConfigArg;
-use super::config_settings::{self, ApplyArgs, SetArgs, ShowArgs, UnsetArgs};
-use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP};
-use super::stdout::label;
+use super::config_arg::{ConfigArg, LoadConfig as _};
 
 /// How long `config check` waits for a running node.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,26 +34,9 @@ pub enum ConfigCommand {
     /// Before an upgrade, run this command on the node with the new binary to list the settings whose default
     /// or meaning has changed. If the node is stopped, add --upgrade-notes.
     Check(CheckArgs),
-    /// Reload the configuration of a running node. Equivalent to sending SIGHUP.
-    ///
-    /// Reloadable settings take effect immediately. Settings that require a restart are listed with their old
-    /// and new values. If the file is invalid, nothing is changed and the command exits with code 3.
-    #[command(after_help = OPERATE_HELP)]
-    Reload(NodeArg),
-    /// Show the cluster's settings, each with its value and its source.
-    ///
-    /// The source is the cluster (stored), the node's environment or file, or the default. If the voters' files
-    /// disagree about a deletion, it is the file that keeps the most.
-    #[command(after_help = CLUSTER_HELP)]
-    Show(ShowArgs),
-    /// Store a setting in the cluster. It overrides the files of all members, without a reload.
-    ///
-    /// If the value shortens a retention, the command shows what will be deleted and asks for confirmation.
-    #[command(after_help = OPERATE_HELP)]
-    Set(SetArgs),
-    /// Remove stored settings, so that each member's file applies again.
-    #[command(after_help = OPERATE_HELP)]
-    Unset(UnsetArgs),
+    /// The commands that the client has too.
+    #[command(flatten)]
+    Shared(conclave_cli::config::ConfigCommand),
     /// Store all cluster settings of a TOML file in one step.
     ///
     /// Settings that stay in each node's file, such as addresses and paths, are skipped.
@@ -72,6 +55,18 @@ pub struct CheckArgs {
     /// List the settings that have changed since earlier versions, even if this machine has no node to upgrade.
     #[arg(long)]
     upgrade_notes: bool,
+}
+
+/// Arguments of `config apply`.
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// TOML file with the settings. It can be a node's configuration file.
+    file: PathBuf,
+    /// Also remove the stored settings that the file does not contain.
+    #[arg(long)]
+    prune: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 /// Runs `conclave config …`.
@@ -106,19 +101,8 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             }
             Ok(())
         }
-        ConfigCommand::Reload(target) => {
-            let reloaded = target.connect().await?.send(&Reload {}).await?;
-            for key in &reloaded.overridden {
-                print_note(format_args!(
-                    "warning: the file's {key} has no effect, because the cluster has stored a value; use `conclave config set`"
-                ));
-            }
-            output.show(&reloaded, || text(&reloaded))
-        }
-        ConfigCommand::Show(args) => config_settings::show(&args, output).await,
-        ConfigCommand::Set(args) => config_settings::set(args, output).await,
-        ConfigCommand::Unset(args) => config_settings::unset(args, output).await,
-        ConfigCommand::Apply(args) => config_settings::apply(&args, output).await,
+        ConfigCommand::Shared(command) => conclave_cli::config::config(command, output).await,
+        ConfigCommand::Apply(args) => apply(&args, output).await,
     }
 }
 
@@ -133,18 +117,29 @@ async fn is_upgrade(data: &Path) -> Option<bool> {
     Some(status.level < feature_level::NEWEST)
 }
 
-fn text(reloaded: &ReloadResult) -> Text {
-    let ReloadResult { applied, needs_restart, .. } = reloaded;
-    if applied.is_empty() && needs_restart.is_empty() {
-        return "Nothing has changed".into();
+async fn apply(args: &ApplyArgs, output: OutputFormat) -> Result<(), Failure> {
+    let SettingsFile { values, skipped } = SettingsFile::load(&args.file)?;
+    if !skipped.is_empty() {
+        print_note(format_args!("Skipped these node settings: {}", skipped.join(", ")));
     }
-    let mut rows = vec![["KEY", "FROM", "TO", ""].map(str::to_owned).to_vec()];
-    let mut add = |changes: &[ConfigChange], what: &str| {
-        for ConfigChange { key, from, to } in changes {
-            rows.push(vec![key.clone(), from.clone(), to.clone(), what.to_owned()]);
-        }
-    };
-    add(applied, label("applied", "in force"));
-    add(needs_restart, label("restart required", "after a restart"));
-    Text::table(&rows)
+    if values.is_empty() {
+        let text = format!(
+            "{} contains no cluster settings; to remove stored ones, use `conclave config unset`",
+            args.file.display()
+        );
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    let (mut connection, mut unset) = (Connection::open(&args.change.config).await?, Vec::new());
+    if args.prune {
+        let list = connection.send(&ListSettings {}).await?;
+        let stored = list.settings.into_iter().filter(|setting| setting.source == Source::Stored);
+        unset.extend(
+            stored
+                .map(|setting| setting.key)
+                .chain(list.ignored)
+                .filter(|key| !values.contains_key(key)),
+        );
+    }
+    let set = values.into_iter().map(|(key, value)| (key, value.to_string())).collect();
+    change(connection, SettingChanges { set, unset }, &args.change, output).await
 }

@@ -1,8 +1,7 @@
 //! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
 
-use std::time::Duration;
-
 use clap::Args;
+use conclave_cli::keys::wait;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -11,14 +10,12 @@ use conclave_operations::{GetKeys, RemoveMember, RotateAllKeys};
 use conclave_server::admin::client;
 use conclave_server::admin::protocol::{KeysStatus, MemberStatus};
 use conclave_server::config::Config;
-use tokio::time::sleep;
 
-use super::config_arg::ConfigArg;
-use super::confirm::confirm_yes;
-use super::connection::Connection;
-use super::exposure;
+use super::config_arg::{ConfigArg, LoadConfig as _};
+use conclave_cli::confirm::confirm_yes;
+use conclave_cli::connection::Connection;
+use conclave_cli::exposure;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
     `conclave keys status --wait` on any member.";
 
@@ -116,40 +113,6 @@ fn confirm(removed: &[MemberStatus], kept: &[MemberStatus], yes: bool) -> Result
         "If the stolen node had the backup key, replace that key first: later backups contain the new keys.",
     );
     confirm_yes(false)
-}
-
-/// Prints the progress until the recovery is complete.
-pub(super) async fn wait(connection: &mut Connection) -> Result<KeysStatus, Failure> {
-    let mut shown = String::new();
-    loop {
-        let status = connection.send(&GetKeys {}).await?;
-        if let Some(progress) = progress(&status).filter(|progress| *progress != shown) {
-            print_note(format_args!("Key rotation: {progress}"));
-            shown = progress;
-        }
-        if status.recovery.as_ref().is_none_or(|recovery| recovery.completed_at.is_some()) {
-            return Ok(status);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-pub(super) fn progress(status: &KeysStatus) -> Option<String> {
-    let recovery = status.recovery.as_ref()?;
-    Some(if let Some(at) = &recovery.completed_at {
-        format!("completed at {at}")
-    } else if !recovery.waiting_for.is_empty() {
-        let members = recovery.waiting_for.join(", ");
-        format!(
-            "waiting for {members} to load new certificates (start or remove any member that is down)"
-        )
-    } else if !recovery.old_certificates.is_empty() {
-        format!("replacing cluster certificates ({} remaining)", recovery.old_certificates.len())
-    } else if let Some(resealing) = &status.resealing {
-        format!("re-encrypting stored values ({} resources checked)", resealing.looked_at)
-    } else {
-        "re-encrypting stored values on the leader".to_owned()
-    })
 }
 
 fn next_steps(status: &KeysStatus) -> Text {

@@ -5,11 +5,11 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_server::process::shutdown::watch_stop_signals;
 use conclave_server::process::telemetry;
 
-use super::config_arg::ConfigArg;
+use super::config_arg::{ConfigArg, LoadConfig as _};
 use crate::kubernetes::{SeedSecret, Sibling, issue_seeds, set_up};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum KubernetesCommand {
+pub enum KubernetesCommand {
     /// Request a seed through a Kubernetes Secret and join the cluster, unless the node is already initialized.
     SetUp(SetUpArgs),
     /// Issue seeds to new pods while this pod's node is the leader. Runs until it receives SIGTERM.
@@ -17,7 +17,7 @@ pub(super) enum KubernetesCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct SetUpArgs {
+pub struct SetUpArgs {
     #[command(flatten)]
     config: ConfigArg,
     /// Name of the Secret that holds the seeds for this node's role, in the pod's namespace.
@@ -32,7 +32,7 @@ pub(super) struct SetUpArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct IssueSeedsArgs {
+pub struct IssueSeedsArgs {
     #[command(flatten)]
     config: ConfigArg,
     /// Name of the Secret that holds voter seeds.

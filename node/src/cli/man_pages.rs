@@ -15,7 +15,7 @@ const SOURCE: &str = concat!("conclave-", env!("CARGO_PKG_VERSION"));
 
 /// Arguments of `man-pages`.
 #[derive(Debug, Args)]
-pub(super) struct ManPagesArgs {
+pub struct ManPagesArgs {
     /// Directory in which to create man1 and man5, such as /usr/local/share/man.
     #[arg(value_name = "DIR")]
     directory: PathBuf,

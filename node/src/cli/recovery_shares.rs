@@ -13,17 +13,16 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::digest::hex;
 use conclave_domain::recovery_set::RecoverySet;
-use conclave_operations::results::RecoveryShares;
 use conclave_operations::{GetKeys, PrivateText, ReplaceRecoveryShares};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::unseal::{RecoveryKey, Share, ShareCollection, create_shares};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::config_arg::ConfigArg;
-use super::connection::{Connection, NodeArg};
+use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::share_arg::ShareArg;
-use super::stdout::is_stdout;
+use conclave_cli::connection::{Connection, NodeArg};
+use conclave_cli::stdout::is_stdout;
 
 /// Members report to the leader every few seconds.
 const COVERAGE_DEADLINE: Duration = Duration::from_secs(15);
@@ -188,23 +187,6 @@ fn coverage(uncovered: &[String]) -> String {
         "Not covered yet: {}. Each is covered once it is unsealed and reaches the leader; see `conclave keys status`.",
         uncovered.join(", ")
     )
-}
-
-/// The line of `keys status`.
-pub(super) fn summary(shares: Option<&RecoveryShares>) -> String {
-    let Some(RecoveryShares { id, shares, threshold, uncovered, exposed, .. }) = shares else {
-        return "none".to_owned();
-    };
-    let coverage = if uncovered.is_empty() {
-        "all members are covered".to_owned()
-    } else {
-        format!("not covered yet, or unreachable: {}", uncovered.join(", "))
-    };
-    let line = format!("set {id}, {threshold} of {shares} required; {coverage}");
-    if exposed.is_empty() {
-        return line;
-    }
-    format!("{line}; master key unchanged since a replaced set: {}", exposed.join(", "))
 }
 
 async fn verify(args: &VerifyArgs, output: OutputFormat) -> Result<(), Failure> {

@@ -40,9 +40,9 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::audit::verify_node;
-use super::connection::Connection;
 use crate::dev::reserve_port;
+use conclave_cli::audit::verify_node;
+use conclave_cli::connection::Connection;
 
 /// What `restore` and `cluster recover` say about a rehearsal.
 pub(super) const NOTICE: &str = "The new cluster is a rehearsal. It changes nothing outside itself, and can never \

@@ -14,7 +14,7 @@ use conclave_storage::seal::Secret;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::config_arg::ConfigArg;
+use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::share_arg::ShareArg;
 
 /// Arguments of `unseal`.

@@ -5,6 +5,7 @@
 mod backup;
 mod backup_store;
 mod certificates;
+mod client;
 mod console;
 mod destroy;
 mod everyday;

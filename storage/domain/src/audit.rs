@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, VecDeque};
 use aws_lc_rs::digest::{SHA256, digest};
 
 pub use self::texts::{AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, InvalidAuditTexts};
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
+
 use crate::digest::{Digest, hex, unhex};
 use crate::time::Timestamp;
 
@@ -336,6 +338,13 @@ impl ChainVerifier {
         }
         Ok(())
     }
+}
+
+/// Whether a checkpoint's signature is valid for the key in it. The caller must check whose key it is.
+pub fn is_checkpoint_signed(checkpoint: &AuditCheckpoint) -> bool {
+    let AuditCheckpoint { number, hash, at, key, signature } = checkpoint;
+    let signed = AuditCheckpoint::signed_bytes(*number, hash, *at);
+    UnparsedPublicKey::new(&ED25519, key).verify(&signed, signature).is_ok()
 }
 
 #[cfg(test)]

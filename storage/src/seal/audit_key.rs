@@ -2,7 +2,7 @@
 //! member can sign. The public key changes only with the root key, so auditors can store it outside the
 //! cluster.
 
-use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use conclave_domain::audit::AuditCheckpoint;
 use conclave_domain::records::Digest;
 use conclave_domain::time::Timestamp;
@@ -42,15 +42,10 @@ impl AuditKey {
     }
 }
 
-/// Whether a checkpoint's signature is valid for the key in it. The caller must check whose key it is.
-pub fn is_checkpoint_signed(checkpoint: &AuditCheckpoint) -> bool {
-    let AuditCheckpoint { number, hash, at, key, signature } = checkpoint;
-    let signed = AuditCheckpoint::signed_bytes(*number, hash, *at);
-    UnparsedPublicKey::new(&ED25519, key).verify(&signed, signature).is_ok()
-}
-
 #[cfg(test)]
 mod tests {
+    use conclave_domain::audit::is_checkpoint_signed;
+
     use super::*;
 
     #[test]

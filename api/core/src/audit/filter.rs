@@ -1,70 +1,60 @@
-//! The filters of `conclave audit` and `conclave history`, which are the same over HTTPS and the admin socket.
-//! Their field names are those of the query parameters. Times are in the format of
-//! [`crate::wire::time::milliseconds`], whose order is that of the text.
+//! Searches the audit chain with a filter.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 pub use conclave_api_types::audit::{ChainPage, ChainRecord};
+pub use conclave_api_types::filters::{AuditFilter, HistoryFilter, RESULTS, is_within};
 use conclave_domain::audit::AuditRecord;
 use conclave_domain::budget::Budget;
 use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_storage::StorageError;
 use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 use super::stored_record::StoredRecord;
-pub use crate::ports::HistoryFilter;
 
 /// Most audit records that one request reads.
 pub const PAGE_RECORDS_MAX: usize = 4096;
 /// Most bytes of audit records that one request reads.
 pub const PAGE_BYTES_MAX: usize = 2 << 20;
-/// The results that an audit record can have.
-pub const RESULTS: [&str; 2] = ["success", "failure"];
 /// Operations that change nothing and return no secret.
 const VIEW_OPERATIONS: [&str; 10] =
     ["access", "check", "generate", "get", "graph", "list", "list-cas", "read", "show", "watch"];
 
-/// Selects audit records. Absent fields match everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct AuditFilter {
-    /// From this record number on.
-    pub from: u64,
-    /// Written by this node.
-    pub node: Option<u64>,
-    /// Requested by this role.
-    pub user: Option<String>,
-    /// With this operation.
-    pub operation: Option<String>,
-    /// With one of [`RESULTS`].
-    pub result: Option<String>,
-    /// About this resource or role.
-    pub subject: Option<String>,
-    /// With this request ID.
-    pub request: Option<String>,
-    /// At this time or later.
-    pub since: Option<String>,
-    /// Before this time.
-    pub until: Option<String>,
-    /// With this event type.
-    pub msgid: Option<String>,
-    /// With all of these words in the message or client address, ignoring case.
-    pub words: Option<String>,
-    /// Without the requests that the web console sends to display a page.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hide_page_views: bool,
-}
-
-impl AuditFilter {
+/// The evaluation of an [`AuditFilter`].
+pub trait AuditSearch {
     /// Searches the next section of the chain. With an account, only the records that concern it match.
     /// The page ends early if the budget is exhausted.
     ///
     /// # Errors
     /// When the chain cannot be read.
-    pub fn search(
+    fn search(
+        &self,
+        chain: AuditChain<'_>,
+        account: Option<&AccountName>,
+        budget: Budget<'_>,
+    ) -> Result<ChainPage, StorageError>;
+
+    /// If the time range reaches into records that retention has deleted, returns the time of the oldest remaining
+    /// record. It is empty if only checkpoints remain.
+    ///
+    /// # Errors
+    /// When the chain cannot be read.
+    fn retention_boundary(&self, chain: AuditChain<'_>) -> Result<Option<String>, StorageError>;
+
+    /// The conditions that the index can evaluate.
+    fn query(&self) -> AuditQuery<'_>;
+
+    /// The distinct words to search for.
+    fn lowercase_words(&self) -> Vec<String>;
+
+    /// Whether a record matches all fields except `from` and `node`. `words` are the [`Self::lowercase_words`].
+    fn matches_content(&self, words: &[String], record: &StoredRecord) -> bool;
+}
+
+impl AuditSearch for AuditFilter {
+    fn search(
         &self,
         chain: AuditChain<'_>,
         account: Option<&AccountName>,
@@ -75,7 +65,7 @@ impl AuditFilter {
         let visit = |number, record: AuditRecord| {
             examined += 1;
             bytes += record.text.len();
-            if self.matches(account, &words, &record) {
+            if matches(self, account, &words, &record) {
                 let (node, sequence) = record.origin();
                 records.push(ChainRecord {
                     number,
@@ -98,15 +88,7 @@ impl AuditFilter {
         Ok(ChainPage { has_expired, last: chain.head.last, next: remaining.min(), records })
     }
 
-    /// If the time range reaches into records that retention has deleted, returns the time of the oldest remaining
-    /// record. It is empty if only checkpoints remain.
-    ///
-    /// # Errors
-    /// When the chain cannot be read.
-    pub fn retention_boundary(
-        &self,
-        chain: AuditChain<'_>,
-    ) -> Result<Option<String>, StorageError> {
+    fn retention_boundary(&self, chain: AuditChain<'_>) -> Result<Option<String>, StorageError> {
         if chain.head.first == 1 {
             return Ok(None);
         }
@@ -118,8 +100,7 @@ impl AuditFilter {
         Ok((oldest.is_none() || self.since <= oldest).then(|| oldest.unwrap_or_default()))
     }
 
-    /// The conditions that the index can evaluate.
-    pub fn query(&self) -> AuditQuery<'_> {
+    fn query(&self) -> AuditQuery<'_> {
         let ids = [(&[IdField::Actor], &self.user), (&[IdField::Subject], &self.subject)];
         AuditQuery {
             since: self.since.as_deref(),
@@ -131,33 +112,12 @@ impl AuditFilter {
         }
     }
 
-    fn matches(
-        &self,
-        account: Option<&AccountName>,
-        words: &[String],
-        record: &AuditRecord,
-    ) -> bool {
-        if self.node.is_some_and(|node| node != record.origin().0) {
-            return false;
-        }
-        let Some(record) = StoredRecord::from_text(&record.text) else {
-            // Gaps and checkpoints have none of the other fields, and belong to no account.
-            let Self { from, node, hide_page_views, .. } = *self;
-            return account.is_none()
-                && *self == Self { from, node, hide_page_views, ..Self::default() };
-        };
-        account.is_none_or(|account| record.concerns(account))
-            && self.matches_content(words, &record)
-    }
-
-    /// The distinct words to search for.
-    pub fn lowercase_words(&self) -> Vec<String> {
+    fn lowercase_words(&self) -> Vec<String> {
         let words = self.words.iter().flat_map(|text| text.split_whitespace());
         Vec::from_iter(words.map(str::to_lowercase).collect::<BTreeSet<_>>())
     }
 
-    /// Whether a record matches all fields except `from` and `node`. `words` are the [`Self::lowercase_words`].
-    pub fn matches_content(&self, words: &[String], record: &StoredRecord) -> bool {
+    fn matches_content(&self, words: &[String], record: &StoredRecord) -> bool {
         let has_words = || {
             let text = format!("{} {}", record.message, record.client_ip).to_lowercase();
             // Preparing the search for a word takes time in proportion to its length.
@@ -177,6 +137,24 @@ impl AuditFilter {
     }
 }
 
+fn matches(
+    filter: &AuditFilter,
+    account: Option<&AccountName>,
+    words: &[String],
+    record: &AuditRecord,
+) -> bool {
+    if filter.node.is_some_and(|node| node != record.origin().0) {
+        return false;
+    }
+    let Some(record) = StoredRecord::from_text(&record.text) else {
+        // Gaps and checkpoints have none of the other fields, and belong to no account.
+        let AuditFilter { from, node, hide_page_views, .. } = *filter;
+        return account.is_none()
+            && *filter == AuditFilter { from, node, hide_page_views, ..AuditFilter::default() };
+    };
+    account.is_none_or(|account| record.concerns(account)) && filter.matches_content(words, &record)
+}
+
 fn is_page_view(record: &StoredRecord) -> bool {
     record.authenticator.as_deref() == Some("console")
         && record.result == "success"
@@ -189,11 +167,6 @@ pub fn matches_id(id: &str, filter: &str) -> bool {
     let (kind, identifier) = without_account.split_once(':').unwrap_or(("", id));
     [id, without_account, identifier].contains(&filter)
         || kind == "host" && filter.strip_prefix("host/") == Some(identifier)
-}
-
-/// Whether a time is at or after `since`, and before `until`.
-pub fn is_within(at: &str, since: Option<&str>, until: Option<&str>) -> bool {
-    since.is_none_or(|since| at >= since) && until.is_none_or(|until| at < until)
 }
 
 #[cfg(test)]

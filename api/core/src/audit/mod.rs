@@ -4,7 +4,6 @@
 //! JSON, which is what the [`Spool`] keeps until it is in the cluster's audit chain
 //! (`conclave_domain::audit`). Audit is not logging: see `tracing` for that.
 
-pub mod event_types;
 pub mod filter;
 mod job;
 mod record;
@@ -13,6 +12,7 @@ mod spool_reader;
 mod stored_record;
 mod syslog;
 
+pub use conclave_api_types::event_types;
 pub use job::with_audit;
 pub use record::{Outcome, Record, Severity, shortened};
 pub use spool::{Durability, Spool, SpoolError, SpoolStatus};

@@ -6,5 +6,6 @@ pub mod documents;
 pub mod json;
 pub mod path;
 pub mod query;
-pub mod time;
 pub mod unread;
+
+pub use conclave_api_types::time;

@@ -8,7 +8,7 @@ use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
-use conclave_api_core::audit::filter::AuditFilter;
+use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;

@@ -1,6 +1,6 @@
 //! `GET /audit/records`: the audit records of the caller's account as they are stored, oldest first.
 
-use conclave_api_core::audit::filter::AuditFilter;
+use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;

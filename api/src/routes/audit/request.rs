@@ -4,7 +4,7 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use conclave_api_core::audit::filter::{AuditFilter, RESULTS};
+use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _, RESULTS};
 use conclave_api_core::audit::shortened;
 use conclave_api_core::capacity::Lane;
 use conclave_api_core::error::ApiError;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
-use conclave_api_core::audit::filter::AuditFilter;
+use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, Preview};

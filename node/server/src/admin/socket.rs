@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use conclave_admin::socket_path::socket_path;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_operations::socket::{Bytes, encode_refusal, encode_response, name_in};
 use conclave_operations::{Spec, find};
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
 use super::refusal::from_failure;
-use super::socket_path;
 use crate::process::shutdown::wait_for_stop;
 
 /// Maximum size of a request.

@@ -3,8 +3,6 @@
 pub(crate) mod archive;
 pub mod events;
 pub(crate) mod expiry;
-pub mod export;
-pub mod export_files;
-pub mod keys;
-pub mod page;
 pub mod refusals;
+
+pub use conclave_admin::audit::{export, export_files, keys, page};

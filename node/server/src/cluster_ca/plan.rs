@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use conclave_admin::names::is_valid_name;
+pub use conclave_admin::names::is_valid_pattern;
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
@@ -13,7 +15,6 @@ use conclave_domain::records::{ClusterMember, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Csr, file};
-use rustls_pki_types::DnsName;
 
 use super::retry::is_retry_due;
 use super::template::LeafRole;
@@ -455,18 +456,6 @@ fn host(address: &str) -> &str {
         _ => address,
     };
     bare.trim_start_matches('[').trim_end_matches(']')
-}
-
-/// Whether a certificate can contain this name, which may start with a wildcard.
-pub fn is_valid_pattern(name: &str) -> bool {
-    is_valid_name(name.strip_prefix("*.").unwrap_or(name))
-}
-
-fn is_valid_name(name: &str) -> bool {
-    match name.parse::<IpAddr>() {
-        Ok(address) => !address.is_unspecified(),
-        Err(_) => DnsName::try_from(name).is_ok(),
-    }
 }
 
 fn union(first: &[String], more: &[String]) -> Vec<String> {

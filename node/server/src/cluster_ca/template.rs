@@ -4,11 +4,11 @@
 //! Nodes expect a name that is derived from the cluster's ID in each other's certificates. The names of load
 //! balancers, groups and nodes change, but that ID does not.
 
+pub(super) use conclave_domain::cluster_ca::PEER_DOMAIN;
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Name};
 
-pub(super) const PEER_DOMAIN: &str = ".conclave.internal";
 const DAY_MS: i64 = 24 * 60 * 60_000;
 /// How long a root is valid.
 const ROOT_VALIDITY_MS: i64 = 3650 * DAY_MS;

@@ -10,11 +10,6 @@ use zeroize::Zeroizing;
 
 use super::error::{InvalidValue, invalid};
 
-/// The configuration file that `CONCLAVE_CONFIG` names.
-pub fn config_file() -> Option<PathBuf> {
-    path_var("CONCLAVE_CONFIG")
-}
-
 /// The directories of programs, as in `PATH`.
 pub fn program_path() -> OsString {
     std::env::var_os("PATH").unwrap_or_default()

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use conclave_admin::names::check_node_name;
+
 use super::checker::Checker;
 use super::declaration::{EMPTY, section};
 use super::error::{InvalidValue, invalid};
@@ -10,8 +12,6 @@ use super::given::{Given, Parsed, address, host_and_port, path, string_if_set};
 
 /// With less free space, a node could not write the data that it has in memory.
 const DISK_RESERVE_MB_MIN: u64 = 16;
-/// Maximum length of a node name, because it is a DNS label in certificates.
-const NODE_NAME_BYTES_MAX: usize = 63;
 
 section! {
     /// These settings identify the node and specify where it stores its data.
@@ -86,19 +86,8 @@ fn node_name(it: Given<'_>) -> Parsed<String> {
 /// # Errors
 /// How to fix it.
 pub fn validate_node_name(name: String) -> Result<String, InvalidValue> {
-    let fits = !name.is_empty()
-        && name.len() <= NODE_NAME_BYTES_MAX
-        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
-        && !name.starts_with('-')
-        && !name.ends_with('-');
-    if fits {
-        return Ok(name);
-    }
-    let fix = format!(
-        "use 1 to {NODE_NAME_BYTES_MAX} letters, digits and hyphens, with no hyphen at the start or \
-     end"
-    );
-    Err(invalid("node.name", name, fix))
+    check_node_name(&name).map_err(|fix| invalid("node.name", &name, fix))?;
+    Ok(name)
 }
 
 fn disk_reserve(it: Given<'_>) -> Parsed<u64> {

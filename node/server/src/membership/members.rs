@@ -6,6 +6,7 @@ use conclave_domain::records::{ClusterMember, MemberRole};
 use conclave_raft::{KnownMember, NodeInfo, NodeRole, RaftHandle};
 use serde::{Deserialize, Serialize};
 
+use super::role;
 use super::seed::SeedRole;
 use crate::config::Config;
 
@@ -36,7 +37,7 @@ impl KnownMemberRecord {
         Self {
             id: member.id,
             name: info.name.clone(),
-            role: info.role.into(),
+            role: role::from_raft(info.role),
             votes: member.voter,
             node_key: hex(&info.node_key),
             peer_address: info.peer_address.clone(),
@@ -50,7 +51,7 @@ impl KnownMemberRecord {
             id: self.id,
             info: NodeInfo {
                 name: self.name.clone(),
-                role: self.role.into(),
+                role: role::to_raft(self.role),
                 node_key: unhex(&self.node_key)?,
                 peer_address: self.peer_address.clone(),
                 api_url: self.api_url.clone(),
@@ -98,7 +99,7 @@ pub fn voter_in_log(info: NodeInfo) -> ClusterMember {
 pub fn node_info(member: &ClusterMember) -> NodeInfo {
     NodeInfo {
         name: member.name.clone(),
-        role: SeedRole::from(member.role).into(),
+        role: role::to_raft(member.role.into()),
         node_key: member.node_key,
         peer_address: member.peer_address.clone(),
         api_url: member.api_url.clone(),

@@ -3,4 +3,6 @@
 pub(crate) mod former_cluster;
 pub mod members;
 pub mod rehearsal_id;
-pub mod seed;
+pub(crate) mod role;
+
+pub use conclave_admin::seed;

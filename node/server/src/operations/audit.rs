@@ -1,6 +1,6 @@
 //! The operations that read the audit chain.
 
-use conclave_api_core::audit::filter::{PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
+use conclave_api_core::audit::filter::{AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit};
 use conclave_domain::budget::Budget;

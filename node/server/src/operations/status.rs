@@ -143,7 +143,7 @@ fn describe(
                 protocol: protocols.get(&member.id).copied(),
                 id: member.id,
                 name: member.info.name,
-                role: member.info.role.into(),
+                role: crate::membership::role::from_raft(member.info.role),
                 site: sites.as_ref().and_then(|sites| sites.voters.get(&member.id).cloned()),
                 votes: member.voter,
                 // After a promotion, a member whose position is unknown would seem a billion entries behind.

@@ -17,6 +17,8 @@ pub use self::key::CertificateKey;
 use crate::sealed::Sealed;
 use crate::time::Timestamp;
 
+/// The end of the name by which the nodes of a cluster know each other. It is not in DNS.
+pub const PEER_DOMAIN: &str = ".conclave.internal";
 /// The name of root certificates.
 pub const ROOT_CA: &str = "root";
 /// The name of the intermediate that signs node certificates.

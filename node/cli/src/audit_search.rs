@@ -1,0 +1,266 @@
+//! `conclave audit query` and `conclave audit tail`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{IsTerminal, stdout};
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use conclave_admin::audit::export::chain_record_line;
+use conclave_api_types::audit::ChainRecord;
+use conclave_api_types::filters::{AuditFilter, RESULTS};
+use conclave_client::output::{OutputFormat, print, print_note};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use conclave_operations::TABLE;
+use serde_json::Value;
+
+use super::config_arg::ConfigArg;
+use super::connection::Connection;
+use super::search::{Newest, TimeRange, parse_id};
+
+/// The operations that this version records, besides those in the table of the operator's operations.
+const OPERATIONS: &str = "\
+    accept-invitation, access, add, append, append-audit, approve, archive-audit, ask, authenticate, authorize, bind, change, \
+    change-intention, change-key, check, check-password, configure, connect, create, create-host, create-tokens, create-user, \
+    deactivate, delete, deny, destroy, diff, disable, drop-user, enable, end, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
+    get, grant, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
+    lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
+    read-roots, read-status, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
+    resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
+    snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
+    validate, validate-status, validate-token, vote, watch, withdraw";
+
+/// The event types that this version records.
+const EVENT_TYPES: &str = "\
+    account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
+    host-factory, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
+    policy, public-keys, request, resource, role, secret-id, seed, status, update, user";
+
+/// Arguments of `audit tail`.
+#[derive(Debug, Args)]
+pub struct TailArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Number of records to show.
+    #[arg(short = 'n', long, default_value_t = 20)]
+    lines: usize,
+    /// Keep running and show new records as they arrive.
+    #[arg(short, long)]
+    follow: bool,
+}
+
+/// Arguments of `audit query`.
+#[derive(Debug, Args)]
+pub struct QueryArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Filter by the name or numeric ID of the node that wrote the record.
+    ///
+    /// Over HTTPS, specifying a name also requires the read privilege on webservice:conjur/cluster.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// Filter by the role that sent the request, such as alice, user:alice or host/app/web.
+    #[arg(long, value_name = "ROLE", value_parser = parse_id)]
+    user: Option<String>,
+    /// Filter by operation, such as fetch (read a secret), update or authenticate.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    operation: Option<String>,
+    /// Filter by event type, such as authn, fetch or policy.
+    #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+    event_type: Option<String>,
+    /// Search the message and client address for all of these words, ignoring case.
+    #[arg(long, value_name = "WORDS", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
+    /// Exclude page views in the web console. Failures and reads of secret values are still shown.
+    #[arg(long)]
+    hide_page_views: bool,
+    /// Filter by result.
+    #[arg(long, value_parser = RESULTS)]
+    result: Option<String>,
+    /// Filter by the resource or role that the request was about. The account and kind are optional.
+    #[arg(long, value_name = "ID", value_parser = parse_id)]
+    subject: Option<String>,
+    /// Filter by request ID.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    request: Option<String>,
+    #[command(flatten)]
+    times: TimeRange,
+    /// Maximum number of records to show, starting with the oldest, or 0 to show all records.
+    #[arg(long, default_value_t = 1000)]
+    limit: u64,
+}
+
+pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), Failure> {
+    let QueryArgs { config, node, times, limit, .. } = args;
+    let (since, until) = times.bounds()?;
+    let mut connection = Connection::open(&config).await?;
+    let node = match node {
+        Some(node) => Some(node_id(&mut connection, &node).await?),
+        None => None,
+    };
+    let mut filter = AuditFilter {
+        from: 0,
+        node,
+        user: args.user,
+        operation: args.operation,
+        result: args.result,
+        subject: args.subject,
+        request: args.request,
+        since,
+        until,
+        msgid: args.event_type,
+        words: args.search,
+        hide_page_views: args.hide_page_views,
+    };
+    let names = node_names(&mut connection, output).await;
+    let mut shown = 0;
+    loop {
+        let page = connection.audit(&filter).await?;
+        if page.has_expired {
+            print_note(
+                "The results may be incomplete, because older records in this time range have been \
+                 deleted (audit.retention_days). Archives are not searched.",
+            );
+        }
+        for record in &page.records {
+            if limit != 0 && shown == limit {
+                print_note(format_args!(
+                    "Output truncated to the oldest matching records (--limit {limit}). Use \
+                     --limit 0 to show all records, or narrow the search with --since."
+                ));
+                return Ok(());
+            }
+            show(record, &names, output)?;
+            shown += 1;
+        }
+        let Some(next) = page.next else { break };
+        filter.from = next;
+    }
+    if shown == 0 {
+        // Checked last, so that the operations and types of other versions can be found too.
+        filter.operation.as_deref().map_or(Ok(()), check_operation)?;
+        filter.msgid.as_deref().map_or(Ok(()), check_event_type)?;
+        print_note("No matching audit records.");
+        if matches!(connection, Connection::Https(..)) {
+            print_note(
+                "Only your account was searched. To include cluster operations, use --config on a node.",
+            );
+        }
+    }
+    Ok(())
+}
+
+fn check_operation(operation: &str) -> Result<(), Failure> {
+    let of_operator = TABLE.iter().filter_map(|entry| entry.audit_operation);
+    let known: BTreeSet<_> = OPERATIONS.split(", ").chain(of_operator).collect();
+    if known.contains(operation) {
+        return Ok(());
+    }
+    let text = Text::line(format_args!(
+        "unknown operation {operation:?}; specify an operation such as fetch (read a secret), \
+         update or authenticate"
+    ));
+    let known = Vec::from_iter(known).join(", ");
+    Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {known}"))))
+}
+
+fn check_event_type(event_type: &str) -> Result<(), Failure> {
+    if EVENT_TYPES.split(", ").any(|known| known == event_type) {
+        return Ok(());
+    }
+    let message = format!("unknown event type {event_type:?}; specify one of: {EVENT_TYPES}");
+    Err(Failure::new(Exit::Usage, message))
+}
+
+/// A number is not looked up, because the records of a removed node remain.
+async fn node_id(connection: &mut Connection, node: &str) -> Result<u64, Failure> {
+    if let Ok(id) = node.parse() {
+        return Ok(id);
+    }
+    let members = connection.status().await?.members;
+    members.iter().find(|member| member.name == node).map(|member| member.id).ok_or_else(|| {
+        let message = format!(
+            "unknown node {node:?}; specify a name shown by `conclave cluster members`, or a \
+             numeric ID"
+        );
+        Failure::new(Exit::Usage, message)
+    })
+}
+
+pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Failure> {
+    let mut connection = Connection::open(&args.config).await?;
+    let last =
+        connection.audit(&AuditFilter { from: u64::MAX, ..AuditFilter::default() }).await?.last;
+    let names = node_names(&mut connection, output).await;
+    let mut next = 0;
+    let newest = Newest::find(args.lines, (0, last), async |from, found| {
+        let keep = |record| {
+            found.push(record);
+            Ok(())
+        };
+        next = read_to_end(&mut connection, from, keep).await?;
+        Ok(())
+    });
+    newest.await?.items.iter().try_for_each(|record| show(record, &names, output))?;
+    if !args.follow {
+        return Ok(());
+    }
+    loop {
+        connection.wait_for_audit_records().await?;
+        next = read_to_end(&mut connection, next, |record| show(&record, &names, output)).await?;
+    }
+}
+
+/// Visits the records from number `from` on, and returns the number at which to continue.
+async fn read_to_end(
+    connection: &mut Connection,
+    mut from: u64,
+    mut visit: impl FnMut(ChainRecord) -> Result<(), Failure>,
+) -> Result<u64, Failure> {
+    loop {
+        let page = connection.audit(&AuditFilter { from, ..AuditFilter::default() }).await?;
+        page.records.into_iter().try_for_each(&mut visit)?;
+        // Behind a load balancer, this node may have fewer records than the previous one.
+        let Some(next) = page.next else { return Ok(from.max(page.last + 1)) };
+        from = next;
+    }
+}
+
+type NodeNames = BTreeMap<u64, String>;
+
+/// Empty for scripts, which parse the IDs, and for callers that may not list the members.
+async fn node_names(connection: &mut Connection, output: OutputFormat) -> NodeNames {
+    if matches!(output, OutputFormat::Json) || !stdout().is_terminal() {
+        return NodeNames::new();
+    }
+    if let Connection::Https(operator, _) = connection
+        && !operator.may_view_cluster().await
+    {
+        return NodeNames::new();
+    }
+    let members = connection.status().await.map(|status| status.members).unwrap_or_default();
+    members.into_iter().map(|member| (member.id, member.name)).collect()
+}
+
+/// Prints a record: one readable line, or with `--output json` a line like that of an export.
+fn show(record: &ChainRecord, names: &NodeNames, output: OutputFormat) -> Result<(), Failure> {
+    if matches!(output, OutputFormat::Json) {
+        return print(chain_record_line(record));
+    }
+    let ChainRecord { number, node, .. } = record;
+    let node = names.get(node).cloned().unwrap_or_else(|| format!("node {node}"));
+    let value: Value = serde_json::from_str(&record.text).unwrap_or_default();
+    let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
+    let shown = if let Some(gap) = value.get("gap") {
+        format!("{number} {node} has lost its records {} to {}", gap["from"], gap["to"])
+    } else if let Some(checkpoint) = value.get("checkpoint") {
+        format!("{number} signed checkpoint for the records up to {}", checkpoint["number"])
+    } else {
+        let (at, message) = (text("at"), text("message"));
+        // Conjur's sentence for a refused policy load does not include the user.
+        let lacks_user = message.starts_with("Failed to load policy");
+        let user = if lacks_user { format!(" (user {})", text("user")) } else { String::new() };
+        format!("{number} {at} {node} {} {message}{user}", text("result"))
+    };
+    print(shown)
+}

@@ -1,0 +1,124 @@
+//! What the client and the server's program do alike around a command: parsing, and reporting errors.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use conclave_client::output::{OutputFormat, check_write, print_note};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use tokio::runtime::{Builder, Runtime};
+
+use super::{help, usage_hints, version};
+
+/// The arguments of `conclave`.
+#[derive(Debug, Parser)]
+#[command(
+    name = "conclave",
+    version = version::text(),
+    about = "Conclave is a highly available server for secrets, machine identities and certificates.",
+    arg_required_else_help = true
+)]
+pub struct Cli<C: Subcommand> {
+    /// Output format.
+    #[arg(long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
+    output: OutputFormat,
+    /// The command.
+    #[command(subcommand)]
+    pub command: C,
+}
+
+impl<C: Subcommand> Cli<C> {
+    /// All commands and options, with their help.
+    pub fn definition() -> clap::Command {
+        help::with_groups(Self::command())
+    }
+
+    /// Parses a command line; the first argument is the program's name.
+    ///
+    /// # Errors
+    /// The error of clap, also for `--help` and `--version`.
+    pub fn parse_with(
+        definition: fn() -> clap::Command,
+        mut args: Vec<OsString>,
+    ) -> Result<Self, clap::Error> {
+        if args
+            .get(1)
+            .is_some_and(|command| command == "mesh" || command == "connect" || command == "ca")
+        {
+            args.iter_mut().skip(2).for_each(accept_single_hyphen);
+        }
+        let mut matches = definition()
+            .try_get_matches_from(&args)
+            .map_err(|error| escape_arguments(usage_hints::add(error, definition(), &args)))?;
+        Self::from_arg_matches_mut(&mut matches)
+    }
+
+    /// The chosen output format.
+    pub fn output(&self) -> OutputFormat {
+        self.output
+    }
+}
+
+/// Makes aws-lc-rs the crypto provider of the process. Calling it again does nothing.
+pub fn install_crypto() {
+    if rustls::crypto::aws_lc_rs::default_provider().install_default().is_err() {
+        tracing::trace!("a crypto provider is already installed");
+    }
+}
+
+/// The runtime for a command.
+pub fn runtime() -> Result<Runtime, Failure> {
+    Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context(Exit::Failed, "cannot start worker threads")
+}
+
+/// Prints a usage error, the help or the version, and returns the exit code.
+pub fn print_usage(error: &clap::Error) -> ExitCode {
+    let code = u8::try_from(error.exit_code()).unwrap_or(Exit::Usage as u8);
+    match check_write(error.print(), "") {
+        Err(failure) if failure.exit == Exit::BrokenPipe => Exit::BrokenPipe.into(),
+        Err(_) => {
+            print_note("conclave: invalid command line");
+            ExitCode::from(code)
+        }
+        Ok(()) => ExitCode::from(code),
+    }
+}
+
+/// Escapes the arguments that a usage error repeats.
+fn escape_arguments(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue]
+    {
+        if let Some(ContextValue::String(argument)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(Text::line(argument).to_string()));
+        }
+    }
+    error
+}
+
+/// Consul's options have one hyphen.
+fn accept_single_hyphen(argument: &mut OsString) {
+    let Some(text) = argument.to_str() else { return };
+    let is_long = text.len() > 2 && text.starts_with('-') && !text.starts_with("--");
+    if is_long {
+        *argument = format!("-{text}").into();
+    }
+}
+
+/// Writes a failure to standard error in the chosen format, and returns its exit code.
+pub fn fail(output: OutputFormat, failure: &Failure) -> ExitCode {
+    match output {
+        // The reader of the output has gone, which is not worth a message.
+        _ if failure.exit == Exit::BrokenPipe => {}
+        OutputFormat::Text => print_note(Text::document(&format!("conclave: {failure}"))),
+        OutputFormat::Json => print_note(Text::line(serde_json::json!({
+            "error": { "exit": failure.exit as u8, "message": failure.message }
+        }))),
+    }
+    let exit: Exit = failure.exit;
+    exit.into()
+}
