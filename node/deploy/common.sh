@@ -15,7 +15,8 @@ refuse() {
   exit 2
 }
 
-# Sets binary, architecture (Debian's name), machine (the kernel's), description and version.
+# Sets binary, architecture (Debian's name), machine (the kernel's), description, program and version. PROGRAMS is a
+# pattern of the programs that are accepted.
 select_binary() {
   binary=$(realpath -m "$1")
   case $(readelf --file-header "$binary" 2>/dev/null) in
@@ -26,7 +27,7 @@ select_binary() {
   description=$(on_machine "$binary" --version) ||
     refuse "BINARY = $1 cannot be run: install libstdc++6:$architecture, and qemu-user for a foreign architecture"
   read -r program version _ <<<"$description"
-  [ "$program" = conclave ] || refuse "BINARY = $1 is $program: pass the path of conclave"
+  [[ $program =~ ^(${PROGRAMS:-conclave})$ ]] || refuse "BINARY = $1 is $program: pass the path of conclave"
 }
 
 on_machine() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the program for ARCHITECTURE, without paths or times of this machine in it, and prints its path.
+# Builds PACKAGE (by default, conclave) for ARCHITECTURE, without paths or times of this machine in it, and prints its path.
 set -euo pipefail
 cd -P "$(dirname "$0")/../../.."
 
@@ -11,6 +11,7 @@ case ${1:-} in
     exit 2
     ;;
 esac
+package=${2:-conclave}
 target=$machine-unknown-linux-gnu
 directory=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 CONCLAVE_COMMIT=$(git rev-parse HEAD)
@@ -20,6 +21,6 @@ for prefix in "$PWD=/conclave" "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$directory=
   RUSTFLAGS+=" --remap-path-prefix=$prefix"
   CFLAGS+=" -ffile-prefix-map=$prefix"
 done
-CXXFLAGS=$CFLAGS cargo build --locked --profile dist --package conclave --target "$target" \
+CXXFLAGS=$CFLAGS cargo build --locked --profile dist --package "$package" --target "$target" \
   --config "target.$target.linker='$machine-linux-gnu-gcc'"
-echo "$directory/$target/dist/conclave"
+echo "$directory/$target/dist/$package"

@@ -1,5 +1,5 @@
 """Lists what the program is built from: as CycloneDX, and in the format of cargo-auditable, which scanners read from
-a section of the binary. Usage: components.py TARGET CYCLONEDX_FILE SECTION_FILE"""
+a section of the binary. Usage: components.py PACKAGE TARGET CYCLONEDX_FILE SECTION_FILE"""
 
 import json
 import re
@@ -48,11 +48,11 @@ def cargo(*arguments: str) -> str:
     return subprocess.check_output(["cargo", *arguments, "--locked"], cwd=Path(__file__).parent, text=True)
 
 
-def linked_crates(target: str) -> dict[Crate, set[Crate]]:
+def linked_crates(program: str, target: str) -> dict[Crate, set[Crate]]:
     """Each crate with those that it uses, the program first. `cargo metadata` would add the features of tests."""
     graph: dict[Crate, set[Crate]] = {}
     path: list[Crate] = []
-    tree = cargo("tree", "--package=conclave", f"--target={target}", "--edges=normal,no-proc-macro",
+    tree = cargo("tree", f"--package={program}", f"--target={target}", "--edges=normal,no-proc-macro",
                  "--prefix=depth", "--color=never")
     for depth, name, version in re.findall(r"^(\d+)(\S+) v(\S+)", tree, re.M):
         crate = Crate(name, version)
@@ -102,10 +102,10 @@ def auditable(graph: dict[Crate, set[Crate]], manifests: dict[Crate, Json]) -> J
         for crate, used in graph.items()]}
 
 
-def main(target: str, cyclonedx_file: str, section_file: str) -> None:
+def main(program: str, target: str, cyclonedx_file: str, section_file: str) -> None:
     packages = json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={target}"))["packages"]
     manifests = {Crate(package["name"], package["version"]): package for package in packages}
-    graph = linked_crates(target)
+    graph = linked_crates(program, target)
     Path(cyclonedx_file).write_text(json.dumps(cyclonedx(graph, manifests), indent=2) + "\n")
     Path(section_file).write_bytes(zlib.compress(json.dumps(auditable(graph, manifests)).encode()))
 

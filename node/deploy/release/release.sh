@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Makes all files of a release in DIRECTORY, and signs their checksums with the minisign key in SIGNING_KEY_FILE.
-# Without a BINARY, it builds one for amd64 and one for arm64. See node/docs/development/release.md.
+# Without a BINARY, it builds the server and the client for amd64 and arm64.
+# See node/docs/development/release.md.
 set -euo pipefail
 source "$(dirname "$0")/../common.sh"
 
+PROGRAMS='conclave|conclave-cli'
 [ $# -ge 1 ] || refuse 'pass DIRECTORY [BINARY...]'
 mkdir -p "$1"
 out=$(realpath "$1")
@@ -25,7 +27,9 @@ if [ "${TRIAL_RELEASE:-}" != 1 ]; then
 fi
 if [ $# -eq 1 ]; then
   for architecture in amd64 arm64; do
-    binaries+=("$("$deploy/release/build.sh" "$architecture")")
+    for package in conclave conclave-cli; do
+      binaries+=("$("$deploy/release/build.sh" "$architecture" "$package")")
+    done
   done
 fi
 select_binary "${binaries[0]}"
@@ -40,14 +44,17 @@ archive() { tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --numeric-owner --owne
 cp "$deploy/../../LICENSE" "$work"
 for path in "${binaries[@]}"; do
   select_binary "$path"
-  name=conclave-$version-$architecture
-  python3 "$deploy/release/components.py" "$machine-unknown-linux-gnu" "$out/$name.cdx.json" "$work/section"
+  name=$program-$version-$architecture
+  python3 "$deploy/release/components.py" "$program" "$machine-unknown-linux-gnu" "$out/$name.cdx.json" "$work/section"
   binutils objcopy --strip-debug --add-section .dep-v0="$work/section" "$binary" "$work/conclave"
   archive --zstd -cf "$out/$name.tar.zst" -C "$work" conclave LICENSE
+  [ "$program" = conclave ] || continue
   "$deploy/package/deb.sh" "$work/conclave" "$out"
   "$deploy/package/rpm.sh" "$work/conclave" "$out"
   "$deploy/image.sh" "$work/conclave" "$work/images"
 done >/dev/null
+[ -d "$work/images" ] || refuse 'no BINARY is the server: also pass the path of conclave'
+select_binary "${binaries[0]}"
 python3 "$deploy/release/image_index.py" "$work/layout" "$work"/images/*
 archive -cf "$out/conclave-$version.oci.tar" -C "$work/layout" blobs index.json oci-layout
 cp -r "$deploy/helm" "$work/chart"

@@ -14,6 +14,8 @@ require("dpkg-shlibdeps", "rpmbuild", "strip", "umoci", "skopeo", "minisign", "z
 from_conda("kubernetes-helm", "mdbook", "lychee", "syft", tier="system")
 binary, first, second = SCRATCH / "conclave", SCRATCH / "first", SCRATCH / "second"
 run("strip", "-o", binary, CONCLAVE)
+client = SCRATCH / "conclave-cli"
+run("strip", "-o", client, CONCLAVE.with_name("conclave-cli"))
 run("minisign", "-G", "-W", "-s", SCRATCH / "minisign.key", "-p", SCRATCH / "minisign.pub")
 assert "SIGNING_KEY_FILE" in refusal(2, RELEASE, first, binary, env={"SIGNING_KEY_FILE": ""})
 os.environ |= {"SIGNING_KEY_FILE": f"{SCRATCH}/minisign.key", "SOURCE_DATE_EPOCH": "1700000000"}
@@ -21,7 +23,7 @@ if "unknown" in run(binary, "--version"):
     assert "CONCLAVE_COMMIT" in refusal(2, RELEASE, first, binary)
 
 for directory in (first, second):
-    run(RELEASE, directory, binary, env={"TRIAL_RELEASE": "1"})
+    run(RELEASE, directory, binary, client, env={"TRIAL_RELEASE": "1"})
 run("diff", first / "SHA256SUMS", second / "SHA256SUMS")
 assert "not empty" in refusal(2, RELEASE, first, binary)
 assert (first / "RELEASE-NOTES.md").read_text().startswith("### Before you upgrade")
@@ -34,7 +36,12 @@ for ending in (".deb", ".rpm", ".oci.tar", ".tgz", "64.tar.zst", "docs.tar.zst",
 run("sed", "-i", "1d", first / "SHA256SUMS")
 assert "verification failed" in refusal(1, "sh", "-c", verify, cwd=first)
 
-text = next(first.glob("*.cdx.json")).read_text()
+run("tar", "-xf", next(first.glob("conclave-cli-*.tar.zst")), "-C", second)
+assert run(second / "conclave", "--version").startswith("conclave-cli ")
+of_client = next(first.glob("conclave-cli-*.cdx.json")).read_text()
+assert "rustls" in of_client and "RocksDB" not in of_client
+
+text = next(first.glob("conclave-[0-9]*.cdx.json")).read_text()
 problem = JsonStrictValidator(SchemaVersion.V1_5).validate_str(text)
 assert problem is None, problem
 listed = {component["name"] for component in json.loads(text)["components"]}
