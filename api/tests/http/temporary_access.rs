@@ -329,3 +329,24 @@ async fn cluster_with_an_older_member_grants_nothing() {
         team.create("admin", json!({ "group": "prod", "ttl": 60, "member": "user:eng" })).await;
     assert!(!reply.status.is_success() && !team.can_read().await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn control_through_another_host_or_a_host_factory_voids_an_approval() {
+    let team = Team::new().await;
+    let policy = "
+- [!host relay, !layer agents, !host-factory {id: hf, layers: !layer agents}]
+- !host {id: agent, owner: !host-factory hf}
+- !permit {role: !user eng, privilege: update, resource: !host relay}
+- !permit {role: !host relay, privilege: update, resource: !user ben}
+- !permit {role: !user ann, privilege: execute, resource: !host-factory hf}
+- !permit {role: !host agent, privilege: request, resource: !group prod}";
+    team.load(Method::POST, policy).await;
+    for (member, dependent, independent) in [("eng", "ben", "ann"), ("host/agent", "ann", "ben")] {
+        let request = team.request(member, "prod").await;
+        assert_eq!(team.act(dependent, "approve", &request).await, "422", "{member}");
+        assert_eq!(team.act(independent, "approve", &request).await, "pending", "{member}");
+    }
+    let applied = team.0.state.applied_index();
+    assert_eq!(team.create("ann", json!({ "group": "prod", "ttl": 0 })).await.status, 403);
+    assert_eq!(team.0.state.applied_index(), applied);
+}

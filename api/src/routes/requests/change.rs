@@ -10,7 +10,6 @@ use conclave_domain::access_request_types::{
     AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::records::RequestId;
 use http::StatusCode;
@@ -44,7 +43,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         ..AuditEvent::default()
     });
     let id = call.command_id(&[0; 32])?;
-    let number = RequestNumber(std::array::from_fn(|at| sha256(&id.0)[at]));
+    // Without a key, a requester could search for other terms with the number of a request that has been reviewed.
+    let tag = call.services.cipher()?.hmac_tag("request number", &[&id.0]);
+    let number = RequestNumber(std::array::from_fn(|at| tag[at]));
     let (key, terms) = (
         RequestKey { account, number },
         Terms { key: TemporaryKey { group, member }, ttl_seconds: ttl, reason },
@@ -53,6 +54,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let document = commit(call, id, &key, command(key.clone(), terms)).await?;
     if let Some(event) = call.audit_events.first_mut() {
         event.subject.push(("request".into(), document.id.clone()));
+        event.success_message.extend([" (request ", &document.id, ")"]);
         event.is_warning = !is_grant && document.started_at.is_some();
         if event.is_warning {
             event.success_message.push_str("; it has started without approval");

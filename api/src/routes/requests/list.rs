@@ -22,6 +22,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to list requests for access"),
     );
     call.add_audit_event("request", "list", Vec::new(), did, tried);
+    if account != call.caller()?.account {
+        return Err(ApiError::NOT_FOUND);
+    }
     let wants_closed = call.boolean("all")?;
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;

@@ -172,6 +172,10 @@ fn create(
     if *actor.role != terms.key.member {
         return Err(Rejection::Unauthenticated);
     }
+    let group = &terms.key.group;
+    if is_visible(state, actor, group) && !is_allowed(state, actor, "request", group) {
+        return Err(forbidden(actor.role, "request", group));
+    }
     let request =
         AccessRequest { groups: actor.groups.to_vec(), ..new(state, actor, key, terms, now)? };
     let rules = check_request(&state.without_temporary_memberships(), &request)?;

@@ -4,6 +4,7 @@
 //! rows that policy declares, so loads, exports and undo do not see it. Between its expiry and the entry that removes it,
 //! readers and commands use [`crate::state::State::without_expired_memberships`].
 
+mod control;
 mod decide;
 mod effects;
 mod rules;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::control::can_act_as;
 use crate::access_request_types::{AccessRequest, Approval, TemporaryKey};
 use crate::duration;
 use crate::id::{ResourceKind, RoleId};
 use crate::outcome::{Rejection, reason};
-use crate::rbac::{Subject, audit_resource, controls, governing_policy, holds, is_allowed};
+use crate::rbac::{Subject, audit_resource, governing_policy, holds, is_allowed};
 use crate::state::State;
 
 /// The annotation that makes a group available on request.
@@ -93,11 +94,11 @@ pub(super) fn check_approval(
     let requester = Subject { role: member, groups: &request.groups };
     let is_current = state.incarnation(approver) == approval.incarnation
         && state.credential(approver).is_some_and(|credential| !credential.is_disabled());
-    let can_act_as = |one: Subject<'_>, other: &RoleId| {
-        controls(state, one, other) && !holds(permanent, one, group)
+    let stands_for = |one: Subject<'_>, other: &RoleId| {
+        can_act_as(state, one, other) && !holds(permanent, one, group)
     };
     let is_related = |other: &&Approval| {
-        can_act_as(approval.subject(), &other.approver) || can_act_as(other.subject(), approver)
+        stands_for(approval.subject(), &other.approver) || stands_for(other.subject(), approver)
     };
     let refusal = if approver == member {
         reason::own_request()
@@ -105,9 +106,9 @@ pub(super) fn check_approval(
         reason::approver_is_no_user()
     } else if !may_decide(permanent, approval.subject(), group) {
         reason::approver_is_temporary(group)
-    } else if controls(state, requester, approver) {
+    } else if can_act_as(state, requester, approver) {
         reason::approver_is_not_independent(member, approver)
-    } else if can_act_as(approval.subject(), member) {
+    } else if stands_for(approval.subject(), member) {
         reason::approver_is_not_independent(approver, member)
     } else if let Some(other) = others.iter().find(is_related) {
         reason::approvers_are_related(approver, &other.approver)

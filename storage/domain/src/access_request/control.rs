@@ -1,0 +1,48 @@
+//! Whether one role can act as another, which decides whether an approval is that of a second person.
+
+use std::collections::BTreeSet;
+
+use crate::access::Access;
+use crate::id::{ResourceId, ResourceKind, RoleId};
+use crate::rbac::{Subject, is_allowed};
+use crate::state::State;
+
+/// A role that more users and hosts can act as counts as controlled by everybody.
+const CONTROLLERS_MAX: usize = 1000;
+
+/// Whether a subject can obtain the credentials of a user or host, also by way of those of others.
+pub(super) fn can_act_as(state: &State, subject: Subject<'_>, role: &RoleId) -> bool {
+    let (mut pending, mut found) = (vec![role.clone()], BTreeSet::from([role.clone()]));
+    let mut examined = BTreeSet::new();
+    while let Some(target) = pending.pop() {
+        for (privilege, resource) in keys_to(state, &target) {
+            if !examined.insert((privilege, resource.clone())) {
+                continue;
+            }
+            if is_allowed(state, subject, privilege, &resource) {
+                return true;
+            }
+            let holders = Access::of(state, privilege, &resource);
+            let can_log_in = holders.roles().filter(|holder| state.credential(holder).is_some());
+            pending.extend(can_log_in.filter(|holder| found.insert((*holder).clone())).cloned());
+        }
+        if found.len() > CONTROLLERS_MAX {
+            return true;
+        }
+    }
+    false
+}
+
+/// The privileges that reveal a role's API key: rotating it, loading its policy, and enrolling a host again.
+fn keys_to(state: &State, role: &RoleId) -> Vec<(&'static str, ResourceId)> {
+    let Some(record) = state.resource(role) else { return Vec::new() };
+    let loads = record
+        .policy
+        .iter()
+        .flat_map(|policy| ["create", "update"].map(|name| (name, policy.clone())));
+    let factory = Some(&record.owner).filter(|owner| owner.kind() == ResourceKind::HostFactory);
+    loads
+        .chain([("update", role.clone())])
+        .chain(factory.map(|factory| ("execute", factory.clone())))
+        .collect()
+}
