@@ -1,6 +1,7 @@
 //! Plans policy loads, completes the plans and lists their audit events, for requests and for LDAP
 //! Sync.
 
+mod access_warnings;
 pub(crate) mod audit_events;
 pub(crate) mod complete;
 pub(crate) mod plan;

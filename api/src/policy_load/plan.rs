@@ -11,18 +11,19 @@ use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
 use conclave_domain::event::{self, Event};
+use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
 use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::rbac::Subject;
 use conclave_domain::state::State;
-use conclave_domain::{feature_level, mfa};
 use conclave_policy::{
     self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError,
     PreparedPolicy, Review,
 };
 
+use super::access_warnings::access_warnings;
 use super::secret_warnings::secret_warnings;
 
 /// Rows to compare between two checks of the budget.
@@ -80,29 +81,15 @@ pub(crate) fn plan_load(
             plan.warnings.extend(secret_warnings(state, &plan.changes, budget)?);
             let warnings = bound_warnings(&plan.changes);
             plan.warnings.extend(warnings);
-            let warning = second_factor_warning(state, request.policy.account(), &plan.changes);
-            plan.warnings.extend(warning);
+            plan.warnings.extend(access_warnings(
+                state,
+                request.policy.account(),
+                &plan.changes,
+                budget,
+            )?);
             return Ok(*plan);
         }
     }
-}
-
-fn second_factor_warning(
-    state: &State,
-    account: &AccountName,
-    changes: &[Event],
-) -> Option<String> {
-    let group = mfa::required_group(state, account)?;
-    let lifts = |change: &Event| {
-        matches!(change, Event::RoleRemoved { role } if *role == group)
-            || matches!(change, Event::MembershipRemoved { key } if key.role == group && !key.ownership)
-    };
-    changes.iter().any(lifts).then(|| {
-        format!(
-            "this load removes {} or some of its members; those who have not enrolled a second factor can then log in without one",
-            mfa::REQUIRED_GROUP
-        )
-    })
 }
 
 fn bound_warnings(changes: &[Event]) -> Vec<String> {

@@ -350,3 +350,22 @@ async fn control_through_another_host_or_a_host_factory_voids_an_approval() {
     assert_eq!(team.create("ann", json!({ "group": "prod", "ttl": 0 })).await.status, 403);
     assert_eq!(team.0.state.applied_index(), applied);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_warns_about_a_wrong_annotation_and_about_deleted_requests() {
+    let team = Team::new().await;
+    let request = team.request("eng", "prod").await;
+    let misspelled = "- !group {id: prod, annotations: {access/aprovals: 3}}";
+    for (text, count) in [
+        ("- !group {id: prod, annotations: {access/max-ttl: 2h}}", 0),
+        ("- !group {id: prod, annotations: {access/max-ttl: 4 hours}}", 1),
+        (misspelled, 1),
+        ("- !delete {record: !group leads}", 0),
+        ("- !delete {record: !group prod}", 1),
+    ] {
+        let reply = team.send("admin", Method::PATCH, &format!("{ROOT}?dryRun=true"), text).await;
+        assert_eq!(reply.json()["warnings"].as_array().map_or(0, Vec::len), count, "{text}");
+    }
+    team.load(Method::PATCH, misspelled).await;
+    assert_eq!(team.act("ann", "approve", &request).await, "422");
+}

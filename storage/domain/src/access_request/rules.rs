@@ -10,6 +10,8 @@ use crate::outcome::{Rejection, reason};
 use crate::rbac::{Subject, audit_resource, governing_policy, holds, is_allowed};
 use crate::state::State;
 
+/// The start of the names of a group's annotations about temporary access.
+pub const ANNOTATION_PREFIX: &str = "access/";
 /// The annotation that makes a group available on request.
 pub const MAX_TTL_ANNOTATION: &str = "access/max-ttl";
 const APPROVALS_ANNOTATION: &str = "access/approvals";
@@ -31,6 +33,17 @@ impl Rules {
     /// When the group is not available on request, or an annotation is invalid.
     pub fn of(state: &State, group: &RoleId) -> Result<Self, Rejection> {
         let text = |name| state.annotation(group, name).map(|found| found.value.trim());
+        let is_unknown = |name: &&str| {
+            name.starts_with(ANNOTATION_PREFIX)
+                && ![MAX_TTL_ANNOTATION, APPROVALS_ANNOTATION].contains(name)
+        };
+        // A misspelled name must not lower the number of approvals.
+        if let Some(name) = state.annotations(group).map(|(name, _)| name).find(is_unknown) {
+            return Err(Rejection::Invalid(reason::unknown_access_annotation(
+                group,
+                format_args!("{name:.100}"),
+            )));
+        }
         let max_ttl = text(MAX_TTL_ANNOTATION).ok_or_else(|| reason::not_requestable(group));
         let max_ttl = max_ttl.and_then(|text| {
             let parsed = duration::parse(text).or_else(|| duration::parse_go(text));

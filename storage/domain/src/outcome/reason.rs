@@ -166,6 +166,7 @@ reasons! {
     totp_blocked() => "one-time passwords are blocked for 15 minutes after too many wrong codes; try again later, or use a passkey";
     totp_code_used() => "this code has already been used; wait for the next one";
     not_requestable(group) => "{group} cannot be requested; its owner must set the annotation access/max-ttl";
+    unknown_access_annotation(group, name) => "{group} has the unknown annotation {name}; its owner must use only access/max-ttl and access/approvals";
     invalid_max_ttl(group, value) => "the annotation access/max-ttl of {group} is '{value}'; its owner must set a duration, such as PT4H";
     invalid_approvals(group, value, max) => "the annotation access/approvals of {group} is '{value}'; its owner must set a number from 0 to {max}";
     invalid_temporary_member(role) => "{role} cannot be a temporary member; specify an enabled user or host of the same account";

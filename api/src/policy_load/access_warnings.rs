@@ -1,0 +1,62 @@
+//! The warnings of a load about temporary access and second factors.
+
+use std::collections::BTreeSet;
+
+use conclave_domain::access_change::Preview;
+use conclave_domain::access_request::{ANNOTATION_PREFIX, Rules};
+use conclave_domain::budget::{Budget, Exhausted};
+use conclave_domain::event::Event;
+use conclave_domain::id::{AccountName, ResourceKind};
+use conclave_domain::mfa;
+use conclave_domain::state::State;
+
+const GROUPS_MAX: usize = 10;
+
+pub(super) fn access_warnings(
+    state: &State,
+    account: &AccountName,
+    changes: &[Event],
+    budget: Budget<'_>,
+) -> Result<Vec<String>, Exhausted> {
+    let (mut annotated, mut warnings) = (BTreeSet::new(), Vec::new());
+    let open: BTreeSet<_> =
+        state.access_requests().open().map(|(_, request)| &request.terms.key.group).collect();
+    for change in changes {
+        if let Event::AnnotationSet { resource, name, .. } = change
+            && resource.kind() == ResourceKind::Group
+            && name.starts_with(ANNOTATION_PREFIX)
+        {
+            annotated.insert(resource);
+        } else if let Event::RoleRemoved { role } = change
+            && open.contains(role)
+            && warnings.len() < GROUPS_MAX
+        {
+            warnings.push(format!("deleting {role} also deletes its requests and temporary memberships, which no undo restores"));
+        }
+    }
+    if !annotated.is_empty() {
+        let after = Preview::of(state, changes, budget)?.after;
+        let mistakes = annotated.into_iter().filter_map(|group| Rules::of(&after, group).err());
+        warnings.extend(mistakes.take(GROUPS_MAX).map(|mistake| mistake.to_string()));
+    }
+    warnings.extend(second_factor_warning(state, account, changes));
+    Ok(warnings)
+}
+
+fn second_factor_warning(
+    state: &State,
+    account: &AccountName,
+    changes: &[Event],
+) -> Option<String> {
+    let group = mfa::required_group(state, account)?;
+    let lifts = |change: &Event| {
+        matches!(change, Event::RoleRemoved { role } if *role == group)
+            || matches!(change, Event::MembershipRemoved { key } if key.role == group && !key.ownership)
+    };
+    changes.iter().any(lifts).then(|| {
+        format!(
+            "this load removes {} or some of its members; those who have not enrolled a second factor can then log in without one",
+            mfa::REQUIRED_GROUP
+        )
+    })
+}
