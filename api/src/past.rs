@@ -15,6 +15,7 @@ use conclave_domain::journal::RowChange;
 use conclave_domain::journal::rows::subject;
 use conclave_domain::journal_types::Retention;
 use conclave_domain::records::Version;
+use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::{StorageError, View};
 
@@ -111,6 +112,15 @@ impl<'a> Past<'a> {
         privilege: &str,
         resource: &ResourceId,
     ) -> Result<Access, PastError> {
+        Ok(Access::of(&self.state_for(at, resource)?, privilege, resource))
+    }
+
+    /// A state in which the access to one resource is as it was.
+    pub(crate) fn state_for(
+        &self,
+        at: LogIndex,
+        resource: &ResourceId,
+    ) -> Result<State, PastError> {
         let mut state = self.view.state.clone();
         self.rewind(at, self.view.applied, Some(resource), |change| {
             match change.before {
@@ -119,7 +129,7 @@ impl<'a> Past<'a> {
             }
             Ok(())
         })?;
-        Ok(Access::of(&state, privilege, resource))
+        Ok(state)
     }
 
     /// The significant net changes at or below a prefix, and on the folders above it, sorted by key.

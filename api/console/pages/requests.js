@@ -10,7 +10,12 @@ import { h, html, useState } from '../lib/ui.js';
 
 const path = (rest = '') => `/requests/${part(account.value)}${rest}`;
 /** @param {number} seconds */
-const duration = (seconds) => (seconds % 3600 ? counted(Math.ceil(seconds / 60), 'minute') : counted(seconds / 3600, 'hour'));
+function duration(seconds) {
+  if (seconds % 86_400 === 0) return counted(seconds / 86_400, 'day');
+  return seconds % 3600 ? counted(Math.ceil(seconds / 60), 'minute') : counted(seconds / 3600, 'hour');
+}
+/** Characters that reverse the direction of text could disguise a reason. @param {string} text */
+const plain = (text) => text.replaceAll(/\p{Bidi_Control}/gu, '\uFFFD');
 /** @param {AccessRequest} request */
 const status = ({ status: text }) => h(Tag, { tone: text === 'pending' ? 'warn' : text === 'active' ? 'good' : 'plain' }, text);
 
@@ -65,6 +70,7 @@ export function Request({ address: { rest: id } }) {
   const offer = (text, verb) => h(ChangeButton, {
     action,
     text,
+    key: verb,
     isMain: verb === 'approve',
     onClick: () => action.run(async () => {
       await get(path(`/${part(id)}/${verb}`), { method: 'POST' });
@@ -79,7 +85,7 @@ export function Request({ address: { rest: id } }) {
   const show = (one) => html`${one.warnings.map((warning) => html`<p class="callout warn">${warning}</p>`)}
     ${h(Card, { title: 'Details', isWide: true }, html`<dl class="facts">
       ${fact('Status', status(one))}${fact('Member', split(one.member).join(' '))}${fact('Group', split(one.group)[1])}${fact('Duration', duration(one.ttl))}
-      ${fact('Reason', one.reason)}${fact('Granted by', one.granted_by && split(one.granted_by)[1])}
+      ${fact('Reason', plain(one.reason))}${fact('Granted by', one.granted_by && split(one.granted_by)[1])}
       ${fact('Approvals', !one.granted_by && [`${one.approvers.length} of ${one.approvals_required}`, ...one.approvers.map((role) => split(role)[1])].join(', '))}
       ${fact('Started', time(one.started_at))}${fact(one.closed_at ? 'Closed' : 'Expires', time(one.closed_at ?? one.expires_at))}
       ${fact('Closed by', one.closed_by && split(one.closed_by)[1])}

@@ -15,6 +15,7 @@ use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 
 use super::past::{describe, for_auditor, moment};
+use crate::past::Moment;
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
@@ -42,7 +43,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let (access, index) = if let Some(at) = at {
             let past = for_auditor(view, viewer, resource.account(), budget)?;
             let index = past.resolve(at, now)?;
-            (past.access(index, &privilege, &resource)?, Some(index))
+            let state = past.state_for(index, &resource)?;
+            // A membership may have expired long before a leader could record that.
+            let current = if let Moment::Time(time) = at {
+                state.without_expired_memberships(time)
+            } else {
+                None
+            };
+            (Access::of(current.as_ref().unwrap_or(&state), &privilege, &resource), Some(index))
         } else {
             authorize::require_visible(state, viewer, &resource)?;
             (Access::of(state, &privilege, &resource), None)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_api_core::ports::Clock as _;
+use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::access_request::due;
 use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::command::{Actor, Command};
@@ -285,6 +286,31 @@ async fn approver_sees_the_gain_before_and_the_fetched_secrets_afterward() {
     );
     assert_eq!(team.get("ann", &request).await["fetched"], json!(["demo:variable:key"]));
     assert_eq!(team.get("stranger", "/requests/demo?all=true").await["count"], 0);
+    assert!(
+        team.get("admin", "/roles/demo/group/prod?graph")
+            .await
+            .to_string()
+            .contains("demo:user:eng")
+    );
+
+    let warnings =
+        async |request: &str| team.get("ann", request).await["warnings"].as_array().unwrap().len();
+    let extension = team.request("eng", "prod").await;
+    let before = warnings(&extension).await;
+    team.act("ben", "approve", &extension).await;
+    team.load(Method::PATCH, "- !revoke {role: !group leads, member: !user ben}").await;
+    assert_eq!(team.get("ann", &extension).await["approvers"], json!([]));
+    assert_eq!([before, warnings(&extension).await], [2, 3]);
+
+    team.0.clock.advance(TTL * 2);
+    let at = format!("/access/demo/variable/key?at={}", milliseconds(team.0.clock.now()));
+    assert!(!team.get("admin", &at).await.to_string().contains("demo:user:eng"));
+    team.load(Method::PATCH, "- !delete {record: !variable key}").await;
+    assert_eq!(team.get("admin", &request).await["fetched"], json!(["demo:variable:key"]));
+    assert_eq!(
+        (team.get("ann", &request).await["fetched"].take(), warnings(&request).await),
+        (json!([]), 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

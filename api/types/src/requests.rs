@@ -88,6 +88,6 @@ pub struct AccessRequestDetails {
     pub access: Option<Value>,
     /// What an approver should consider, or why a list is incomplete.
     pub warnings: Vec<String>,
-    /// Once it has started, the variables of the group that the member has fetched during the membership.
+    /// Once it has started, the variables that the member has fetched with the membership.
     pub fetched: Option<Vec<String>>,
 }

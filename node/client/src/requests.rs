@@ -8,6 +8,7 @@ use conclave_api_types::requests::{
 };
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::access_request_types::RequestNumber;
 use conclave_domain::duration::describe;
 use conclave_domain::id::{Id, ResourceKind};
 use reqwest::Method;
@@ -71,7 +72,14 @@ pub struct RequestListArgs {
 #[derive(Debug, Args)]
 pub struct IdArg {
     /// ID of the request.
+    #[arg(value_parser = request_id)]
     id: String,
+}
+
+fn request_id(text: &str) -> Result<String, &'static str> {
+    let number = RequestNumber::parse(text)
+        .ok_or("specify 12 hexadecimal digits, as `conclave request list` shows them")?;
+    Ok(number.to_string())
 }
 
 /// `conclave request …`.
@@ -147,7 +155,11 @@ async fn create(
             session,
             route(session, Method::GET, &[&request.id, "decision"]).timeout(DECISION_TIMEOUT),
         )
-        .await?;
+        .await
+        .map_err(|failure| {
+            let deleted = || Failure::new(Exit::Refused, "the request was deleted with its group");
+            if failure.exit == Exit::NotFound { deleted() } else { failure }
+        })?;
     }
     if args.wait && request.status != "active" {
         return Err(Failure::new(Exit::Refused, summary(&request)));
@@ -258,9 +270,7 @@ fn details_text(
     }
     text = match fetched.as_deref() {
         None => text,
-        Some([]) => {
-            text.then("").then("No secret of the group has been fetched during the membership.")
-        }
+        Some([]) => text.then("").then("No secret is listed as fetched during the membership."),
         Some(ids) => {
             let head = text.then("").then(
                 "Secrets that were fetched during the membership, which you may want to rotate:",

@@ -7,16 +7,17 @@ use std::time::Duration;
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
-use conclave_api_core::wire::time::milliseconds;
+use conclave_api_core::wire::time::{milliseconds, whole_seconds};
 use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, Preview};
+use conclave_domain::access_request::reviewed;
 use conclave_domain::access_request_types::{
     AccessRequest, RequestNumber, TemporaryKey, TemporaryMembership,
 };
 use conclave_domain::audit::AuditRecord;
 use conclave_domain::budget::Budget;
-use conclave_domain::effect::{Effect, Row};
+use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::rbac::{Subject, is_allowed};
+use conclave_domain::rbac::{Subject, audit_resource, is_allowed, is_visible};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_storage::audit::Order;
@@ -29,6 +30,8 @@ use crate::routes::policies::dry_run::access_document;
 const EXAMINED_MAX: usize = 20_000;
 /// A read and the start of its membership may have been dated by different nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
+/// The members take a moment to add their records to the audit trail.
+const AUDIT_DELAY: Duration = Duration::from_secs(10);
 /// The privileges with which a member can keep access after the expiry.
 const LASTING: [(ResourceKind, &[&str], &str); 4] = [
     (ResourceKind::Policy, &["create", "update"], "load policy"),
@@ -36,6 +39,28 @@ const LASTING: [(ResourceKind, &[&str], &str); 4] = [
     (ResourceKind::Host, &["update"], "rotate the API keys of hosts"),
     (ResourceKind::HostFactory, &["execute"], "create host factory tokens"),
 ];
+
+/// A pending request as the next approval would find it.
+pub(super) fn review(
+    state: &State,
+    request: &AccessRequest,
+    warnings: &mut Vec<String>,
+) -> AccessRequest {
+    if let Some(current) = state.access_requests().membership(&request.terms.key) {
+        let end = whole_seconds(current.expires_at);
+        warnings.push(format!(
+            "This request would replace the request {}, which lasts until {end}.",
+            current.request
+        ));
+    }
+    let current = reviewed(state, request).unwrap_or_else(|refusal| {
+        warnings.push(format!("This request cannot be approved: {refusal}."));
+        request.clone()
+    });
+    let void = request.approvals.iter().filter(|one| !current.approvals.contains(one));
+    warnings.extend(void.map(|one| format!("The approval by {} no longer counts.", one.approver)));
+    current
+}
 
 /// It is computed as the member will see it, because an approver may have no privileges of the group.
 pub(super) fn gains(
@@ -58,6 +83,9 @@ pub(super) fn gains(
     let member = Subject { role: &key.member, groups: &request.groups };
     let mut found =
         Preview::of_effects(&before, &[added], budget)?.access_changes(member, budget)?;
+    if found.hidden_roles > 0 || found.changes.iter().any(|change| change.role != key.member) {
+        warnings.push("Roles that own the member would gain this access too, and their reads will not be listed.".to_owned());
+    }
     found.changes.retain(|change| change.role == key.member);
     found.hidden_roles = 0;
     for (kind, privileges, action) in LASTING {
@@ -73,17 +101,26 @@ pub(super) fn gains(
             ));
         }
     }
+    let configures = |change: &AccessChange| {
+        let is_harmless = |name: &String| ["read", "authenticate"].contains(&name.as_str());
+        change.resource.path().split('/').next() == Some("conjur")
+            && !change.after.difference(&change.before).all(is_harmless)
+    };
+    if found.changes.iter().any(configures) {
+        warnings.push("The member could operate or configure Conclave, and those changes outlast the membership.".to_owned());
+    }
     if found.is_truncated {
         warnings.push("The group has more privileges than are listed, and some may give access that outlasts the membership.".to_owned());
     }
     Ok(access_document(&found))
 }
 
-/// Only the variables of the group are listed, because the reader need not be an auditor.
+/// The viewer need not be an auditor, so a variable is named only if the group can read it, or the viewer can see it.
 pub(super) fn fetched(
     view: &View<'_>,
+    viewer: Subject<'_>,
     request: &AccessRequest,
-    start: Timestamp,
+    (start, now): (Timestamp, Timestamp),
     warnings: &mut Vec<String>,
     budget: Budget<'_>,
 ) -> Result<Vec<String>, ApiError> {
@@ -121,6 +158,25 @@ pub(super) fn fetched(
     if !remaining.is_empty() || filter.retention_boundary(chain).map_err(unreadable)?.is_some() {
         warnings.push("The list of fetched secrets may be incomplete, because the audit records are too many or have been deleted.".to_owned());
     }
-    let of_group = variables.into_iter().filter(|id| is_allowed(view.state, group, "execute", id));
-    Ok(of_group.map(|id| id.to_text()).collect())
+    if now < end.after(AUDIT_DELAY) {
+        warnings.push("The reads of the last few seconds may not be listed yet.".to_owned());
+    }
+    let state = view.state;
+    let mut permanent = state.clone();
+    permanent.apply(&Effect::Delete(RowKey::TemporaryMembership(request.terms.key.clone())));
+    // The group may have lost its permit since, or the variable may have been deleted.
+    let is_own = |id: &Id| {
+        is_allowed(&permanent, Subject { role: member, groups: &request.groups }, "execute", id)
+    };
+    let is_of_group = |id: &Id| is_allowed(state, group, "execute", id);
+    let sees_all = viewer.role == member
+        || is_allowed(state, viewer, "read", &audit_resource(group.account()));
+    let (named, hidden): (Vec<_>, Vec<_>) = variables
+        .into_iter()
+        .filter(|id| is_of_group(id) || !is_own(id))
+        .partition(|id| sees_all || is_of_group(id) || is_visible(state, viewer, id));
+    if !hidden.is_empty() {
+        warnings.push(format!("The member has also fetched secrets that the group cannot read now ({}); an auditor can list them.", hidden.len()));
+    }
+    Ok(named.iter().map(Id::to_text).collect())
 }

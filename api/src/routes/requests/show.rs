@@ -17,14 +17,24 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (key, now) = (named(call, "show", "viewed")?, call.now);
     call.with_budget(|view, caller, budget| {
-        let request = find(view.state, caller.as_subject(), &key)?;
+        let stored = find(view.state, caller.as_subject(), &key)?;
         let mut warnings = Vec::new();
+        let current =
+            stored.is_pending(now).then(|| consequences::review(view.state, stored, &mut warnings));
+        let request = current.as_ref().unwrap_or(stored);
         let access = request
             .is_pending(now)
             .then(|| consequences::gains(view.state, request, &mut warnings, budget));
-        let fetched = request
-            .started_at
-            .map(|start| consequences::fetched(view, request, start, &mut warnings, budget));
+        let fetched = request.started_at.map(|start| {
+            consequences::fetched(
+                view,
+                caller.as_subject(),
+                request,
+                (start, now),
+                &mut warnings,
+                budget,
+            )
+        });
         Ok(ApiResponse::json(&AccessRequestDetails {
             request: describe(view.state, caller.as_subject(), (&key, request), now),
             access: access.transpose()?,

@@ -49,12 +49,16 @@ fn edges(state: &State, role: &RoleId) -> BTreeSet<(RoleId, RoleId)> {
         }
     };
     walk(&|at| {
-        let rows = state.memberships(at).into_iter();
-        rows.map(|(key, _)| (key.role.clone(), key.member, key.role)).collect()
+        let roles = state.memberships(at).into_iter().map(|(key, _)| key.role);
+        let temporary = state.temporary_memberships(at).into_iter().map(|(key, _)| key.group);
+        let roles = roles.chain(temporary.filter(|group| group != at));
+        roles.map(|role| (role.clone(), at.clone(), role)).collect()
     });
     walk(&|at| {
-        let rows = state.members(at).into_iter();
-        rows.map(|(key, _)| (key.role, key.member.clone(), key.member)).collect()
+        let members = state.members(at).into_iter().map(|(key, _)| key.member);
+        let temporary = state.temporary_memberships(at).into_iter().map(|(key, _)| key.member);
+        let members = members.chain(temporary.filter(|member| member != at));
+        members.map(|member| (at.clone(), member.clone(), member)).collect()
     });
     edges
 }

@@ -264,16 +264,37 @@ fn approve(
         let Rejection::Forbidden { role, .. } = rejection else { return rejection };
         Rejection::Invalid(reason::requester_not_permitted(role))
     })?;
-    let mut approvals = Vec::new();
-    for earlier in request.approvals.iter().filter(|earlier| earlier.approver != *actor.role) {
-        if check_approval(states, request, earlier, &approvals).is_ok() {
-            approvals.push(earlier.clone());
-        }
-    }
+    let earlier = request.approvals.iter().filter(|earlier| earlier.approver != *actor.role);
+    let mut approvals = still_valid(states, request, earlier);
     let (approver, groups) = (actor.role.clone(), actor.groups.to_vec());
     let approval =
         Approval { incarnation: state.incarnation(&approver), approver, groups, at: now };
     check_approval(states, request, &approval, &approvals)?;
     approvals.push(approval);
     Ok(started_if_approved(AccessRequest { approvals, ..request.clone() }, rules, now))
+}
+
+fn still_valid<'a>(
+    states: (&State, &State),
+    request: &AccessRequest,
+    earlier: impl Iterator<Item = &'a Approval>,
+) -> Vec<Approval> {
+    let mut approvals = Vec::new();
+    for one in earlier {
+        if check_approval(states, request, one, &approvals).is_ok() {
+            approvals.push(one.clone());
+        }
+    }
+    approvals
+}
+
+/// A pending request with the approvals that still count, and the number that its group now requires.
+///
+/// # Errors
+/// Why it can no longer be approved.
+pub fn reviewed(state: &State, request: &AccessRequest) -> Result<AccessRequest, Rejection> {
+    let states = (state, &state.without_temporary_memberships());
+    let approvals_required = check_request(states.1, request)?.approvals;
+    let approvals = still_valid(states, request, request.approvals.iter());
+    Ok(AccessRequest { approvals_required, approvals, ..request.clone() })
 }

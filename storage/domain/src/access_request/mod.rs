@@ -10,6 +10,6 @@ mod effects;
 mod rules;
 
 pub(crate) use decide::decide;
-pub use decide::{authorize, due};
+pub use decide::{authorize, due, reviewed};
 pub(crate) use effects::{consequences, effects_of_event};
 pub use rules::{ANNOTATION_PREFIX, MAX_TTL_ANNOTATION, Rules, may_decide, may_end, may_see};
