@@ -1,4 +1,4 @@
-//! The program `conclave`: the server's program. It adds to `conclave_cli` the commands that need a node's files,
+//! The program `conclave`: the server's program. It adds to `conclave_commands` the commands that need a node's files,
 //! development clusters and the commands for
 //! Kubernetes pods. This crate parses arguments and prints results. It must not contain what a node does, which is in
 //! `conclave_server`, or what a user's command does, which is in `conclave_client`.
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 pub use former_paths::*;
 
-pub use conclave_cli::program::install_crypto;
-use conclave_cli::program::{print_usage, runtime};
+pub use conclave_commands::program::install_crypto;
+use conclave_commands::program::{print_usage, runtime};
 use conclave_server::process::raft_runtime;
 use conclave_server::process::termination::terminate;
 

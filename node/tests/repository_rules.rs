@@ -62,7 +62,7 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("authn", &["api-core"]),
     ("operations", &["api-types"]),
     ("admin", &["operations", "common"]),
-    ("cli", &["admin", "client"]),
+    ("commands", &["admin", "client"]),
     ("api", &["authn", "operations"]),
     ("control", &["api-core", "common"]),
     ("pki", &["control"]),
@@ -108,7 +108,7 @@ fn crate_dependencies_follow_the_layers() {
 fn client_depends_on_no_database_consensus_or_server_library() {
     let lock: toml::Table = read("Cargo.lock").parse().expect("TOML");
     let packages = lock["package"].as_array().expect("a list of packages");
-    let (mut reached, mut pending) = (BTreeSet::new(), vec!["conclave-cli"]);
+    let (mut reached, mut pending) = (BTreeSet::new(), vec!["conclave-commands"]);
     while let Some(name) = pending.pop() {
         if reached.insert(name) {
             let versions = packages.iter().filter(|package| package["name"].as_str() == Some(name));
@@ -120,6 +120,22 @@ fn client_depends_on_no_database_consensus_or_server_library() {
     for library in ["rocksdb", "openraft", "axum"] {
         assert!(!reached.contains(library), "the client depends on {library}");
     }
+}
+
+#[test]
+fn client_is_built_from_the_versions_that_are_tested() {
+    let versions = |path: &str| -> BTreeSet<String> {
+        let lock: toml::Table = read(path).parse().expect("TOML");
+        let packages = lock["package"].as_array().expect("a list of packages").iter();
+        packages.map(|package| format!("{} {}", package["name"], package["version"])).collect()
+    };
+    let (of_client, tested) = (versions("node/cli/Cargo.lock"), versions("Cargo.lock"));
+    let own = format!("\"conclave-cli\" \"{}\"", env!("CARGO_PKG_VERSION"));
+    assert_eq!(
+        of_client.difference(&tested).collect::<Vec<_>>(),
+        [&own],
+        "see node/cli/Cargo.toml"
+    );
 }
 
 #[test]
@@ -149,7 +165,7 @@ fn each_library_is_used_in_its_own_crate_only() {
             "clap::",
             &[
                 "node/src/",
-                "node/cli/",
+                "node/commands/",
                 "node/client/",
                 "node/tests/",
                 "node/fuzz/",

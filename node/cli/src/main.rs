@@ -1,7 +1,7 @@
-//! The `conclave-cli` binary. Everything it does is in the library.
+//! The client without the server. Everything it does is in `conclave_commands`.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    conclave_cli::client::main(std::env::args_os().collect())
+    conclave_commands::client::main(std::env::args_os().collect())
 }

@@ -11,7 +11,14 @@ case ${1:-} in
     exit 2
     ;;
 esac
-package=${2:-conclave}
+case ${2:-conclave} in
+  conclave) profile=dist manifest=node/Cargo.toml ;;
+  conclave-cli) profile=release manifest=node/cli/Cargo.toml ;;
+  *)
+    echo "$0: PACKAGE = '$2' is not supported: pass conclave or conclave-cli" >&2
+    exit 2
+    ;;
+esac
 target=$machine-unknown-linux-gnu
 directory=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 CONCLAVE_COMMIT=$(git rev-parse HEAD)
@@ -21,6 +28,6 @@ for prefix in "$PWD=/conclave" "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$directory=
   RUSTFLAGS+=" --remap-path-prefix=$prefix"
   CFLAGS+=" -ffile-prefix-map=$prefix"
 done
-CXXFLAGS=$CFLAGS cargo build --locked --profile dist --package "$package" --target "$target" \
-  --config "target.$target.linker='$machine-linux-gnu-gcc'"
-echo "$directory/$target/dist/$package"
+CXXFLAGS=$CFLAGS cargo build --locked --profile $profile --manifest-path $manifest --target "$target" \
+  --target-dir "$directory" --config "target.$target.linker='$machine-linux-gnu-gcc'"
+echo "$directory/$target/$profile/conclave"

@@ -44,15 +44,16 @@ LIBRARIES = {
 }
 
 
-def cargo(*arguments: str) -> str:
-    return subprocess.check_output(["cargo", *arguments, "--locked"], cwd=Path(__file__).parent, text=True)
+def cargo(program: str, *arguments: str) -> str:
+    directory = Path(__file__).resolve().parents[2] / ("cli" if program == "conclave-cli" else "")
+    return subprocess.check_output(["cargo", *arguments, "--locked"], cwd=directory, text=True)
 
 
 def linked_crates(program: str, target: str) -> dict[Crate, set[Crate]]:
     """Each crate with those that it uses, the program first. `cargo metadata` would add the features of tests."""
     graph: dict[Crate, set[Crate]] = {}
     path: list[Crate] = []
-    tree = cargo("tree", f"--package={program}", f"--target={target}", "--edges=normal,no-proc-macro",
+    tree = cargo(program, "tree", f"--package={program}", f"--target={target}", "--edges=normal,no-proc-macro",
                  "--prefix=depth", "--color=never")
     for depth, name, version in re.findall(r"^(\d+)(\S+) v(\S+)", tree, re.M):
         crate = Crate(name, version)
@@ -103,7 +104,8 @@ def auditable(graph: dict[Crate, set[Crate]], manifests: dict[Crate, Json]) -> J
 
 
 def main(program: str, target: str, cyclonedx_file: str, section_file: str) -> None:
-    packages = json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={target}"))["packages"]
+    packages = json.loads(
+        cargo(program, "metadata", "--format-version=1", f"--filter-platform={target}"))["packages"]
     manifests = {Crate(package["name"], package["version"]): package for package in packages}
     graph = linked_crates(program, target)
     Path(cyclonedx_file).write_text(json.dumps(cyclonedx(graph, manifests), indent=2) + "\n")

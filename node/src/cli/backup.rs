@@ -31,8 +31,8 @@ use super::inherited_set::{self, InheritedSetArg};
 use super::rehearsal;
 use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
-use conclave_cli::connection::NodeArg;
-use conclave_cli::stdout::{is_stdout, label};
+use conclave_commands::connection::NodeArg;
+use conclave_commands::stdout::{is_stdout, label};
 
 /// What the operator does with backups.
 #[derive(Debug, Subcommand)]
@@ -270,7 +270,7 @@ fn prompt_passphrase() -> Result<Secret, Failure> {
 
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
     let Some(out) = &args.out else {
-        return conclave_cli::backup::create(&args.target, output).await;
+        return conclave_commands::backup::create(&args.target, output).await;
     };
     let data = args.target.config.load()?.node.data;
     let mut bytes = Progress::in_mebibytes("MiB written");

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_cli::backup::show_list;
 use conclave_client::output::OutputFormat;
 use conclave_client::time_arg::past_time;
+use conclave_commands::backup::show_list;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
@@ -20,8 +20,8 @@ use serde_json::json;
 use tokio::task::block_in_place;
 
 use super::config_arg::LoadConfig as _;
-use conclave_cli::connection::NodeArg;
-use conclave_cli::stdout::is_stdout;
+use conclave_commands::connection::NodeArg;
+use conclave_commands::stdout::is_stdout;
 
 /// Arguments of `backup key`.
 #[derive(Debug, Args)]

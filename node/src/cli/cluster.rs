@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-pub use conclave_cli::cluster::{AccountCommand, account};
-use conclave_cli::confirm::confirm_cluster_id;
 use conclave_client::output::{OutputFormat, print_note, refuse_journal};
+pub use conclave_commands::cluster::{AccountCommand, account};
+use conclave_commands::confirm::confirm_cluster_id;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_server::cluster::join;
@@ -30,7 +30,7 @@ pub enum ClusterCommand {
     Join(JoinArgs),
     /// The commands that the client has too.
     #[command(flatten)]
-    Shared(conclave_cli::cluster::ClusterCommand),
+    Shared(conclave_commands::cluster::ClusterCommand),
     /// Create a new cluster from this node's data after a permanent loss of quorum.
     #[command(after_help = "\
 First remove all other nodes from the load balancer, and make sure that they cannot start again.
@@ -105,7 +105,7 @@ pub struct RecoverArgs {
 pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
     let done = match command {
         ClusterCommand::Shared(command) => {
-            return conclave_cli::cluster::cluster(command, output).await;
+            return conclave_commands::cluster::cluster(command, output).await;
         }
         ClusterCommand::Init(args) => {
             if args.account.is_some() {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_cli::config_settings::{ChangeArgs, change};
-use conclave_cli::connection::{Connection, OPERATE_HELP};
 use conclave_client::output::{OutputFormat, print_note};
+use conclave_commands::config_settings::{ChangeArgs, change};
+use conclave_commands::connection::{Connection, OPERATE_HELP};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::feature_level;
@@ -36,7 +36,7 @@ pub enum ConfigCommand {
     Check(CheckArgs),
     /// The commands that the client has too.
     #[command(flatten)]
-    Shared(conclave_cli::config::ConfigCommand),
+    Shared(conclave_commands::config::ConfigCommand),
     /// Store all cluster settings of a TOML file in one step.
     ///
     /// Settings that stay in each node's file, such as addresses and paths, are skipped.
@@ -101,7 +101,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             }
             Ok(())
         }
-        ConfigCommand::Shared(command) => conclave_cli::config::config(command, output).await,
+        ConfigCommand::Shared(command) => conclave_commands::config::config(command, output).await,
         ConfigCommand::Apply(args) => apply(&args, output).await,
     }
 }

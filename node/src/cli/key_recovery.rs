@@ -1,8 +1,8 @@
 //! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
 
 use clap::Args;
-use conclave_cli::keys::wait;
 use conclave_client::output::{OutputFormat, print_note};
+use conclave_commands::keys::wait;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::derived::{Kind, Recovery};
@@ -12,9 +12,9 @@ use conclave_server::admin::protocol::{KeysStatus, MemberStatus};
 use conclave_server::config::Config;
 
 use super::config_arg::{ConfigArg, LoadConfig as _};
-use conclave_cli::confirm::confirm_yes;
-use conclave_cli::connection::Connection;
-use conclave_cli::exposure;
+use conclave_commands::confirm::confirm_yes;
+use conclave_commands::connection::Connection;
+use conclave_commands::exposure;
 
 const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
     `conclave keys status --wait` on any member.";

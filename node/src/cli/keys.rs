@@ -1,8 +1,8 @@
 //! The `keys` commands that use a node's configuration, its master key or recovery shares.
 
 use clap::{Args, Subcommand};
-use conclave_cli::keys::text;
 use conclave_client::output::OutputFormat;
+use conclave_commands::keys::text;
 use conclave_common::exit::{Exit, Failure};
 use conclave_operations::{PrivateText, Rewrap};
 use conclave_server::admin::client;
@@ -20,7 +20,7 @@ use super::unseal::PassphraseArg;
 pub enum KeysCommand {
     /// The commands that the client has too.
     #[command(flatten)]
-    Shared(conclave_cli::keys::KeysCommand),
+    Shared(conclave_commands::keys::KeysCommand),
     /// Recover from a stolen node by replacing all keys that the members share.
     ///
     /// Run this command on any voter. It combines `keys rotate-root`, `keys rotate-tokens` and `cluster cert
@@ -68,7 +68,7 @@ pub struct RewrapArgs {
 /// As the command says.
 pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
-        KeysCommand::Shared(command) => conclave_cli::keys::keys(command, output).await,
+        KeysCommand::Shared(command) => conclave_commands::keys::keys(command, output).await,
         KeysCommand::RotateAll(args) => key_recovery::rotate_all(args, output).await,
         KeysCommand::Rewrap(args) => {
             let config = args.config.load()?;

@@ -19,8 +19,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-pub use conclave_cli::program::fail;
-pub use conclave_cli::{audit, cert, cluster_cert, exposure, history};
+pub use conclave_commands::program::fail;
+pub use conclave_commands::{audit, cert, cluster_cert, exposure, history};
 use conclave_common::exit::Failure;
 use conclave_server::runtime::lifecycle;
 
@@ -33,7 +33,7 @@ use keys::KeysCommand;
 use unseal::UnsealArgs;
 
 /// The arguments of `conclave`.
-pub type Cli = conclave_cli::program::Cli<Command>;
+pub type Cli = conclave_commands::program::Cli<Command>;
 
 /// The commands of the server's program.
 #[derive(Debug, Subcommand)]
@@ -96,7 +96,7 @@ Examples:
     Dev(DevArgs),
     /// The commands that the client has too.
     #[command(flatten)]
-    Shared(conclave_cli::commands::Command),
+    Shared(conclave_commands::commands::Command),
     /// Generate man pages.
     ManPages(man_pages::ManPagesArgs),
     /// Bootstrap a cluster on Kubernetes (used by the Helm chart).
@@ -148,7 +148,7 @@ pub struct DevArgs {
 /// # Errors
 /// As the command says.
 pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
-    conclave_cli::config_arg::install_reader(|argument| Ok(argument.load()?.node.data));
+    conclave_commands::config_arg::install_reader(|argument| Ok(argument.load()?.node.data));
     let output = cli.output();
     match cli.command {
         Command::Server(args) => {
@@ -173,7 +173,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
             return dev::command(options).await;
         }
         Command::Shared(command) => {
-            return conclave_cli::commands::run(command, output, definition).await;
+            return conclave_commands::commands::run(command, output, definition).await;
         }
         Command::ManPages(args) => man_pages::write(&args, definition(), output)?,
         Command::Kubernetes(command) => kubernetes::kubernetes(command).await?,

@@ -41,8 +41,8 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use crate::dev::reserve_port;
-use conclave_cli::audit::verify_node;
-use conclave_cli::connection::Connection;
+use conclave_commands::audit::verify_node;
+use conclave_commands::connection::Connection;
 
 /// What `restore` and `cluster recover` say about a rehearsal.
 pub(super) const NOTICE: &str = "The new cluster is a rehearsal. It changes nothing outside itself, and can never \
