@@ -10,7 +10,7 @@ import { h, html } from '../lib/ui.js';
 
 /** What the command line prints too. @param {string} challenge */
 function confirmationCode(challenge) {
-  const bytes = [...atob(challenge.slice(0, 8).replaceAll('-', '+').replaceAll('_', '/')).slice(0, 4)];
+  const bytes = [...atob(challenge.slice(0, 8).replaceAll('-', '+').replaceAll('_', '/'))].slice(0, 4);
   return bytes.map((byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('').toUpperCase();
 }
 

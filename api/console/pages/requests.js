@@ -62,7 +62,10 @@ function NewRequest({ groups, close }) {
 }
 
 /** @param {PageProps} props */
-export function Request({ address: { rest: id } }) {
+export const Request = (props) => (props.address.rest ? h(Details, { id: props.address.rest }) : h(Requests, props));
+
+/** @param {{id: string}} props */
+function Details({ id }) {
   /** @type {import('../lib/api.js').Loaded<AccessRequest>} */
   const found = useLoaded(id, (signal) => get(path(`/${part(id)}`), { signal }), ['policy']);
   const action = useAction();

@@ -36,6 +36,8 @@ await load(`
 - !webservice {id: conjur/authn-jwt/ci, annotations: {description: Deployment pipelines}}
 - !webservice {id: conjur/ldap-sync/corp, annotations: {ldap-sync/base_dn: "dc=example,dc=com"}}
 `);
+const grant = { group: 'developers', member: 'user:alice', ttl: 3600, reason: 'Investigate the failing checkout' };
+SUBJECTS.request = `/${JSON.parse(await api('POST', `/requests/${account}`, JSON.stringify(grant))).id}`;
 await load(`
 - !host shop
 - !permit {role: !group developers, privileges: [read, execute, update, create], resource: !folder shop/dev}
