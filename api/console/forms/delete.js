@@ -1,7 +1,7 @@
 // Deletes a secret, a policy or a role.
 
 import { go, link } from '../lib/address.js';
-import { useAction } from '../lib/api.js';
+import { useAction, usePausedRefreshes } from '../lib/api.js';
 import { baseName, changeFolder, folderLink, isFolderPath, notice, parentOf } from '../lib/folders.js';
 import { Field, FormDialog } from '../lib/form.js';
 import { split } from '../lib/parts.js';
@@ -36,6 +36,8 @@ function DeleteDialog({ id, needsLoad, close }) {
   const { title, list, scope } = describe(kind);
   const [typed, setTyped] = useState('');
   const change = usePolicyChange(needsLoad ? [{ op: 'delete', id }] : []);
+  // The page behind the dialog can learn of the deletion before the response arrives, and would show "not found".
+  usePausedRefreshes();
   async function submit() {
     if (needsLoad) {
       await change.apply();
@@ -50,7 +52,7 @@ function DeleteDialog({ id, needsLoad, close }) {
   const isConfirmed = typed.replace(/\s/g, '') === name.replace(/\s/g, '');
   return h(
     FormDialog,
-    { title, text: 'Delete', isDanger: true, action: useAction(), isReady: (!needsLoad || change.isReady) && isConfirmed, submit, close },
+    { title, text: 'Delete', isDanger: true, staysOpen: true, action: useAction(), isReady: (!needsLoad || change.isReady) && isConfirmed, submit, close },
     html`<p>This deletes ${scope}. Unless undo is disabled, you can revert this for a limited time.</p>`,
     h(Field, { label: `Type ${name} to confirm`, required: true, value: typed, onChange: setTyped }),
     needsLoad && h(ChangePreview, { change }),

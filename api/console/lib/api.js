@@ -42,6 +42,8 @@ export const changes = { audit: signal(0), certificates: signal(0), cluster: sig
 
 /** Signals of requests that nobody has asked for. @type {WeakSet<AbortSignal>} */
 const refreshes = new WeakSet();
+/** While this is not zero, no page reloads its data by itself. */
+const pauses = signal(0);
 /** Log index of the last change from this page, so that any node shows its result. */
 let writtenIndex = '';
 /** The headers with the proof of reauthentication, until it expires. @type {Record<string, string> | undefined} */
@@ -161,7 +163,7 @@ export function useLoaded(key, load, topics = []) {
   const seen = useRef('');
   const changed = topics.map((topic) => changes[topic].value).join();
   // A change waits for the load that runs, or a slow one would never end.
-  if (!state.isBusy || !asked.current) seen.current = changed;
+  if ((!pauses.value && !state.isBusy) || !asked.current) seen.current = changed;
   useEffect(() => {
     const stop = asked.current === `${turn} ${key}` ? refreshController() : new AbortController();
     asked.current = `${turn} ${key}`;
@@ -178,6 +180,16 @@ export function useLoaded(key, load, topics = []) {
     return () => stop.abort();
   }, [key, turn, seen.current]);
   return { ...state, again: () => setTurn((last) => last + 1) };
+}
+
+/** Postpones refreshes for as long as the calling component is shown. */
+export function usePausedRefreshes() {
+  useEffect(() => {
+    pauses.value += 1;
+    return () => {
+      pauses.value -= 1;
+    };
+  }, []);
 }
 
 /**

@@ -218,6 +218,11 @@ async function testDevelopers(browser) {
     await button(page, 'Create secret').click();
     await button(page, 'Delete secret').click();
     await page.getByLabel('to confirm').fill('lab/dev/OTHER');
+    await page.route('**/api/folders/**', async (route) => {
+      // The page checks its session once it has learned of the deletion. Only then does it get the response.
+      const [response] = await Promise.all([route.fetch(), page.waitForResponse('**/ui/session')]);
+      await route.fulfill({ response });
+    }, { times: 1 });
     await button(page, 'Delete').click();
     await heading(page, 'lab/dev/').waitFor();
     await assert.rejects(read('lab/dev/OTHER'), /: 404/);
