@@ -2,13 +2,16 @@
 //! sign-in methods on a single node.
 
 use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_domain::digest::sha256;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::fixture::{ACCOUNT, Client, DevCluster, Node, Request, wait_until};
+use crate::fixture::{ACCOUNT, Client, DevCluster, Node, Request, run, wait_until};
 
 const POLICY: &str = "
 - !user carol
@@ -60,6 +63,30 @@ async fn session_works_on_every_node_and_survives_a_killed_leader() {
     let session = session.at(cluster.leader().await);
     session.post(SECRET).body("changed").send().await.assert_status(StatusCode::CREATED);
     assert_eq!(cluster.admin().await.secret("wifi").await, "changed");
+}
+
+#[tokio::test]
+async fn logout_through_a_read_only_follower_revokes_the_session_key() {
+    let cluster = DevCluster::builder().followers(1).start().await;
+    create_carol(&cluster).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().client());
+    let verifier = "what only the command line knows";
+    let challenge = URL_SAFE_NO_PAD.encode(sha256(verifier.as_bytes()));
+    let login = json!({"login": "carol", "password": PASSWORD, "code_challenge": challenge});
+    let code = console_page(leader).post(SESSION).json(&login).send().await.json();
+    let redemption = json!({"code": code["login_code"], "code_verifier": verifier});
+    let issued = leader.client().post(&format!("/authn/{ACCOUNT}/session_key")).json(&redemption);
+    let issued = issued.send().await.assert_status(StatusCode::OK).json();
+    let key = issued["session_key"].as_str().unwrap();
+    follower.authenticate("carol", key).wait_for_status(StatusCode::OK).await;
+    let entry = format!("machine {} login carol password {key}\n", follower.url());
+    fs::set_permissions(cluster.write(".netrc", entry), Permissions::from_mode(0o600)).unwrap();
+
+    run(cluster.admin_command(follower, &["logout"])).await.assert_success();
+
+    for node in cluster.nodes() {
+        node.client().authenticate("carol", key).wait_for_status(StatusCode::UNAUTHORIZED).await;
+    }
 }
 
 #[tokio::test]
