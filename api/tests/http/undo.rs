@@ -217,6 +217,24 @@ async fn grants_of_other_branches_and_accounts_are_skipped_and_left_to_their_pol
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grant_that_another_policy_has_repeated_stays_and_does_not_block_the_values() {
+    let server = start().await;
+    let statement = |verb: &str, folder: &str| {
+        format!("- !{verb} {{role: !user /eve, privilege: execute, resource: !folder {folder}}}")
+    };
+    let entry = load(&server, Method::PUT, "team", &statement("permit", "app")).await.unwrap();
+    load(&server, Method::PATCH, "team", &statement("deny", "app")).await;
+    load(&server, Method::POST, "root", &statement("permit", "team/app")).await;
+
+    let conflicts = expect(409, &undo(&server, ADMIN, entry).await)["conflicts"].take();
+    assert_eq!(column(&conflicts, "reason"), json!(["wider-access"]));
+    let result = expect(200, &undo(&server, ALICE, entry).await);
+    assert_eq!(column(&result["skipped"], "reason"), json!(["replaced"]));
+    assert_eq!(value(&server, "a").await.text(), "canary-2");
+    assert_eq!(get(&server, "demo/eve", "/secrets/demo/variable/team/app/a").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn later_revocations_are_skipped_and_the_values_are_restored() {
     let server = start().await;
     load(&server, Method::POST, "root", PERMIT_EVE).await;

@@ -123,7 +123,7 @@ pub const DISABLED_USERS: u32 = 24;
 /// Users can have second factors, and tokens record whether one was presented.
 pub const SECOND_FACTORS: u32 = 25;
 
-/// Memberships can be temporary, and can be requested and approved.
+/// Memberships can be temporary, and can be requested and approved. An undo skips what another policy has granted again.
 pub const TEMPORARY_ACCESS: u32 = 26;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level

@@ -53,6 +53,9 @@ fn document(change: &RowChange, reason: &SkipReason) -> Option<SkippedRow> {
         SkipReason::Removed(entry) => ("removed", format!("Change {} removed it later.", entry.0)),
         SkipReason::Replaced(id) => ("replaced", format!("{id} was deleted and declared again.")),
         SkipReason::Missing(id) => ("missing", format!("{id} does not exist.")),
+        SkipReason::Regranted => {
+            ("replaced", "It stays in effect, because a later change granted it again.".to_owned())
+        }
     };
     let RowChange { key, before, after } = change.clone();
     let row = row_document(&RowChange { key, before: after, after: before })?;

@@ -10,6 +10,7 @@ use super::rows::{
     policy_row, subject,
 };
 use crate::effect::{Row, RowKey};
+use crate::feature_level::TEMPORARY_ACCESS;
 use crate::id::{Id, ResourceKind};
 use crate::rbac::default_owner;
 use crate::records::Resource;
@@ -27,6 +28,8 @@ pub enum SkipReason {
     Replaced(Id),
     /// It refers to this record, which does not exist.
     Missing(Id),
+    /// The entry added this grant, but the one that exists now comes from another policy, or from the API.
+    Regranted,
 }
 
 /// What an undo does with one row.
@@ -150,7 +153,8 @@ impl<'a> Selection<'a> {
 
     fn judge_row(&self, change: &RowChange, row: &Row) -> Verdict {
         let verdict = self.screen(change);
-        let exists = policy_row(self.state, &change.key).is_some();
+        let current = policy_row(self.state, &change.key);
+        let exists = current.is_some();
         if change.before == change.after || (is_grant(row) && change.after.is_none() && exists) {
             return Verdict::Keep;
         }
@@ -168,7 +172,15 @@ impl<'a> Selection<'a> {
             let policy = policies.iter().find(|policy| self.is_gone(policy))?;
             self.find_missing([Some(policy)]).or_else(|| self.find_replaced([Some(policy)]))
         };
-        removal.or_else(missing).or_else(replaced).or_else(ended).map_or(verdict, Verdict::Skip)
+        // A conflict would keep the owner of a branch from its values until another policy has changed.
+        let regranted = || {
+            let (added, current) = (change.after.as_deref()?, current.as_ref()?);
+            let is_foreign = is_grant(row) && declaring_policy(added) != declaring_policy(current);
+            (is_foreign && self.state.feature_level() >= TEMPORARY_ACCESS)
+                .then_some(SkipReason::Regranted)
+        };
+        let reason = removal.or_else(missing).or_else(replaced).or_else(ended).or_else(regranted);
+        reason.map_or(verdict, Verdict::Skip)
     }
 
     /// The rules that are the same for all rows.

@@ -550,6 +550,7 @@ fn skip_as_conflict((change, reason): &(RowChange, SkipReason)) -> Option<Confli
         SkipReason::Removed(entry) => Some(Conflict::Removed(change.key.clone(), *entry)),
         SkipReason::Replaced(id) => Some(Conflict::Replaced(change.key.clone(), id.clone())),
         SkipReason::Missing(id) => Some(Conflict::Missing(id.clone())),
+        SkipReason::Regranted => Some(Conflict::Changed(change.key.clone())),
     }
 }
 
