@@ -7,7 +7,7 @@ use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::{Subject, is_allowed};
 use crate::state::State;
 
-/// A role that more users and hosts can act as counts as controlled by everybody.
+/// A role that more roles can act as counts as controlled by everybody.
 const CONTROLLERS_MAX: usize = 1000;
 
 /// Whether a subject can obtain the credentials of a user or host, also by way of those of others.
@@ -23,8 +23,8 @@ pub(super) fn can_act_as(state: &State, subject: Subject<'_>, role: &RoleId) -> 
                 return true;
             }
             let holders = Access::of(state, privilege, &resource);
-            let can_log_in = holders.roles().filter(|holder| state.credential(holder).is_some());
-            pending.extend(can_log_in.filter(|holder| found.insert((*holder).clone())).cloned());
+            pending
+                .extend(holders.roles().filter(|holder| found.insert((*holder).clone())).cloned());
         }
         if found.len() > CONTROLLERS_MAX {
             return true;
@@ -33,16 +33,15 @@ pub(super) fn can_act_as(state: &State, subject: Subject<'_>, role: &RoleId) -> 
     false
 }
 
-/// The privileges that reveal a role's API key: rotating it, loading its policy, and enrolling a host again.
+/// The privileges with which one gets those of a role: loading its policy, which can grant a membership, rotating its
+/// API key, and enrolling a host. A factory is a member of the layers that its hosts will have.
 fn keys_to(state: &State, role: &RoleId) -> Vec<(&'static str, ResourceId)> {
     let Some(record) = state.resource(role) else { return Vec::new() };
     let loads = record
         .policy
         .iter()
         .flat_map(|policy| ["create", "update"].map(|name| (name, policy.clone())));
-    let factory = Some(&record.owner).filter(|owner| owner.kind() == ResourceKind::HostFactory);
-    loads
-        .chain([("update", role.clone())])
-        .chain(factory.map(|factory| ("execute", factory.clone())))
-        .collect()
+    let rotation = role.kind().has_credentials().then(|| ("update", role.clone()));
+    let enrolment = (role.kind() == ResourceKind::HostFactory).then(|| ("execute", role.clone()));
+    loads.chain(rotation).chain(enrolment).collect()
 }
