@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::access_change::Preview;
-use conclave_domain::access_request::{ANNOTATION_PREFIX, Rules};
+use conclave_domain::access_request::{Rules, is_rule_annotation};
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, ResourceKind};
@@ -24,7 +24,7 @@ pub(super) fn access_warnings(
     for change in changes {
         if let Event::AnnotationSet { resource, name, .. } = change
             && resource.kind() == ResourceKind::Group
-            && name.starts_with(ANNOTATION_PREFIX)
+            && is_rule_annotation(state, resource, name)
         {
             annotated.insert(resource);
         } else if let Event::RoleRemoved { role } = change

@@ -378,6 +378,26 @@ async fn control_through_another_host_or_a_host_factory_voids_an_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn control_through_a_future_host_or_membership_voids_an_approval() {
+    let through_factory = "
+- [!layer admins, !host-factory {id: hf, layers: !layer admins}]
+- !permit {role: !user eng, privilege: execute, resource: !host-factory hf}
+- !permit {role: !layer admins, privilege: update, resource: !user ben}";
+    let through_policy = "
+- !permit {role: !user eng, privilege: create, resource: !policy desk}
+- !permit {role: !group desk/admins, privilege: update, resource: !user ben}";
+    for policy in [through_factory, through_policy] {
+        let team = Team::new().await;
+        team.load(Method::POST, "- !policy desk").await;
+        team.send("admin", Method::POST, "/policies/demo/policy/desk", "- !group admins").await;
+        team.load(Method::POST, policy).await;
+        let request = team.request("eng", "prod").await;
+        assert_eq!(team.act("ben", "approve", &request).await, "422", "{policy}");
+        assert_eq!(team.act("ann", "approve", &request).await, "pending", "{policy}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_warns_about_a_wrong_annotation_and_about_deleted_requests() {
     let team = Team::new().await;
     let request = team.request("eng", "prod").await;
@@ -386,6 +406,10 @@ async fn load_warns_about_a_wrong_annotation_and_about_deleted_requests() {
         ("- !group {id: prod, annotations: {access/max-ttl: 2h}}", 0),
         ("- !group {id: prod, annotations: {access/max-ttl: 4 hours}}", 1),
         (misspelled, 1),
+        ("- !group {id: prod, annotations: {Acess_approvals: 3}}", 1),
+        ("- !group {id: prod, annotations: {approvals: 3}}", 1),
+        ("- !group {id: prod, annotations: {access-level: high}}", 0),
+        ("- !group {id: board, annotations: {approvals: weekly}}", 0),
         ("- !delete {record: !group leads}", 0),
         ("- !delete {record: !group prod}", 1),
     ] {

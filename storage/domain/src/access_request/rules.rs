@@ -10,8 +10,7 @@ use crate::outcome::{Rejection, reason};
 use crate::rbac::{Subject, audit_resource, governing_policy, holds, is_allowed};
 use crate::state::State;
 
-/// The start of the names of a group's annotations about temporary access.
-pub const ANNOTATION_PREFIX: &str = "access/";
+const ANNOTATION_PREFIX: &str = "access/";
 /// The annotation that makes a group available on request.
 pub const MAX_TTL_ANNOTATION: &str = "access/max-ttl";
 const APPROVALS_ANNOTATION: &str = "access/approvals";
@@ -34,7 +33,7 @@ impl Rules {
     pub fn of(state: &State, group: &RoleId) -> Result<Self, Rejection> {
         let text = |name| state.annotation(group, name).map(|found| found.value.trim());
         let is_unknown = |name: &&str| {
-            name.starts_with(ANNOTATION_PREFIX)
+            is_rule_annotation(state, group, name)
                 && ![MAX_TTL_ANNOTATION, APPROVALS_ANNOTATION].contains(name)
         };
         // A misspelled name must not lower the number of approvals.
@@ -60,6 +59,17 @@ impl Rules {
             approvals: approvals.map_err(Rejection::Invalid)?,
         })
     }
+}
+
+/// Whether an annotation of a group is meant for its requests, even if its name is misspelled.
+pub fn is_rule_annotation(state: &State, group: &RoleId, name: &str) -> bool {
+    let resembles_approvals = || {
+        let letters = name.chars().filter(char::is_ascii_alphabetic).take(32);
+        let letters: String = letters.map(|letter| letter.to_ascii_lowercase()).collect();
+        letters == "approvals" || strsim::damerau_levenshtein(&letters, "accessapprovals") <= 2
+    };
+    name.starts_with(ANNOTATION_PREFIX)
+        || (state.annotation(group, MAX_TTL_ANNOTATION).is_some() && resembles_approvals())
 }
 
 /// Whether a subject is one of those who approve and deny the requests for a group. Its owner is.
