@@ -270,7 +270,9 @@ fn details_text(
     }
     text = match fetched.as_deref() {
         None => text,
-        Some([]) => text.then("").then("No secret is listed as fetched during the membership."),
+        Some([]) => {
+            text.then("").then("No secret that you may list was fetched during the membership.")
+        }
         Some(ids) => {
             let head = text.then("").then(
                 "Secrets that were fetched during the membership, which you may want to rotate:",
