@@ -17,6 +17,9 @@ use crate::output::{self, OutputFormat, print_note, shell_word};
 use crate::retry::Retry;
 use crate::session::{self, Session};
 
+/// Precedes the invitation in a link.
+const PAGE: &str = "#/invitation/";
+
 /// Arguments of `user invite`.
 #[derive(Debug, Args)]
 pub struct InviteArgs {
@@ -59,7 +62,7 @@ pub(super) async fn create(
     let request = route::request(Method::POST, "invitations", user)
         .query_opt("reset_password", resets_password.then_some(true));
     let issued: IssuedInvitation = route::send(session, request).await?;
-    let url = [&session.api.console_url(), "#/invitation/", &issued.invitation.0].concat().into();
+    let url = [&session.api.console_url(), PAGE, &issued.invitation.0].concat().into();
     let result = WithUrl { issued, url };
     if output == OutputFormat::Json {
         return output.show(&result, String::new);
@@ -74,8 +77,8 @@ pub(super) async fn create(
 
 pub(super) async fn accept(args: &AcceptArgs, output: OutputFormat) -> Result<(), Failure> {
     let api = session::anonymous()?;
-    let link = input::read_secret_line(args.invitation_file.as_deref(), "Invitation: ")?;
-    let invitation = link.trim().rsplit('/').next().unwrap_or_default().to_owned().into();
+    let link = input::read_secret_text(args.invitation_file.as_deref(), "Invitation: ")?;
+    let invitation = invitation_in(&link)?.to_owned().into();
     let password = input::read_new_secret_line(args.password_file.as_deref(), "New password: ")?;
     let acceptance = InvitationAcceptance { invitation, password: SecretText(password) };
     let request = ClientRequest::new(Method::POST, "/invitations").retry(Retry::UnlessSent);
@@ -89,4 +92,41 @@ pub(super) async fn accept(args: &AcceptArgs, output: OutputFormat) -> Result<()
     output.show(&user, || {
         format!("Password set. To log in, run `conclave login {}`.", shell_word(&user.login))
     })
+}
+
+/// The text is an invitation, or a message that contains its link.
+fn invitation_in(text: &str) -> Result<&str, Failure> {
+    let is_part = |one: char| one.is_ascii_alphanumeric() || "-_.".contains(one);
+    let found = match text.split_once(PAGE) {
+        Some((_, rest)) => rest.split(|one| !is_part(one)).next().unwrap_or_default(),
+        None => text.trim(),
+    };
+    let found = found.trim_end_matches('.');
+    if found.contains('.') && found.chars().all(is_part) {
+        return Ok(found);
+    }
+    let message = "the input contains no complete invitation; provide the whole link, on one line";
+    Err(Failure::new(Exit::Usage, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invitation_is_found_in_a_message() {
+        let link = "https://conclave.example/ui/#/invitation/aB-1.c_2";
+        for text in [
+            " aB-1.c_2\r\n".to_owned(),
+            format!("\n  {link}\n"),
+            format!("Welcome!\nOpen <{link}> today."),
+            format!("Open {link}."),
+            format!(r#"{{"url":"{link}"}}"#),
+        ] {
+            assert_eq!(invitation_in(&text).ok(), Some("aB-1.c_2"), "{text}");
+        }
+        for text in ["", "https://conclave.example/ui/", &link.replace("-1", "\n-1")] {
+            assert!(invitation_in(text).is_err(), "{text}");
+        }
+    }
 }
