@@ -193,12 +193,18 @@ pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Fai
         connection.audit(&AuditFilter { from: u64::MAX, ..AuditFilter::default() }).await?.last;
     let names = node_names(&mut connection, output).await;
     let mut next = 0;
-    let newest = Newest::find(args.lines, (0, last), async |from, found| {
-        let keep = |record| {
-            found.push(record);
+    let newest = Newest::find(args.lines, (0, last), async |range, found| {
+        let keep = |record: ChainRecord| {
+            if range.contains(&record.number) {
+                found.push(record);
+            }
             Ok(())
         };
-        next = read_to_end(&mut connection, from, keep).await?;
+        let end = read_to_end(&mut connection, *range.start(), keep).await?;
+        // Later ranges skip what has arrived since the first.
+        if *range.end() == u64::MAX {
+            next = end;
+        }
         Ok(())
     });
     newest.await?.items.iter().try_for_each(|record| show(record, &names, output))?;

@@ -76,12 +76,14 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
         return read_to_end(&mut connection, filter, |entry| show(&entry, output)).await;
     }
     let range = (from.max(extent.oldest.unwrap_or(0)), extent.last.min(to.unwrap_or(u64::MAX)));
-    let newest = Newest::find(limit, range, async |from, found| {
+    let newest = Newest::find(limit, range, async |range, found| {
         let keep = |entry| {
             found.push(entry);
             Ok(())
         };
-        read_to_end(&mut connection, HistoryFilter { from, ..filter.clone() }, keep).await
+        let (from, end) = range.into_inner();
+        let to = to.into_iter().chain((end < u64::MAX).then_some(end)).min();
+        read_to_end(&mut connection, HistoryFilter { from, to, ..filter.clone() }, keep).await
     });
     let newest = newest.await?;
     newest.items.iter().try_for_each(|entry| show(entry, output))?;

@@ -1,6 +1,7 @@
 //! What the commands that search audit records and history share: their filters, and finding the newest results.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 use clap::Args;
 use conclave_api_types::time::milliseconds;
@@ -79,22 +80,26 @@ pub(super) struct Newest<T> {
 }
 
 impl<T> Newest<T> {
-    /// Calls `search` with ever earlier starting positions between `last` and `first` until it finds more than
-    /// `limit` results, so that a long history is rarely read in full.
+    /// Calls `search` for ever earlier ranges between `last` and `first` until it finds more than `limit` results, so
+    /// that a long history is rarely read in full, and no part of it twice. The first range has no end.
     pub(super) async fn find(
         limit: usize,
         (first, last): (u64, u64),
-        mut search: impl AsyncFnMut(u64, &mut Self) -> Result<(), Failure>,
+        mut search: impl AsyncFnMut(RangeInclusive<u64>, &mut Self) -> Result<(), Failure>,
     ) -> Result<Self, Failure> {
-        let mut span = limit.max(256) as u64;
+        let (mut span, mut to, mut later) = (limit.max(256) as u64, u64::MAX, VecDeque::new());
         loop {
             span = span.saturating_mul(4);
             let from = last.saturating_sub(span).max(first);
             let mut found = Self { items: VecDeque::new(), is_truncated: false, limit };
-            search(from, &mut found).await?;
+            search(from..=to, &mut found).await?;
+            for item in later {
+                found.push(item);
+            }
             if found.is_truncated || from == first {
                 return Ok(found);
             }
+            (to, later) = (from - 1, found.items);
         }
     }
 
@@ -114,12 +119,14 @@ mod tests {
     #[tokio::test]
     async fn search_goes_back_until_it_has_enough_results() {
         for (limit, oldest, is_truncated) in [(2, 500, true), (3, 1, false)] {
-            let found = Newest::find(limit, (0, 100_000), async |from, found| {
-                [1, 500, 99_999].into_iter().filter(|at| *at >= from).for_each(|at| found.push(at));
+            let found = Newest::find(limit, (0, 100_000), async |range, found| {
+                let matches = [1, 500, 100_001].into_iter().filter(|at| range.contains(at));
+                matches.for_each(|at| found.push(at));
                 Ok(())
             });
             let found = found.await.unwrap();
             assert_eq!((found.items[0], found.is_truncated), (oldest, is_truncated));
+            assert_eq!((found.items.len(), found.items.back()), (limit, Some(&100_001)));
         }
     }
 }
