@@ -12,9 +12,9 @@ use conclave_domain::folder;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Archive, Delta, Excerpt, Summary};
 use conclave_domain::records::{Sealed, Version};
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
 
-use super::history::{HistoryEntry, decode_history};
+use super::history::{HistoryEntry, decode_history, decode_history_head};
 use crate::engine::EngineSnapshot;
 use crate::error::StorageError;
 use crate::keys::journal::{decode_delta, decode_summary, entry_key, split_key, trash_key};
@@ -52,6 +52,20 @@ impl Journal<'_> {
             return Ok(());
         }
         self.0.scan(&from, &to, &mut |key, value| visit(decode_history(key, value)?))
+    }
+
+    /// The index and the time of the first entry in the history after a position. It decodes no events.
+    pub fn next_in_history(
+        &self,
+        after: LogIndex,
+    ) -> Result<Option<(LogIndex, Timestamp)>, StorageError> {
+        let (from, mut next) = (keys::history_key(after.0.saturating_add(1)), None);
+        self.0.scan(&from, &Table::History.bounds().1, &mut |key, value| {
+            let (index, at) = decode_history_head(key, value)?;
+            next = Some((LogIndex(index), at));
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(next)
     }
 
     /// Visits the summaries of the entries in `after < index <= through`, newest first.
