@@ -16,6 +16,7 @@ pub mod connect;
 mod console;
 mod dynamic;
 pub mod events;
+mod footprint;
 pub mod ldap_sync;
 pub mod openapi;
 pub mod parsers;

@@ -201,12 +201,10 @@ impl<'a> Past<'a> {
         })?;
         self.budget.check()?;
         while low < high {
-            let (middle, mut earlier) = (low.midpoint(high), None);
-            journal.history(LogIndex(middle), |next| {
-                earlier = (next.index <= high && next.at <= time).then_some(next.index);
-                Ok(ControlFlow::Break(()))
-            })?;
-            (low, high) = earlier.map_or((low, middle), |index| (index, high));
+            let middle = low.midpoint(high);
+            let next = journal.next_in_history(LogIndex(middle))?;
+            let earlier = next.filter(|(index, at)| index.0 <= high && *at <= time);
+            (low, high) = earlier.map_or((low, middle), |(index, _)| (index.0, high));
         }
         Ok(LogIndex(low))
     }
@@ -234,7 +232,7 @@ impl<'a> Past<'a> {
     }
 
     /// Skips an earlier account of the same name, so that this one appears empty before its creation.
-    fn within_account(&self, index: LogIndex) -> LogIndex {
+    pub(crate) fn within_account(&self, index: LogIndex) -> LogIndex {
         self.retention
             .deleted_accounts
             .get(self.account)

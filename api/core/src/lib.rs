@@ -20,6 +20,7 @@ pub mod leaderless;
 pub mod leases;
 pub mod metrics;
 pub mod outage;
+pub mod page_cache;
 pub mod pki;
 pub mod ports;
 pub mod request;

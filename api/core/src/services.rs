@@ -22,6 +22,7 @@ use crate::error::ApiError;
 use crate::http::limits::FailureLimiter;
 use crate::leases::LeasePort;
 use crate::metrics::{ApiMetrics, RequestCounts};
+use crate::page_cache::PageCache;
 use crate::pki::fetches::FetchLog;
 use crate::pki::inventory::count_behind;
 use crate::pki::port::CertificateIssuer;
@@ -89,6 +90,8 @@ pub struct Services {
     pub login_failures: FailureLimiter,
     /// Shares the node's capacity among requests.
     pub capacity: Capacity,
+    /// What has been decoded from large log entries.
+    pub page_cache: PageCache,
     /// Calls servers that policies name. It refuses to connect in a rehearsal.
     pub outbound: Arc<OutboundClient>,
     /// As `outbound`, for calls that change nothing there, such as the check of a login. It works in a rehearsal.
@@ -146,6 +149,7 @@ impl Services {
             )?,
             login_failures: FailureLimiter::new(settings.failures_max, settings.failure_window),
             capacity: Capacity::new(&settings),
+            page_cache: PageCache::default(),
             outbound: Arc::new(client()),
             lookups: Arc::new(client().for_lookups()),
             metrics: ApiMetrics::new(routes),

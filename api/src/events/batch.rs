@@ -3,13 +3,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use conclave_api_core::page_cache::PageCache;
 use conclave_api_core::timeline;
 use conclave_domain::journal_types::Retention;
 use conclave_domain::time::LogIndex;
 use conclave_storage::{StorageError, View};
 
 use super::entry::Entry;
-use super::large_entries::LargeEntries;
 
 /// Why the entries after a position cannot be read.
 #[derive(Debug)]
@@ -58,35 +58,43 @@ impl Batch {
         view: &View<'_>,
         after: LogIndex,
         events_max: usize,
-        large: &LargeEntries,
+        cache: &PageCache,
     ) -> Result<Self, ScanError> {
         check_position(view, after)?;
         let mut batch = Self { after, through: after, entries: Vec::new(), events: 0 };
         let journal = view.journal();
         while batch.events < events_max {
-            let kept = large.next(view, batch.through);
+            let kept = next_cached(view, batch.through, cache);
             let before = LogIndex(kept.as_ref().map_or(u64::MAX, |entry| entry.history.index));
             let read = journal.history_between(batch.through, before, |history| {
-                batch.push(view, Arc::new(Entry::read(view, history)?), large);
+                batch.push(view, Arc::new(Entry::read(view, history)?), cache);
                 let is_full = batch.events >= events_max;
                 Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             });
             read.map_err(ScanError::Storage)?;
             match kept {
                 _ if batch.events >= events_max => {}
-                Some(entry) => batch.push(view, entry, large),
+                Some(entry) => batch.push(view, entry, cache),
                 None => return Ok(Self { through: view.applied, ..batch }),
             }
         }
         Ok(batch)
     }
 
-    fn push(&mut self, view: &View<'_>, entry: Arc<Entry>, large: &LargeEntries) {
-        large.keep(view, &entry);
+    fn push(&mut self, view: &View<'_>, entry: Arc<Entry>, cache: &PageCache) {
+        cache.keep(view.state, &entry);
         self.through = LogIndex(entry.history.index);
         self.events += entry.history.events.len();
         self.entries.push(entry);
     }
+}
+
+/// The first entry of the view after a position that another watcher has decoded.
+fn next_cached(view: &View<'_>, after: LogIndex, cache: &PageCache) -> Option<Arc<Entry>> {
+    let entries = cache.values::<Entry>(view.state).into_iter();
+    entries
+        .filter(|entry| after.0 < entry.history.index && entry.history.index <= view.applied.0)
+        .min_by_key(|entry| entry.history.index)
 }
 
 /// Entries that have already been decoded. By default there are none.
@@ -94,5 +102,5 @@ impl Batch {
 pub struct Recent {
     /// The batch that follows the watcher's position.
     pub(super) batch: Option<Arc<Batch>>,
-    pub(super) large: Arc<LargeEntries>,
+    pub(super) cache: PageCache,
 }

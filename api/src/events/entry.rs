@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
+use conclave_api_core::page_cache::Cacheable;
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::folder;
@@ -14,6 +15,7 @@ use conclave_storage::{HistoryEntry, StorageError, View};
 
 use super::by_resource::ByResource;
 use super::describe::event_type;
+use crate::footprint;
 
 pub(super) struct Entry {
     /// Its events include the removals that a deletion cascaded to.
@@ -44,6 +46,20 @@ impl Entry {
     /// The type of each event.
     pub(super) fn types(&self) -> &[&'static str] {
         self.types.get_or_init(|| self.history.events.iter().map(event_type).collect())
+    }
+}
+
+impl Cacheable for Entry {
+    fn records(&self) -> usize {
+        self.history.events.len()
+    }
+
+    fn bytes(&self) -> usize {
+        footprint::of_events(&self.history.events)
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self.history.index == earlier.history.index
     }
 }
 

@@ -1,10 +1,12 @@
 //! Searches the change history, one page at a time, for the admin socket and for `GET /history`.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::audit::filter::{HistoryFilter, is_within, matches_id};
+use conclave_api_core::page_cache::{Cacheable, PageCache};
 use conclave_api_core::wire::time::{milliseconds, whole_seconds};
 use conclave_domain::budget::Budget;
 use conclave_domain::digest::hex;
@@ -21,76 +23,130 @@ use super::describe::describe_event;
 use super::disclosure::{describe_to, may_know};
 use super::entry::{add_cascaded_removals, written_variable};
 use super::scope::account_of;
+use crate::footprint;
 
 /// Most events in a page.
 const EVENTS_MAX: usize = 4_096;
-/// A page ends after the entry during which this time has passed, or the budget was exhausted.
+/// A page ends once this time has passed, or the budget is exhausted.
 const SEARCH_TIME: Duration = Duration::from_millis(250);
+/// Within an entry, the time is checked after this many events.
+const EVENTS_PER_CHECK: usize = 4_096;
+
+/// An entry within which a page has ended, with the removals that it cascaded to.
+struct Unfinished(HistoryEntry);
+
+impl Cacheable for Unfinished {
+    fn records(&self) -> usize {
+        self.0.events.len()
+    }
+
+    fn bytes(&self) -> usize {
+        footprint::of_events(&self.0.events)
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self.0.index == earlier.0.index
+    }
+}
 
 /// Reads a page of the history of an auditor's account, or without an auditor, of the whole cluster. Blocks while
 /// the disk is read.
 pub fn read_history(
     view: &View<'_>,
+    cache: &PageCache,
     auditor: Option<Subject<'_>>,
     filter: &HistoryFilter,
     budget: Budget<'_>,
 ) -> Result<HistoryPage, StorageError> {
-    let search = Search { view, auditor, filter };
-    let mut page = search.empty_page()?;
-    let (mut room, deadline) = (EVENTS_MAX, Instant::now() + SEARCH_TIME);
-    let after = LogIndex(filter.from.saturating_sub(1));
+    let (page, deadline) = (empty_page(view, filter)?, Instant::now() + SEARCH_TIME);
+    let mut search = Search { view, auditor, filter, budget, deadline, page, room: EVENTS_MAX };
+    let mut after = LogIndex(filter.from.saturating_sub(1));
     let before = LogIndex(filter.to.map_or(u64::MAX, |to| to.saturating_add(1)));
+    let is_retained = search.page.oldest.is_some_and(|oldest| oldest <= filter.from);
+    if is_retained
+        && filter.from < before.0
+        && filter.from <= view.applied.0
+        && let Some(entry) = cache.find(view.state, |one: &Unfinished| one.0.index == filter.from)
+    {
+        if search.selects(&entry.0) && search.add(&entry.0).is_break() {
+            cache.keep(view.state, &entry);
+            return Ok(search.page);
+        }
+        after = LogIndex(filter.from);
+    }
     view.journal().history_between(after, before, |mut entry| {
         if search.selects(&entry) {
             search.complete(&mut entry)?;
-            let mut matching = search.matching_events(&entry);
-            let events: Vec<_> = matching.by_ref().take(room).map(|(_, event)| event).collect();
-            room -= events.len();
-            if !events.is_empty() {
-                page.entries.push(search.item(&entry, events));
-            }
-            if let Some((next_event, _)) = matching.next() {
-                (page.next, page.next_event) = (Some(entry.index), next_event);
+            if search.add(&entry).is_break() {
+                cache.keep(view.state, &Arc::new(Unfinished(entry)));
                 return Ok(ControlFlow::Break(()));
             }
         }
-        if Instant::now() < deadline && budget.check().is_ok() {
+        if search.has_time() {
             return Ok(ControlFlow::Continue(()));
         }
-        page.next = Some(entry.index + 1);
+        search.page.next = Some(entry.index + 1);
         Ok(ControlFlow::Break(()))
     })?;
-    Ok(page)
+    Ok(search.page)
+}
+
+fn empty_page(view: &View<'_>, filter: &HistoryFilter) -> Result<HistoryPage, StorageError> {
+    let oldest = view.journal().next_in_history(LogIndex(0))?;
+    // Until the history is first trimmed, `history_after` is an entry that still exists.
+    let has_expired = view.state.retention().is_some_and(|kept| {
+        filter.from <= kept.history_after.0
+            && oldest.is_none_or(|(index, at)| {
+                index > kept.history_after && filter.since <= Some(milliseconds(at))
+            })
+    });
+    Ok(HistoryPage {
+        oldest: oldest.map(|(index, _)| index.0),
+        has_expired,
+        entries: Vec::new(),
+        next: None,
+        next_event: 0,
+        last: view.applied.0,
+    })
 }
 
 struct Search<'a> {
     view: &'a View<'a>,
     auditor: Option<Subject<'a>>,
     filter: &'a HistoryFilter,
+    budget: Budget<'a>,
+    deadline: Instant,
+    page: HistoryPage,
+    /// How many more events the page can take.
+    room: usize,
 }
 
 impl Search<'_> {
-    fn empty_page(&self) -> Result<HistoryPage, StorageError> {
-        let mut oldest = None;
-        self.view.journal().history(LogIndex(0), |entry| {
-            oldest = Some((entry.index, milliseconds(entry.at)));
-            Ok(ControlFlow::Break(()))
-        })?;
-        // Until the history is first trimmed, `history_after` is an entry that still exists.
-        let has_expired = self.view.state.retention().is_some_and(|kept| {
-            self.filter.from <= kept.history_after.0
-                && oldest.as_ref().is_none_or(|(index, at)| {
-                    *index > kept.history_after.0 && self.filter.since.as_ref() <= Some(at)
-                })
-        });
-        Ok(HistoryPage {
-            oldest: oldest.map(|(index, _)| index),
-            has_expired,
-            entries: Vec::new(),
-            next: None,
-            next_event: 0,
-            last: self.view.applied.0,
-        })
+    fn has_time(&self) -> bool {
+        Instant::now() < self.deadline && self.budget.check().is_ok()
+    }
+
+    /// Adds the matching events of an entry to the page. Breaks if the page ends within the entry.
+    fn add(&mut self, entry: &HistoryEntry) -> ControlFlow<()> {
+        let first = if entry.index == self.filter.from { self.filter.from_event } else { 0 };
+        let (mut events, mut flow) = (Vec::new(), ControlFlow::Continue(()));
+        for (position, event) in entry.events.iter().enumerate().skip(first) {
+            let event = self.describe(entry, event).filter(|one| matches_event(one, self.filter));
+            let is_full = event.is_some() && events.len() == self.room;
+            let is_checked = position > first && (position - first) % EVENTS_PER_CHECK == 0;
+            if is_full || (is_checked && !self.has_time()) {
+                (self.page.next, self.page.next_event) = (Some(entry.index), position);
+                flow = ControlFlow::Break(());
+                break;
+            }
+            events.extend(event);
+        }
+        self.room -= events.len();
+        if !events.is_empty() {
+            let item = self.item(entry, events);
+            self.page.entries.push(item);
+        }
+        flow
     }
 
     fn may_know(&self, role: &RoleId) -> bool {
@@ -119,15 +175,6 @@ impl Search<'_> {
             add_cascaded_removals(entry, &journal.delta(index)?);
         }
         Ok(())
-    }
-
-    /// The events that match, with their positions in the entry.
-    fn matching_events(&self, entry: &HistoryEntry) -> impl Iterator<Item = (usize, HistoryEvent)> {
-        let skipped = if entry.index == self.filter.from { self.filter.from_event } else { 0 };
-        let events = entry.events.iter().enumerate().skip(skipped);
-        events
-            .filter_map(move |(position, event)| Some((position, self.describe(entry, event)?)))
-            .filter(move |(_, event)| matches_event(event, self.filter))
     }
 
     /// `None` if the event belongs to another account.

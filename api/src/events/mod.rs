@@ -13,7 +13,6 @@ mod entry;
 pub(crate) mod feed;
 mod filter;
 mod history;
-mod large_entries;
 mod message;
 pub(crate) mod reader;
 mod scan;

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use conclave_api_core::page_cache::PageCache;
 use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::services::Services;
 use conclave_api_core::timeline;
@@ -14,7 +15,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::batch::{Batch, Recent};
-use super::large_entries::LargeEntries;
 use super::topic::{self, Topic};
 use super::wire::timeline_id;
 
@@ -63,7 +63,7 @@ impl Hub {
         running.upgrade().unwrap_or_else(|| {
             let through = services.state.read(|view| view.applied);
             let shared = Mutex::new(Shared { through, ..Shared::default() });
-            let reader = Arc::new(Reader { shared, large: Arc::default() });
+            let reader = Arc::new(Reader { shared, cache: services.page_cache.clone() });
             *running = Arc::downgrade(&reader);
             tokio::spawn(run(Arc::downgrade(&reader), Arc::clone(services)));
             reader
@@ -79,7 +79,6 @@ async fn run(reader: Weak<Reader>, services: Arc<Services>) {
         if services.state.applied_index() > reader.through().0 {
             off_runtime(|| services.state.read(|view| reader.read(view)));
         }
-        reader.large.remove_unused();
         let mut shared = reader.lock();
         shared.batches.retain(|cached| cached.read_at.elapsed() < BATCH_LIFETIME);
         if services.ends_waits() {
@@ -92,7 +91,7 @@ async fn run(reader: Weak<Reader>, services: Arc<Services>) {
 
 pub(super) struct Reader {
     shared: Mutex<Shared>,
-    large: Arc<LargeEntries>,
+    cache: PageCache,
 }
 
 #[derive(Default)]
@@ -164,12 +163,12 @@ impl Reader {
         let shared = self.lock();
         let mut batches = shared.batches.iter().map(|cached| &cached.batch);
         let batch = batches.rfind(|batch| (batch.after..batch.through).contains(&after)).cloned();
-        Recent { batch, large: Arc::clone(&self.large) }
+        Recent { batch, cache: self.cache.clone() }
     }
 
     fn read(&self, view: &View<'_>) {
         // After an error each watcher reads for itself, and reports what it finds.
-        let batch = Batch::read(view, self.through(), BATCH_EVENTS, &self.large).ok();
+        let batch = Batch::read(view, self.through(), BATCH_EVENTS, &self.cache).ok();
         // Otherwise the view can have grants of which the watchers have not been told yet.
         let complete = batch.as_ref().filter(|batch| batch.through == view.applied);
         let topics = complete.and_then(|batch| topic::of_batch(view.state, batch));

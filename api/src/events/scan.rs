@@ -65,7 +65,7 @@ pub fn scan(
     }
     let batch = match &recent.batch {
         Some(batch) => Arc::clone(batch),
-        None => Arc::new(Batch::read(view, after, PAGE_EVENTS, &recent.large)?),
+        None => Arc::new(Batch::read(view, after, PAGE_EVENTS, &recent.cache)?),
     };
     let recipient = Recipient::new(view.state, watcher);
     let (mut messages, mut events) = (Vec::new(), 0);

@@ -2,6 +2,7 @@
 //! grants that gives it. With `at`, those that had it then.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::page_cache::Cacheable;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
@@ -10,17 +11,61 @@ use conclave_api_core::wire::json;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::access::{GrantStep, RoleAccess, TemporaryGrant};
 use conclave_domain::access::{Access, Grant, GrantKind};
-use conclave_domain::id::RoleId;
+use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
+use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::past::{describe, for_auditor, moment};
-use crate::past::Moment;
+use crate::footprint;
+use crate::past::{Moment, Past, PastError};
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
 /// Most steps of a chain that are shown.
 const CHAIN_MAX: usize = 128;
+
+/// Everything on which past access depends.
+#[derive(Clone, PartialEq)]
+struct Question {
+    resource: ResourceId,
+    privilege: String,
+    index: LogIndex,
+    time: Option<Timestamp>,
+}
+
+struct PastAccess {
+    question: Question,
+    access: Access,
+}
+
+impl PastAccess {
+    fn compute(past: &Past<'_>, question: Question) -> Result<Self, PastError> {
+        let Question { resource, privilege, index, time } = &question;
+        let state = past.state_for(*index, resource)?;
+        // A membership may have expired long before a leader could record that.
+        let unexpired = time.and_then(|time| state.without_expired_memberships(time));
+        let access = Access::of(unexpired.as_ref().unwrap_or(&state), privilege, resource);
+        Ok(Self { question, access })
+    }
+}
+
+impl Cacheable for PastAccess {
+    fn records(&self) -> usize {
+        self.access.roles().len()
+    }
+
+    fn bytes(&self) -> usize {
+        let grants = self.access.roles().filter_map(|role| self.access.chain(role).next());
+        let ids =
+            grants.flat_map(|grant| [&grant.role, &grant.target].into_iter().chain(&grant.policy));
+        ids.map(footprint::of_id).sum()
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self.question == earlier.question
+    }
+}
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (resource, user) = (call.id()?, call.user());
@@ -38,22 +83,32 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
+    let cache = call.services.page_cache.clone();
     let body = call.with_budget(|view, caller, budget| {
         let (state, viewer) = (view.state, caller.as_subject());
+        let (found, current);
         let (access, index) = if let Some(at) = at {
             let past = for_auditor(view, viewer, resource.account(), budget)?;
             let index = past.resolve(at, now)?;
-            let state = past.state_for(index, &resource)?;
-            // A membership may have expired long before a leader could record that.
-            let current = if let Moment::Time(time) = at {
-                state.without_expired_memberships(time)
-            } else {
-                None
+            let question = Question {
+                resource: resource.clone(),
+                privilege: privilege.clone(),
+                index: past.within_account(index),
+                time: if let Moment::Time(time) = at { Some(time) } else { None },
             };
-            (Access::of(current.as_ref().unwrap_or(&state), &privilege, &resource), Some(index))
+            found = cache.find_or_compute(
+                state,
+                |one: &PastAccess| one.question == question,
+                || PastAccess::compute(&past, question.clone()),
+            )?;
+            if offset + limit < found.records() {
+                cache.keep(state, &found);
+            }
+            (&found.access, Some(index))
         } else {
             authorize::require_visible(state, viewer, &resource)?;
-            (Access::of(state, &privilege, &resource), None)
+            current = Access::of(state, &privilege, &resource);
+            (&current, None)
         };
         let is_audited =
             |grant: &Grant| at.is_some() && grant.target.account() == resource.account();
@@ -68,7 +123,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let page = access.roles().skip(offset).take(limit);
         write_array(
             &mut body,
-            page.map(|role| document(&access, role, is_shown, at.is_some())),
+            page.map(|role| document(access, role, is_shown, at.is_some())),
             budget,
         )?;
         body.push(b'}');

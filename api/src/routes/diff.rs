@@ -1,17 +1,54 @@
 //! `GET /diff/{account}?from=&to=&prefix=`: the net differences between two moments.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::page_cache::Cacheable;
 use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::journal::NewVersions;
+use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::journal::RowChange;
+use conclave_domain::time::LogIndex;
 
 use super::journal::row_document;
 use super::past::{describe, for_auditor, moment};
-use crate::past::Moment;
+use crate::footprint;
+use crate::past::{Moment, PastError, Versions};
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 10_000;
+
+/// Everything on which a comparison depends.
+#[derive(Clone, PartialEq)]
+struct Question {
+    account: AccountName,
+    prefix: String,
+    rows_after: LogIndex,
+    versions_after: LogIndex,
+    to: LogIndex,
+}
+
+/// All pages of a response. The first page needs them too, because it has the counts.
+struct Comparison {
+    question: Question,
+    rows: Vec<RowChange>,
+    variables: Vec<(ResourceId, Versions)>,
+}
+
+impl Cacheable for Comparison {
+    fn records(&self) -> usize {
+        self.rows.len() + self.variables.len()
+    }
+
+    fn bytes(&self) -> usize {
+        let variables = self.variables.iter().map(|(id, _)| footprint::of_id(id));
+        footprint::of_changes(&self.rows) + variables.sum::<usize>()
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self.question == earlier.question
+    }
+}
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, now) = (call.account()?.clone(), call.now);
@@ -22,6 +59,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let prefix = call.query.value("prefix").unwrap_or_default().trim_matches('/').to_owned();
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
+    let cache = call.services.page_cache.clone();
     call.with_budget(|view, caller, budget| {
         let past = for_auditor(view, caller.as_subject(), &account, budget)?;
         let end = end.unwrap_or(Moment::Index(view.applied));
@@ -35,15 +73,34 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 describe(end)
             )));
         }
-        let (rows, variables) =
-            (past.changes(from, to, &prefix)?, past.versions(from, to, &prefix)?);
+        let question = Question {
+            account: account.clone(),
+            prefix,
+            rows_after: past.within_account(from),
+            versions_after: past.versions_after(from),
+            to,
+        };
+        let compare = || {
+            let rows = past.changes(from, to, &question.prefix)?;
+            let variables = past.versions(from, to, &question.prefix)?.into_iter().collect();
+            Ok::<_, PastError>(Comparison { question: question.clone(), rows, variables })
+        };
+        let found = cache.find_or_compute(
+            view.state,
+            |one: &Comparison| one.question == question,
+            compare,
+        )?;
+        let Comparison { question, rows, variables } = &*found;
+        if offset + limit < rows.len().max(variables.len()) {
+            cache.keep(view.state, &found);
+        }
         let mut body = format!(
             r#"{{"from":{},"to":{},"count":{},"variable_count":{},"variables_after":{},"rows":"#,
             from.0,
             to.0,
             rows.len(),
             variables.len(),
-            past.versions_after(from).0
+            question.versions_after.0
         )
         .into_bytes();
         write_array(

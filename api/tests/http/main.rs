@@ -50,6 +50,7 @@ mod openapi;
 mod out_of_sync;
 mod outages;
 mod outbound_proxy;
+mod paging;
 mod panics;
 mod past;
 mod permission_matrix;

@@ -26,9 +26,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };
-    let caller = Arc::clone(call.caller()?);
+    let (caller, cache) = (Arc::clone(call.caller()?), call.services.page_cache.clone());
     let page = access.search(call, move |view, budget| {
-        let page = read_history(view, Some(caller.as_subject()), &filter, budget);
+        let page = read_history(view, &cache, Some(caller.as_subject()), &filter, budget);
         Ok(ApiResponse::json(&page.map_err(unreadable)?))
     });
     page.await

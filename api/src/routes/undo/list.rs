@@ -1,25 +1,19 @@
 //! `GET /undo/{account}` and `GET /undo/{account}/{index}`: policy changes and their rows.
 
-use std::collections::BTreeSet;
-
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::undo::{UndoDetails, UndoEntry, UndoList};
-use conclave_domain::effect::RowKey;
-use conclave_domain::journal::rows::subject;
-use conclave_domain::journal::{Archive, Origin, RowChange, Summary};
+use conclave_domain::journal::{Archive, Origin, Summary};
 use conclave_domain::time::LogIndex;
 use serde_json::json;
 
-use super::sentence;
 use super::viewer::{
     PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_account, requested_entry,
 };
+use super::visible::VisibleChange;
 use crate::routes::journal::{row_document, unreadable};
-
-const RESOURCES_NAMED: usize = 3;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = requested_account(call)?;
@@ -41,13 +35,9 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             }
             work += 1;
             if is_listed {
-                let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
-                work += delta.changes.len();
-                entries.push(entry_document(
-                    &viewer,
-                    summary,
-                    &viewer.visible_changes(summary, &delta),
-                ));
+                let visible = VisibleChange::read(&viewer, summary)?;
+                work += visible.work;
+                entries.push(entry_document(&viewer, summary, &visible));
             }
             Ok(None)
         })?;
@@ -59,6 +49,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (account, entry, now) = (requested_account(call)?, requested_entry(call)?, call.now);
     let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
+    let cache = call.services.page_cache.clone();
     call.with_view(|view, caller| {
         let viewer = Viewer::new(view, caller, &account, now)?;
         let oldest = viewer.retention.deltas_after.0 + 1;
@@ -74,30 +65,29 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let summary = viewer.journal.summary(entry).map_err(unreadable)?;
         let summary =
             summary.filter(|summary| viewer.may_see(summary)).ok_or(ApiError::NOT_FOUND)?;
-        let delta = viewer.journal.delta(entry).map_err(unreadable)?;
-        let visible = viewer.visible_changes(&summary, &delta);
-        let changes = || visible.iter().copied().filter(|change| change.is_significant());
+        let visible = cache.find_or_compute(
+            view.state,
+            |one: &VisibleChange| one.is_current(&viewer, &summary),
+            || VisibleChange::read(&viewer, &summary),
+        )?;
+        if offset + limit < visible.rows.len() {
+            cache.keep(view.state, &visible);
+        }
         Ok(ApiResponse::json(&UndoDetails {
             entry: entry_document(&viewer, &summary, &visible),
-            rows: changes().skip(offset).take(limit).filter_map(row_document).collect(),
-            count: changes().count(),
+            rows: visible.rows.iter().skip(offset).take(limit).filter_map(row_document).collect(),
+            count: visible.rows.len(),
         }))
     })
 }
 
-fn entry_document(viewer: &Viewer<'_>, summary: &Summary, changes: &[&RowChange]) -> UndoEntry {
+fn entry_document(viewer: &Viewer<'_>, summary: &Summary, visible: &VisibleChange) -> UndoEntry {
     let (origin, policy, undoes) = match &summary.origin {
         Origin::Load(policy) => ("load", Some(policy.to_string()), None),
         Origin::Api => ("api", None, None),
         Origin::Undo(entry) => ("undo", None, Some(entry.0)),
         Origin::System => ("system", None, None),
     };
-    let deleted = changes
-        .iter()
-        .filter(|change| matches!(change.key, RowKey::Resource(_)) && change.after.is_none());
-    let mut seen = BTreeSet::new();
-    let affected = deleted.chain(changes).flat_map(|change| change.rows()).filter_map(subject);
-    let affected: Vec<_> = affected.filter(|id| seen.insert(*id)).collect();
     UndoEntry {
         index: summary.index.0,
         at: time::whole_seconds(summary.at),
@@ -105,13 +95,13 @@ fn entry_document(viewer: &Viewer<'_>, summary: &Summary, changes: &[&RowChange]
         origin: origin.to_owned(),
         policy,
         undoes,
-        summary: sentence::describe(summary, changes),
+        summary: visible.sentence.clone(),
         added: summary.added,
         changed: summary.changed,
         removed: summary.removed,
         trashed_secrets: summary.trashed_secrets,
-        resources: affected.iter().take(RESOURCES_NAMED).map(ToString::to_string).collect(),
-        resource_count: affected.len(),
+        resources: visible.resources.clone(),
+        resource_count: visible.resource_count,
         can_undo: viewer.can_undo(summary),
         undone_by: summary.undone_by.map(|undo| undo.0),
         expires_at: viewer.expires_at(summary),

@@ -8,3 +8,4 @@ mod sentence;
 mod skipped;
 pub(crate) mod trash;
 mod viewer;
+mod visible;

@@ -1,24 +1,52 @@
 //! `GET /trash/{account}`: the deleted secrets that the caller may restore.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::page_cache::Cacheable;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::undo::{DeletedSecret, Trash};
-use conclave_domain::effect::Row;
+use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
-use conclave_domain::journal::{Archive, RowChange, Summary};
+use conclave_domain::journal::{Archive, Delta, RowChange, Summary};
 use conclave_domain::time::LogIndex;
 
 use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, requested_account};
+use crate::footprint;
 use crate::routes::journal::unreadable;
+
+/// An entry within which a page has ended.
+struct Unfinished {
+    entry: LogIndex,
+    delta: Delta,
+}
+
+impl Unfinished {
+    fn read(viewer: &Viewer<'_>, entry: LogIndex) -> Result<Self, ApiError> {
+        Ok(Self { entry, delta: viewer.journal.delta(entry).map_err(unreadable)? })
+    }
+}
+
+impl Cacheable for Unfinished {
+    fn records(&self) -> usize {
+        self.delta.changes.len()
+    }
+
+    fn bytes(&self) -> usize {
+        footprint::of_changes(&self.delta.changes)
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        self.entry == earlier.entry
+    }
+}
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = requested_account(call)?;
     let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
     let cursor = call.query.non_blank("cursor").map(parse_cursor).transpose()?;
     let (through, first_row) = cursor.unwrap_or((LogIndex(u64::MAX), 0));
-    let now = call.now;
+    let (now, cache) = (call.now, call.services.page_cache.clone());
     call.with_budget(|view, caller, budget| {
         let viewer = Viewer::new(view, caller, &account, now)?;
         let (mut secrets, mut work) = (Vec::new(), 0);
@@ -30,20 +58,29 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             if summary.removed + summary.trashed_secrets == 0 || !viewer.can_undo(summary) {
                 return Ok(None);
             }
-            let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
-            work += delta.changes.len();
+            let found = cache.find_or_compute(
+                view.state,
+                |one: &Unfinished| one.entry == summary.index,
+                || Unfinished::read(&viewer, summary.index),
+            )?;
+            let (delta, authority) = (&found.delta, viewer.authority(summary));
             let skipped = if summary.index == through { first_row } else { 0 };
-            let authority = viewer.authority(summary);
             for (row, change) in delta.changes.iter().enumerate().skip(skipped) {
+                if !matches!(&change.key, RowKey::Resource(id) if id.kind() == ResourceKind::Variable) {
+ continue;
+}
                 budget.check()?;
-                if !authority.governs(&delta, change) {
-                    continue;
+                let is_governed = authority.governs(delta, change);
+                let secret = is_governed.then(|| deleted_secret(&viewer, summary, change));
+                let secret = secret.transpose()?.flatten();
+                if work > PAGE_WORK_MAX || (secret.is_some() && secrets.len() == limit) {
+                    cache.keep(view.state, &found);
+                    return Ok(Some((summary.index, row)));
                 }
-                match deleted_secret(&viewer, summary, change)? {
-                    Some(_) if secrets.len() == limit => return Ok(Some((summary.index, row))),
-                    secret => secrets.extend(secret),
-                }
+                work += 1;
+                secrets.extend(secret);
             }
+            work += delta.changes.len();
             Ok(None)
         })?;
         let next = next.map(|(entry, row)| format!("{}.{row}", entry.0));
@@ -70,7 +107,7 @@ fn deleted_secret(
     change: &RowChange,
 ) -> Result<Option<DeletedSecret>, ApiError> {
     let Some(Row::Resource(id, _)) = change.before.as_deref() else { return Ok(None) };
-    if id.kind() != ResourceKind::Variable || viewer.state.secret(id).is_some() {
+    if viewer.state.secret(id).is_some() {
         return Ok(None);
     }
     let rows = viewer.journal.trashed_versions(summary.index, id).map_err(unreadable)?;

@@ -10,9 +10,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time;
 use conclave_domain::budget::Budget;
 use conclave_domain::id::AccountName;
-use conclave_domain::journal::rows::subject;
 use conclave_domain::journal::undo::{self, Plan};
-use conclave_domain::journal::{Authority, Delta, RowChange, Summary};
+use conclave_domain::journal::{Archive, Authority, Summary};
 use conclave_domain::journal_types::Retention;
 use conclave_domain::outcome::{Rejection, reason};
 use conclave_domain::rbac::{self, Subject};
@@ -56,7 +55,7 @@ pub(super) struct Viewer<'a> {
     pub(super) subject: Subject<'a>,
     pub(super) account: &'a AccountName,
     pub(super) now: Timestamp,
-    is_auditor: bool,
+    pub(super) is_auditor: bool,
 }
 
 impl<'a> Viewer<'a> {
@@ -82,13 +81,15 @@ impl<'a> Viewer<'a> {
 
     /// Plans the undo of an entry of this account.
     pub(super) fn plan(&self, entry: LogIndex) -> Result<Result<Plan, Rejection>, ApiError> {
-        let plan = undo::plan(self.state, &self.journal, entry, Some(self.subject), self.now);
-        Ok(match plan.map_err(unreadable)? {
-            Ok(plan) if plan.summary.account != *self.account => {
-                Err(Rejection::Invalid(reason::not_a_change(entry.0)))
+        let (state, summary) = (self.state, self.journal.summary(entry).map_err(unreadable)?);
+        match undo::check_actor(state, entry, summary, self.subject, self.now) {
+            Ok(summary) if summary.account == *self.account => {
+                undo::plan(state, &self.journal, entry, Some(self.subject), self.now)
+                    .map_err(unreadable)
             }
-            plan => plan,
-        })
+            Ok(_) => Ok(Err(Rejection::Invalid(reason::not_a_change(entry.0)))),
+            Err(rejection) => Ok(Err(rejection)),
+        }
     }
 
     pub(super) fn may_see(&self, summary: &Summary) -> bool {
@@ -112,22 +113,6 @@ impl<'a> Viewer<'a> {
         summary.account == *self.account
             && summary.is_open_to(self.state, self.subject.role)
             && !self.retention.predates(summary.index, &summary.account)
-    }
-
-    /// The changes of an entry that the caller may see. A deletion can cascade into other branches and accounts.
-    pub(super) fn visible_changes<'d>(
-        &self,
-        summary: &Summary,
-        delta: &'d Delta,
-    ) -> Vec<&'d RowChange> {
-        let authority = self.authority(summary);
-        let is_own = |change: &RowChange| {
-            change.rows().filter_map(subject).all(|id| *id.account() == summary.account)
-        };
-        let is_visible = |change: &&RowChange| {
-            if self.is_auditor { is_own(change) } else { authority.governs(delta, change) }
-        };
-        delta.changes.iter().filter(is_visible).collect()
     }
 
     pub(super) fn authority<'s>(&'s self, summary: &'s Summary) -> Authority<'s> {

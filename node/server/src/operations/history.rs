@@ -11,10 +11,11 @@ pub use crate::admin::protocol::{HistoryEvent, HistoryFilter, HistoryItem, Histo
 impl Perform for SearchHistory {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let version = call.node.core.state.current();
+        let cache = call.node.app.page_cache.clone();
         let role = call.remote().map(|remote| remote.role.clone());
         let read = move || {
             let auditor = role.as_ref().map(Into::into);
-            read_history(&version.view(), auditor, &self.filter, Budget::UNLIMITED)
+            read_history(&version.view(), &cache, auditor, &self.filter, Budget::UNLIMITED)
                 .context(Exit::Fault, "cannot read the history")
         };
         call.node.core.control.blocking(read).await

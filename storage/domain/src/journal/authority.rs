@@ -11,6 +11,7 @@ use crate::feature_level::REVOCATION;
 use crate::id::{Id, ResourceId, ResourceKind};
 use crate::kv::place::may_restore;
 use crate::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
+use crate::records::Revision;
 use crate::state::State;
 
 /// What one role, or the operator, may do with one entry.
@@ -21,6 +22,13 @@ pub struct Authority<'a> {
     is_folder_deletion: bool,
     /// Whether the actor governs a policy that the entry names. Large entries ask for the same few again and again.
     known: RefCell<BTreeMap<ResourceId, bool>>,
+}
+
+/// The facts on which an [`Authority`] has based its answers about the rows of an entry.
+pub struct Basis {
+    /// Only if an answer depended on which policy declares a role today.
+    revision: Option<Revision>,
+    policies: BTreeMap<ResourceId, bool>,
 }
 
 impl<'a> Authority<'a> {
@@ -63,6 +71,28 @@ impl<'a> Authority<'a> {
                 && (self.governors(delta, change, row).any(|one| self.governs_policy(&one))
                     || self.could_delete(delta, row))
         })
+    }
+
+    /// What the answers of [`Self::governs`] have depended on so far.
+    pub fn into_basis(self, delta: &Delta) -> Basis {
+        let has_restriction = delta.changes.iter().any(|change| {
+            matches!(&change.key, RowKey::Credential(role) if delta.find(&RowKey::Resource(role.clone())).is_none())
+        });
+        Basis {
+            revision: self.revision().filter(|_| has_restriction),
+            policies: self.known.into_inner(),
+        }
+    }
+
+    /// Whether [`Self::governs`] would repeat the answers that the same role got for the same entry on this basis.
+    pub fn agrees_with(&self, basis: &Basis) -> bool {
+        !self.is_folder_deletion
+            && basis.revision.is_none_or(|then| self.revision() == Some(then))
+            && basis.policies.iter().all(|(policy, then)| self.governs_policy(policy) == *then)
+    }
+
+    fn revision(&self) -> Option<Revision> {
+        self.state.account(&self.summary.account).map(|account| account.revision)
     }
 
     /// Whether the actor governs the values and credentials that the entry has deleted from a record.

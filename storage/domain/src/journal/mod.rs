@@ -21,7 +21,7 @@ mod selection;
 pub mod undo;
 
 pub use self::archive::{Archive, Excerpt, Write};
-pub use self::authority::Authority;
+pub use self::authority::{Authority, Basis};
 pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
 pub use self::execute::{execute, reads_archive};
 pub use self::paths::{PathChanges, PathPart};

@@ -96,7 +96,7 @@ pub fn plan<A: Archive>(
     let mut selection = None;
     if state.feature_level() >= REVOCATION {
         if !delta.changes.iter().any(|change| authority.governs(&delta, change)) {
-            return Ok(refusal(state, &summary, &authority, actor));
+            return Ok(Err(refusal(state, &summary, &authority, actor)));
         }
         let later = Later::read(state, archive, entry, &delta)?;
         selection = Some(Selection::new(state, &delta, &authority, later));
@@ -122,23 +122,41 @@ pub fn plan<A: Archive>(
     Ok(planner.finish(actor))
 }
 
+/// Refuses a role that governs no part of an entry, without reading the entry's rows. Returns the summary.
+///
+/// # Errors
+/// The rejections of [`plan`].
+pub fn check_actor(
+    state: &State,
+    entry: LogIndex,
+    summary: Option<Summary>,
+    actor: Subject<'_>,
+    now: Timestamp,
+) -> Result<Summary, Rejection> {
+    let summary = check_entry(state, entry, summary, Some(actor), now)?;
+    let authority = Authority::new(state, &summary, Some(actor));
+    if state.feature_level() >= REVOCATION && !authority.governs_entry() {
+        return Err(refusal(state, &summary, &authority, Some(actor)));
+    }
+    Ok(summary)
+}
+
 /// Names a folder or policy that the actor lacks. If there is none, the entry has changed only what is reserved for `admin`.
 fn refusal(
     state: &State,
     summary: &Summary,
     authority: &Authority<'_>,
     actor: Option<Subject<'_>>,
-) -> Result<Plan, Rejection> {
-    if let Some((actor, folder)) = actor.zip(summary.folders().next()) {
-        let (role, resource) = (actor.role.clone(), folder.clone());
-        return Err(Rejection::Forbidden { role, privilege: "update".into(), resource });
-    }
-    authorize(state, actor, summary.policies.iter().map(|policy| authority.successor(policy)))?;
-    Err(actor.map_or(Rejection::UndoConflict, |actor| Rejection::Forbidden {
-        role: actor.role.clone(),
-        privilege: "update".into(),
-        resource: admin_role(&summary.account),
-    }))
+) -> Rejection {
+    let Some(actor) = actor else { return Rejection::UndoConflict };
+    let mut policies = summary.policies.iter().map(|policy| authority.successor(policy));
+    let resource = summary
+        .folders()
+        .next()
+        .cloned()
+        .or_else(|| policies.find(|policy| !is_allowed(state, actor, "update", policy)))
+        .unwrap_or_else(|| admin_role(&summary.account));
+    Rejection::Forbidden { role: actor.role.clone(), privilege: "update".into(), resource }
 }
 
 fn check_entry(

@@ -1,0 +1,89 @@
+//! The part of a policy change that a caller may see.
+
+use std::collections::BTreeSet;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::page_cache::Cacheable;
+use conclave_domain::effect::RowKey;
+use conclave_domain::id::RoleId;
+use conclave_domain::journal::rows::subject;
+use conclave_domain::journal::{Archive, Basis, RowChange, Summary};
+use conclave_domain::time::LogIndex;
+
+use super::sentence;
+use super::viewer::Viewer;
+use crate::footprint;
+use crate::routes::journal::unreadable;
+
+const RESOURCES_NAMED: usize = 3;
+
+pub(super) struct VisibleChange {
+    entry: LogIndex,
+    /// `None` for auditors, who all see the same.
+    reader: Option<(RoleId, Basis)>,
+    /// The significant changes.
+    pub(super) rows: Vec<RowChange>,
+    pub(super) sentence: Option<String>,
+    /// The first affected resources.
+    pub(super) resources: Vec<String>,
+    pub(super) resource_count: usize,
+    /// The number of rows in the whole delta.
+    pub(super) work: usize,
+}
+
+impl VisibleChange {
+    /// A deletion can cascade into other branches and accounts, whose rows are left out.
+    pub(super) fn read(viewer: &Viewer<'_>, summary: &Summary) -> Result<Self, ApiError> {
+        let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
+        let authority = viewer.authority(summary);
+        let is_own = |change: &RowChange| {
+            change.rows().filter_map(subject).all(|id| *id.account() == summary.account)
+        };
+        let is_visible = |change: &&RowChange| {
+            if viewer.is_auditor { is_own(change) } else { authority.governs(&delta, change) }
+        };
+        let changes: Vec<_> = delta.changes.iter().filter(is_visible).collect();
+        let deleted = changes
+            .iter()
+            .filter(|change| matches!(change.key, RowKey::Resource(_)) && change.after.is_none());
+        let mut seen = BTreeSet::new();
+        let affected = deleted.chain(&changes).flat_map(|change| change.rows()).filter_map(subject);
+        let affected: Vec<_> = affected.filter(|id| seen.insert(*id)).collect();
+        let role = viewer.subject.role;
+        Ok(Self {
+            entry: summary.index,
+            reader: (!viewer.is_auditor).then(|| (role.clone(), authority.into_basis(&delta))),
+            sentence: sentence::describe(summary, &changes),
+            resources: affected.iter().take(RESOURCES_NAMED).map(ToString::to_string).collect(),
+            resource_count: affected.len(),
+            rows: changes.into_iter().filter(|change| change.is_significant()).cloned().collect(),
+            work: delta.changes.len(),
+        })
+    }
+
+    /// Whether [`Self::read`] would return the same now.
+    pub(super) fn is_current(&self, viewer: &Viewer<'_>, summary: &Summary) -> bool {
+        self.entry == summary.index
+            && self.reader.as_ref().map_or(viewer.is_auditor, |(role, basis)| {
+                !viewer.is_auditor
+                    && role == viewer.subject.role
+                    && viewer.authority(summary).agrees_with(basis)
+            })
+    }
+}
+
+impl Cacheable for VisibleChange {
+    fn records(&self) -> usize {
+        self.rows.len()
+    }
+
+    fn bytes(&self) -> usize {
+        footprint::of_changes(&self.rows)
+    }
+
+    fn replaces(&self, earlier: &Self) -> bool {
+        let [role, earlier_role] =
+            [self, earlier].map(|one| one.reader.as_ref().map(|(role, _)| role));
+        (self.entry, role) == (earlier.entry, earlier_role)
+    }
+}
