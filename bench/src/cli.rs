@@ -14,7 +14,9 @@ use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
-use crate::{BenchError, audit, cost, delivery, events, idle, layers, revocation, scale, stalls};
+use crate::{
+    BenchError, audit, cost, delivery, events, idle, layers, paging, revocation, scale, stalls,
+};
 
 /// A round of two servers has four measurements, and tokens are valid for eight minutes.
 const COMPARED_SECONDS_MAX: u64 = 40;
@@ -68,6 +70,8 @@ enum Command {
     Events(FigureArgs<events::Sizes>),
     /// Measure how long loading a policy of 20,000 records delays writes, in a cluster.
     PolicyLoad(FigureArgs<stalls::policy_load::Sizes>),
+    /// Measure how the CPU time for paging through a change grows from 5,000 to 50,000 variables, on one node.
+    Paging(FigureArgs<paging::Sizes>),
     /// Measure how long 2,000 watchers delay a revocation while 20,000 variables are loaded, in a cluster.
     Revocation(FigureArgs<revocation::Sizes>),
     /// Measure the disk space and search time of 10,000,000 audit records, on one node.
@@ -307,6 +311,10 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::PolicyLoad(args) => {
             let run = stalls::policy_load::run(args.sizes, args.server.as_deref(), &scratch);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Paging(args) => {
+            let run = paging::run(args.sizes, args.server.as_deref(), &scratch, say);
             args.report(arguments.json, Box::pin(run)).await
         }
         Command::Revocation(args) => {

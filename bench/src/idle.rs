@@ -12,8 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::BenchError;
 use crate::figures::Figure;
 use crate::scratch::ScratchDir;
-use crate::servers::conclave::{Roles, pids, start_cluster, start_node};
-use crate::usage::ThreadTimes;
+use crate::servers::conclave::{Roles, start_cluster, start_node, thread_times};
 
 /// Time for the work that follows the creation of a cluster.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -64,12 +63,4 @@ pub(crate) async fn by_role(cluster: &DevCluster, seconds: u16) -> Result<Vec<Fi
         Ok(Figure::single(name, 100.0 * cores / nodes.len() as f64))
     }))
     .await
-}
-
-fn thread_times(cluster: &DevCluster, nodes: &[usize]) -> Result<ThreadTimes, BenchError> {
-    ThreadTimes::of(&pids(cluster, nodes)?).ok_or_else(|| {
-        BenchError::Usage(
-            "/proc has no schedstat files: use a kernel with CONFIG_SCHED_INFO".to_owned(),
-        )
-    })
 }

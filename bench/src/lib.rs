@@ -18,6 +18,7 @@
 //! | [`layers`] | single layers without network |
 //! | [`scale`] | growth over three decades of secrets and roles |
 //! | [`stalls`] | how long costly reads, dry runs and policy loads delay writes |
+//! | [`paging`] | how the cost of reading a policy change grows with its size |
 //! | [`revocation`] | how long watchers delay a revocation during a large policy load |
 //! | [`audit`] | size and search time of the audit trail, and what reads at followers cost the leader |
 //! | [`cost`] | instructions for one read, one write and one login |
@@ -51,6 +52,7 @@ pub mod idle;
 pub mod layers;
 pub mod load;
 pub mod measure;
+pub mod paging;
 mod random;
 pub mod report;
 pub mod revocation;

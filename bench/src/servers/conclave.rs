@@ -26,6 +26,7 @@ use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::ServerProcess;
 use crate::tls::{self, SERVER_NAME, signing_request};
+use crate::usage::ThreadTimes;
 use crate::wire::{Endpoint, Protocol, Request, SecretsApi};
 
 const NAME: &str = "conclave";
@@ -201,6 +202,18 @@ impl Roles {
 pub(crate) fn pids(cluster: &DevCluster, nodes: &[usize]) -> Result<Vec<u32>, BenchError> {
     let exited = |node| server_error(&format!("node {} has exited", cluster.name(node)));
     nodes.iter().map(|&node| cluster.pid(node).ok_or_else(|| exited(node))).collect()
+}
+
+/// The CPU time of the threads of some nodes.
+pub(crate) fn thread_times(
+    cluster: &DevCluster,
+    nodes: &[usize],
+) -> Result<ThreadTimes, BenchError> {
+    ThreadTimes::of(&pids(cluster, nodes)?).ok_or_else(|| {
+        BenchError::Usage(
+            "/proc has no schedstat files: use a kernel with CONFIG_SCHED_INFO".to_owned(),
+        )
+    })
 }
 
 /// A client of one node's HTTP API.
