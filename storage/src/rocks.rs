@@ -62,6 +62,10 @@ const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=tr
     memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1;\
     sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
 
+/// A row that does not fit into a block starts the next one. By default it is appended unless the block is nearly
+/// full, and each read of the rows before it then has to decompress it.
+const EXTRA_BLOCK_OPTIONS: &str = "block_based_table_factory={block_size_deviation=99}";
+
 /// One open RocksDB.
 pub struct RocksEngine {
     db: DB,
@@ -334,7 +338,7 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
         }
     }
     options.set_block_based_table_factory(&blocks);
-    Ok(options)
+    options.get_options_from_string(EXTRA_BLOCK_OPTIONS)
 }
 
 /// A random size in the range. All voters write the same bytes, and with equal sizes they would all flush
