@@ -86,6 +86,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Concurrent audit", vec![]),
         ("Watchers that read", vec![]),
         ("Memory", vec![core("capacity", "LARGE_BODIES_MAX") * small_body, small_body]),
+        ("Memory for decoded", vec![constant("api/core/src/page_cache", "BYTES_MAX")]),
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
         ("Resource ID", vec![domain("id", "IDENTIFIER_BYTES_MAX")]),
