@@ -66,9 +66,9 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             let (delta, authority) = (&found.delta, viewer.authority(summary));
             let skipped = if summary.index == through { first_row } else { 0 };
             for (row, change) in delta.changes.iter().enumerate().skip(skipped) {
-                if !matches!(&change.key, RowKey::Resource(id) if id.kind() == ResourceKind::Variable) {
- continue;
-}
+                if !is_variable(&change.key) {
+                    continue;
+                }
                 budget.check()?;
                 let is_governed = authority.governs(delta, change);
                 let secret = is_governed.then(|| deleted_secret(&viewer, summary, change));
@@ -86,6 +86,10 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let next = next.map(|(entry, row)| format!("{}.{row}", entry.0));
         Ok(ApiResponse::json(&Trash { secrets, next, undo_days: viewer.retention.undo_days }))
     })
+}
+
+fn is_variable(key: &RowKey) -> bool {
+    matches!(key, RowKey::Resource(id) if id.kind() == ResourceKind::Variable)
 }
 
 /// A cursor is an entry and a position in its delta.
