@@ -23,6 +23,7 @@ use crate::recovery_set::RecoveryRecord;
 use crate::retention_time::RetentionTime;
 use crate::secret_id_types::{SecretId, SecretIdDigest, SecretIdKey};
 use crate::site_types::Sites;
+use crate::stage_types::{StageId, StagedPart};
 use crate::time::{LogIndex, Timestamp};
 
 /// One record with its key. The key fields come first.
@@ -81,6 +82,7 @@ pub enum Row {
     RecoverySet(RecoveryRecord),
     AccessRequest(RequestKey, Box<AccessRequest>),
     TemporaryMembership(TemporaryKey, Box<TemporaryMembership>),
+    StagedPart(StageId, u32, StagedPart),
 }
 
 /// Key of a row.
@@ -130,6 +132,7 @@ pub enum RowKey {
     RecoverySet,
     AccessRequest(RequestKey),
     TemporaryMembership(TemporaryKey),
+    StagedPart(StageId, u32),
 }
 
 impl Row {
@@ -184,6 +187,7 @@ impl Row {
             Self::PeriodicToken(token, _) => RowKey::PeriodicToken(*token),
             Self::SecretId(key, _) => RowKey::SecretId(key.clone()),
             Self::SecretIdRevocation(digest, _) => RowKey::SecretIdRevocation(*digest),
+            Self::StagedPart(stage, number, _) => RowKey::StagedPart(*stage, *number),
             Self::Level(_) => RowKey::Level,
             Self::ServiceCa(row) => RowKey::ServiceCa(row.key()),
         }

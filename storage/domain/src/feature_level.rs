@@ -22,7 +22,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 26;
+pub const NEWEST: u32 = 27;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -126,6 +126,9 @@ pub const SECOND_FACTORS: u32 = 25;
 /// Memberships can be temporary, and can be requested and approved. An undo skips what another policy has granted again.
 pub const TEMPORARY_ACCESS: u32 = 26;
 
+/// A large load, deletion or undo is staged in several entries.
+pub const STAGED_CHANGES: u32 = 27;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -190,6 +193,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::User(command), _) if command.action.concerns_factors() => SECOND_FACTORS,
         (Command::User(_), _) => DISABLED_USERS,
         (Command::Access(_), _) => TEMPORARY_ACCESS,
+        (Command::Stage(_), _) => STAGED_CHANGES,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,
     })

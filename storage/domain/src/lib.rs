@@ -5,7 +5,7 @@
 //! (permissions), [`command`], [`decide`] (from a command to events), [`event`], and [`evolve`] (from an event
 //! to writes). [`cluster_ca`] has the rows of the cluster's own certificates, and [`pki`] those of the CAs
 //! for services. [`journal`] records policy changes and undoes them. [`kv`] groups variables into paths for
-//! Vault's clients, and [`lease`] tracks temporary database users.
+//! Vault's clients, and [`lease`] tracks temporary database users. [`stage`] spreads a large change over several entries.
 //!
 //! Invariants: `decide` and `evolve` depend only on their arguments, so every node that applies the
 //! same log has the same state; a rejected command changes nothing; permissions are checked again
@@ -60,6 +60,8 @@ pub mod secret_id;
 pub mod secret_id_types;
 pub mod site_types;
 pub mod spelling;
+pub mod stage;
+pub mod stage_types;
 pub mod state;
 pub mod text;
 pub mod time;

@@ -30,6 +30,7 @@ use crate::records::{
 use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
+use crate::stage_types::StageCommand;
 use crate::time::Timestamp;
 use crate::user_types::UserCommand;
 
@@ -406,6 +407,8 @@ pub enum Command {
     User(UserCommand),
     /// Requests, approves or ends temporary access.
     Access(AccessCommand),
+    /// A step of a large change; see [`crate::stage`].
+    Stage(StageCommand),
 }
 
 impl Command {
@@ -417,9 +420,36 @@ impl Command {
         }
         Self::AsMember { incarnation, groups, command: Box::new(self) }
     }
+
+    /// Whether this is a load, deletion or undo, whose work has no bound.
+    pub fn can_be_staged(&self) -> bool {
+        matches!(
+            self,
+            Self::LoadPolicy { .. }
+                | Self::ChangeAccount { .. }
+                | Self::DeleteAccount { .. }
+                | Self::Journal(JournalCommand::Undo(_))
+        )
+    }
+
+    /// The changes that were planned before the proposal.
+    pub fn planned_changes(&self) -> &[Event] {
+        if let Self::LoadPolicy { changes, .. } | Self::ChangeAccount { changes, .. } = self {
+            changes
+        } else {
+            &[]
+        }
+    }
 }
 
 impl Envelope {
+    /// Another command of the same request.
+    #[must_use]
+    pub fn with_body(&self, body: Command) -> Self {
+        let Self { request_id, at, .. } = *self;
+        Self { request_id, actor: self.actor.clone(), at, client_ip: self.client_ip.clone(), body }
+    }
+
     /// Whether the command is refused while the other site may be accepting writes. The audit trail continues, and
     /// so does what is needed to repair the cluster.
     pub fn needs_site_lease(&self) -> bool {

@@ -26,6 +26,7 @@ use crate::records::{
 use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
+use crate::stage_types::StageCommand;
 use crate::time::Timestamp;
 use crate::user_types::UserCommand;
 
@@ -244,6 +245,7 @@ enum CommandV1 {
     RecordRejectedRotation(ResourceId, RejectedRotation),
     User(UserCommand),
     Access(AccessCommand),
+    Stage(StageCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -440,6 +442,7 @@ impl From<&Command> for CommandV1 {
             }
             Command::User(command) => Self::User(command.clone()),
             Command::Access(command) => Self::Access(command.clone()),
+            Command::Stage(command) => Self::Stage(command.clone()),
             Command::RevokeSecretId(key) => Self::RevokeSecretId(key.clone()),
             Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
@@ -618,6 +621,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::Lease(now, command) => Self::Lease { now, command },
             CommandV1::RotateSecrets(values) => Self::RotateSecrets(values),
             CommandV1::Keys(command) => Self::Keys(command),
+            CommandV1::Stage(command) => Self::Stage(command),
             CommandV1::ImportSecret { resource, version, value, fingerprint } => {
                 Self::ImportSecret {
                     resource,

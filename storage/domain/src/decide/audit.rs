@@ -8,6 +8,7 @@ use crate::audit::{
 use crate::event::Event;
 use crate::outcome::{Outcome, Rejection, reason};
 use crate::records::Digest;
+use crate::state::State;
 
 impl DecisionContext<'_> {
     /// Appends a batch that starts right after the node's last record in the chain.
@@ -38,28 +39,6 @@ impl DecisionContext<'_> {
         }
         let event = Event::AuditAppended { node, first, lost: first - next, texts: texts.clone() };
         Ok((vec![event], Outcome::AuditAppended { last: end - 1 }))
-    }
-
-    /// The events that append the audit records of a job.
-    pub(super) fn job_records(
-        &self,
-        node: u64,
-        records: &[AuditTexts],
-    ) -> Result<Vec<Event>, Rejection> {
-        if !self.state.cluster_members().contains_key(&node) {
-            return Err(Rejection::Invalid(reason::records_of_stranger(node)));
-        }
-        let source = job_source(node);
-        let mut first = self.state.last_audit_sequence(source) + 1;
-        let mut events = Vec::with_capacity(records.len());
-        for texts in records {
-            check_batch(texts)?;
-            let texts = texts.clone();
-            let count = texts.len() as u64;
-            events.push(Event::AuditAppended { node: source, first, lost: 0, texts });
-            first += count;
-        }
-        Ok(events)
     }
 
     /// Like [`Self::append_audit`], but skips records that the chain already has.
@@ -113,6 +92,28 @@ impl DecisionContext<'_> {
         }
         single_event(Event::AuditTrimmed { first, base })
     }
+}
+
+/// The events that append the audit records of a job.
+pub(crate) fn job_records(
+    state: &State,
+    node: u64,
+    records: &[AuditTexts],
+) -> Result<Vec<Event>, Rejection> {
+    if !state.cluster_members().contains_key(&node) {
+        return Err(Rejection::Invalid(reason::records_of_stranger(node)));
+    }
+    let source = job_source(node);
+    let mut first = state.last_audit_sequence(source) + 1;
+    let mut events = Vec::with_capacity(records.len());
+    for texts in records {
+        check_batch(texts)?;
+        let texts = texts.clone();
+        let count = texts.len() as u64;
+        events.push(Event::AuditAppended { node: source, first, lost: 0, texts });
+        first += count;
+    }
+    Ok(events)
 }
 
 fn check_batch(texts: &AuditTexts) -> Result<(), Rejection> {

@@ -24,10 +24,13 @@ mod pki;
 mod plans;
 mod secrets;
 mod sites;
+mod stages;
 
+pub(crate) use self::audit::job_records;
 use self::context::{Decision, DecisionContext, single_event};
 pub use self::keyring::RESEAL_VALUES_MAX;
 pub use self::members::JOIN_TOKEN_CIDRS_MAX;
+pub use self::stages::STAGED_BYTES_MAX;
 use crate::command::{Command, Envelope};
 use crate::decide::pki::decision::CaDecision;
 use crate::event::Event;
@@ -56,7 +59,7 @@ pub fn decide(
     let context = DecisionContext { state, index, at: envelope.at, actor: &envelope.actor, groups };
     let (mut events, outcome) = context.decide(envelope, command)?;
     if let Command::WithAudit { node, records, .. } = &envelope.body {
-        events.extend(context.job_records(*node, records)?);
+        events.extend(job_records(state, *node, records)?);
     }
     Ok((events, outcome))
 }
@@ -176,6 +179,7 @@ impl DecisionContext<'_> {
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::ForgetHistory { before } => self.forget_history(*before),
             Command::Journal(_) => Err(Rejection::Invalid(reason::no_journal())),
+            Command::Stage(command) => self.change_stage(command),
             Command::Keys(command) => self.change_keys(command),
             Command::RotateSecrets(values) => self.rotate_secrets(values),
             Command::Kv(command) => kv::decide(

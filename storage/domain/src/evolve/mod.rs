@@ -45,6 +45,7 @@ use crate::records::{
     SealedLocation, SecretVersion, SigningKey, StoredReply, Version,
 };
 use crate::retention_time::RetentionTime;
+use crate::stage_types::{StageCommand, StageId, StagedPart};
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
 use crate::{kv, lease, secret_id};
@@ -68,14 +69,11 @@ pub struct Execution {
 /// Executes the command of one log entry: decides it, applies the effects of each event, and stores
 /// the reply for retries.
 ///
-/// Two kinds of reply are not stored: [`Rejection::Stale`], because the HTTP API plans again with
-/// the same request id, and replies to audit batches, which are idempotent by their sequence
-/// numbers and so frequent that they would evict the replies to clients.
+/// [`Rejection::Stale`] is not stored, because the HTTP API plans again with the same request id.
+/// Neither are the replies to audit batches and to the parts of a stage, which are idempotent.
 pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execution {
-    if let Some(stored) = state.stored_reply(&envelope.request_id) {
-        let reply = outcome::codec::decode(&stored.reply)
-            .unwrap_or_else(|error| Err(Rejection::Invalid(reason::unreadable_reply(error))));
-        return Execution { reply, events: Vec::new(), effects: Vec::new(), replayed: true };
+    if let Some(execution) = replay(state, envelope.request_id) {
+        return execution;
     }
     let (mut events, reply) = match decide(state, index, envelope) {
         Ok((events, outcome)) => (events, Ok(outcome)),
@@ -86,28 +84,55 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
         apply(state, evolve(state, index, envelope.at, event), &mut effects);
     }
     apply_consequences(state, index, envelope.at, &mut events, &mut effects);
-    if let Some(row) = row_without_event(state, envelope.unwrapped().1).filter(|_| reply.is_ok()) {
-        apply(state, vec![Effect::put(row)], &mut effects);
+    if reply.is_ok() {
+        apply(state, effects_without_event(state, index, envelope.unwrapped().1), &mut effects);
     }
-    let is_batch =
-        matches!(envelope.body, Command::AppendAudit { .. } | Command::ChainAudit { .. });
-    if !is_batch && !matches!(reply, Err(Rejection::Stale { .. })) {
+    let is_idempotent = matches!(
+        envelope.body,
+        Command::AppendAudit { .. } | Command::ChainAudit { .. } | Command::Stage(_)
+    );
+    if !is_idempotent && !matches!(reply, Err(Rejection::Stale { .. })) {
         let bytes = outcome::codec::encode(&reply, state.feature_level());
         apply(state, store_reply(state, index, envelope.request_id, bytes), &mut effects);
     }
     Execution { reply, events, effects, replayed: false }
 }
 
-/// The row of a command that only keeps a job's notes, and is therefore not part of the history.
-fn row_without_event(state: &State, command: &Command) -> Option<Row> {
-    if let Command::RetentionTime(command) = command {
-        let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
-        Some(Row::RetentionTime(Box::new(row)))
-    } else if let Command::RecordRejectedRotation(variable, rejection) = command {
-        Some(Row::RejectedRotation(variable.clone(), rejection.clone()))
-    } else {
-        None
-    }
+/// The result of a request that has been executed before.
+pub(crate) fn replay(state: &State, request: RequestId) -> Option<Execution> {
+    let reply = outcome::codec::decode(&state.stored_reply(&request)?.reply)
+        .unwrap_or_else(|error| Err(Rejection::Invalid(reason::unreadable_reply(error))));
+    Some(Execution { reply, events: Vec::new(), effects: Vec::new(), replayed: true })
+}
+
+/// The writes of a command that only keeps the cluster's own notes, and is therefore not part of the history.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other commands have events")]
+fn effects_without_event(state: &State, index: LogIndex, command: &Command) -> Vec<Effect> {
+    let row = match command {
+        Command::RetentionTime(command) => {
+            let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
+            Row::RetentionTime(Box::new(row))
+        }
+        Command::RecordRejectedRotation(variable, rejection) => {
+            Row::RejectedRotation(variable.clone(), rejection.clone())
+        }
+        Command::Stage(StageCommand::Add(stage_id, number, part))
+            if state.parts_of(*stage_id).all(|(other, _)| other != *number) =>
+        {
+            Row::StagedPart(*stage_id, *number, StagedPart { index, part: part.clone() })
+        }
+        Command::Stage(StageCommand::Discard(stage_id)) => {
+            return discard_effects(state, *stage_id);
+        }
+        _ => return Vec::new(),
+    };
+    vec![Effect::put(row)]
+}
+
+/// The writes that remove the parts of a stage.
+pub(crate) fn discard_effects(state: &State, stage_id: StageId) -> Vec<Effect> {
+    let keys = state.parts_of(stage_id).map(|(number, _)| RowKey::StagedPart(stage_id, number));
+    keys.map(Effect::Delete).collect()
 }
 
 /// Executes a command that has been decided elsewhere, down to its effects.
@@ -173,7 +198,8 @@ pub(crate) fn destruction_effects(
     ]
 }
 
-fn apply(state: &mut State, new: Vec<Effect>, effects: &mut Vec<Effect>) {
+/// Applies new writes to the state, and appends them to `effects`.
+pub(crate) fn apply(state: &mut State, new: Vec<Effect>, effects: &mut Vec<Effect>) {
     for effect in &new {
         state.apply(effect);
     }
@@ -828,6 +854,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::AccessRequest(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
+        | Row::StagedPart(..)
         | Row::Level(_)
         | Row::ServiceCa(_) => [None, None],
     }
@@ -876,6 +903,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::AccessRequest(_)
         | RowKey::SecretId(_)
         | RowKey::SecretIdRevocation(_)
+        | RowKey::StagedPart(..)
         | RowKey::Level
         | RowKey::ServiceCa(_) => [None, None],
     }

@@ -61,6 +61,10 @@ pub struct Summary {
     /// Stored after the other fields, and only if it is not empty.
     #[serde(skip)]
     pub scope: Scope,
+    /// The time with which the rows of a staged change are dated, if it differs from that of the commit. Stored after
+    /// the scope.
+    #[serde(skip)]
+    pub decided_at: Option<Timestamp>,
 }
 
 /// Who governs an entry. It is empty below [`crate::feature_level::REVOCATION`].

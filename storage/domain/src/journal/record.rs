@@ -223,6 +223,7 @@ impl Applied<'_> {
             is_reversible: self.origin != Origin::System && self.after.retention()?.undo_days > 0,
             undone_by: None,
             scope,
+            decided_at: None,
         })
     }
 }

@@ -390,7 +390,8 @@ impl<'a> Planner<'a> {
     fn restore(&mut self, mut trash: Vec<Row>) {
         let paths = TrashedPaths::take_from(&mut trash);
         let base = self.next.clone();
-        let Summary { index, at, .. } = self.plan.summary;
+        let Summary { index, at, decided_at, .. } = self.plan.summary;
+        let at = decided_at.unwrap_or(at);
         // `keys exposed` could not list a password or token that was in the trash when the keys were stolen.
         let is_exposed =
             self.current.compromise().is_some_and(|compromise| index < compromise.index);

@@ -119,6 +119,10 @@ reasons! {
         "the feature level is {present} already: it never falls to {level}";
     entry_in_future(before, index) => "entry {before} is yet to come, at {index}";
     unreadable_reply(error) => "cannot decode the stored reply: {error}";
+    stage_lost() => "the change was interrupted before its commit, and has no effect; try again";
+    malformed_stage() => "the parts of the staged change do not form a valid command";
+    stages_full(max) =>
+        "the large changes that are in progress exceed {max} MiB; try again when they have finished";
 
     // Policies and secrets
     not_a_policy(policy) => "{policy} is not a policy";

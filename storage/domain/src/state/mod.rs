@@ -18,6 +18,7 @@ mod logins;
 mod replies;
 mod secret_ids;
 mod slots;
+mod stages;
 mod write;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ use crate::records::{
 use crate::recovery_set::{RecoveryRecord, RecoverySet};
 use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
+use crate::stage_types::{StageId, StagedPart};
 use crate::time::{LogIndex, Timestamp};
 pub use access_requests::AccessRequests;
 use closure::ClosureCache;
@@ -132,6 +134,7 @@ pub struct State {
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
     cluster_settings: Option<Arc<ClusterSettings>>,
+    staged_parts: Map<(StageId, u32), StagedPart>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -722,6 +725,8 @@ impl State {
         rows.extend(
             self.cluster_settings.as_deref().cloned().map(Box::new).map(Row::ClusterSettings),
         );
+        let parts = self.staged_parts();
+        rows.extend(parts.map(|(key, part)| Row::StagedPart(key.0, key.1, part.clone())));
         rows.sort_by_cached_key(Row::key);
         rows
     }

@@ -111,6 +111,9 @@ impl State {
             }
             Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
             Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
+            Row::StagedPart(stage, number, part) => {
+                self.staged_parts.insert((*stage, *number), part.clone());
+            }
         }
     }
 
@@ -179,7 +182,14 @@ impl State {
                 self.rejected_rotations.remove(id);
             }
             RowKey::PeriodicToken(token) => self.leases.delete_periodic(*token),
+            RowKey::StagedPart(stage, number) => {
+                self.staged_parts.remove(&(*stage, *number));
+            }
         }
+    }
+
+    pub(crate) fn copy_replies_from(&mut self, other: &Self) {
+        self.stored_replies.clone_from(&other.stored_replies);
     }
 
     fn put_host_factory_token(&mut self, digest: Digest, token: &HostFactoryToken) {

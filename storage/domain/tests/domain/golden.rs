@@ -25,13 +25,13 @@ use crate::support::{
     ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,
     CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, FACTOR_EVENTS,
     JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
-    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, USER_ACTIONS,
-    access_command_name, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
-    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
-    command_name, envelopes, event_name, events, factor_event_name, journal_command_name,
-    journal_event_name, key_command_name, key_event_name, kv_command_name, kv_event_name,
-    lease_command_name, lease_event_name, policy_load_with, replies, reply_name, site_command_name,
-    user_action_name, without_ciphertext,
+    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS,
+    USER_ACTIONS, access_command_name, acme_command_name, acme_event_name, ca_command_name,
+    ca_event_name, certificate_command_name, certificate_event_name, cluster_command_name,
+    cluster_event_name, command_name, envelopes, event_name, events, factor_event_name,
+    journal_command_name, journal_event_name, key_command_name, key_event_name, kv_command_name,
+    kv_event_name, lease_command_name, lease_event_name, policy_load_with, replies, reply_name,
+    site_command_name, stage_command_name, user_action_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -67,6 +67,7 @@ fn names(
                 | "User"
                 | "Factor"
                 | "Access"
+                | "Stage"
         )
     };
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
@@ -85,6 +86,7 @@ fn nested_commands() -> Vec<&'static str> {
         CLUSTER_COMMANDS,
         USER_ACTIONS,
         ACCESS_COMMANDS,
+        STAGE_COMMANDS,
     ]
     .concat()
 }
@@ -134,6 +136,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         cluster_command_name(command)
     } else if let Command::Access(command) = body {
         access_command_name(command)
+    } else if let Command::Stage(command) = body {
+        stage_command_name(command)
     } else if let Command::User(command) = body {
         user_action_name(&command.action)
     } else if let Command::Keys(command) = body {

@@ -301,6 +301,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::PeriodicToken(..)
             | Row::LoginRevocation(..)
             | Row::SecretIdRevocation(..)
+            | Row::StagedPart(..)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
             Row::SecretId(key, _) => assert!(state.credential(&key.host).is_some()),

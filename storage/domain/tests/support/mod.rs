@@ -30,6 +30,7 @@ use conclave_domain::records::{
 use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
 use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest, SecretIdKey};
 use conclave_domain::site_types::SiteCommand;
+use conclave_domain::stage_types::{Part, StageCommand, StageId};
 use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
 use conclave_domain::user_types::{UserAction, UserCommand};
@@ -71,7 +72,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User, Access,
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User, Access, Stage,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -89,6 +90,7 @@ variants!(EVENTS, event_name, Event:
 variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
     Request, Grant, Approve, Deny, End, Expire,
 );
+variants!(STAGE_COMMANDS, stage_command_name, StageCommand, "Stage": Add, Commit, Discard);
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
 );
@@ -456,6 +458,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([Command::Keys(KeyCommand::RemoveRecoverySet)])
         .chain(user_commands())
         .chain(access::commands())
+        .chain(stage_commands().map(Command::Stage))
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -465,6 +468,15 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         }
     }
     envelopes
+}
+
+fn stage_commands() -> [StageCommand; 3] {
+    let stage = StageId([4; 16]);
+    [
+        StageCommand::Add(stage, 300, Part(vec![1, 2])),
+        StageCommand::Commit(stage),
+        StageCommand::Discard(stage),
+    ]
 }
 
 /// One of every event.

@@ -1,0 +1,279 @@
+//! Executes a staged command on a copy of the state, and later makes that copy the state.
+#![expect(clippy::wildcard_enum_match_arm, reason = "few rows contain the index of their entry")]
+
+use std::collections::BTreeMap;
+
+use super::codec::Staged;
+use super::footprint::Footprint;
+use crate::command::{Actor, Command, Envelope};
+use crate::decide::job_records;
+use crate::effect::{Effect, Row, RowKey};
+use crate::event::Event;
+use crate::evolve::{self, Execution, discard_effects, store_reply};
+use crate::id::AccountName;
+use crate::journal::{self, Archive, Summary, Write};
+use crate::lease;
+use crate::outcome::{self, Outcome, Rejection, Reply, reason};
+use crate::records::{RequestId, Revision};
+use crate::stage_types::StageId;
+use crate::state::State;
+use crate::time::{LogIndex, Timestamp};
+
+/// The part of a change that grows with its size. The commit changes none of it, except that it replaces
+/// [`Staged::index`] in the keys of the archive.
+#[derive(Debug)]
+pub struct Bulk {
+    /// The events, for the history.
+    pub events: Vec<Event>,
+    /// The writes to the state.
+    pub effects: Vec<Effect>,
+    /// The delta and the trash.
+    pub writes: Vec<Write>,
+}
+
+/// A change that has been executed, but is not visible yet.
+#[derive(Debug)]
+pub struct Prepared {
+    stage_id: StageId,
+    /// The state with the change, except for its reply.
+    state: State,
+    footprint: Footprint,
+    outcome: Outcome,
+    request_id: RequestId,
+    is_of_role: bool,
+    at: Timestamp,
+    provisional: LogIndex,
+    /// The last write of each row that may contain the provisional index.
+    numbered: BTreeMap<RowKey, Effect>,
+    summaries: Vec<Summary>,
+    deleted_account: Option<AccountName>,
+}
+
+/// Executes the command of a stage on a copy of the state.
+///
+/// # Errors
+/// The outer error is that of the archive, and the inner one the rejection of the command.
+pub fn prepare<A: Archive>(
+    state: &State,
+    archive: &A,
+    stage_id: StageId,
+    Staged { envelope, index, .. }: &Staged,
+) -> Result<Result<(Prepared, Bulk), Rejection>, A::Error> {
+    let mut next = state.clone();
+    let (execution, mut writes) = journal::execute(&mut next, archive, *index, envelope)?;
+    let Execution { reply, events, mut effects, replayed } = execution;
+    let outcome = match reply {
+        _ if replayed => return Ok(Err(Rejection::Invalid(reason::stage_lost()))),
+        Ok(outcome) => outcome,
+        Err(rejection) => return Ok(Err(rejection)),
+    };
+    if let Err(rejection) = check_data_key(state, envelope.unwrapped().1) {
+        return Ok(Err(rejection));
+    }
+    let footprint = Footprint::of([state, &next], archive, envelope.unwrapped().1, &effects)?;
+    // Which reply the commit evicts depends on the entries until then.
+    next.copy_replies_from(state);
+    effects.retain(|effect| !is_reply(effect));
+    let numbered = effects.extract_if(.., |effect| may_contain_index(effect));
+    let numbered = numbered.map(|effect| (effect.key(), effect)).collect();
+    let summaries = writes.extract_if(.., |write| matches!(write, Write::Summary(_)));
+    let summaries = summaries.filter_map(|write| match write {
+        Write::Summary(summary) => Some(*summary),
+        _ => None,
+    });
+    let prepared = Prepared {
+        stage_id,
+        state: next,
+        footprint,
+        outcome,
+        request_id: envelope.request_id,
+        is_of_role: envelope.actor != Actor::Node,
+        at: envelope.at,
+        provisional: *index,
+        numbered,
+        summaries: summaries.collect(),
+        deleted_account: match envelope.unwrapped().1 {
+            Command::DeleteAccount { account } => Some(account.clone()),
+            _ => None,
+        },
+    };
+    Ok(Ok((prepared, Bulk { events, effects, writes })))
+}
+
+/// A rotation of the data key may have resealed all other values while the change was staged. The proposer then plans
+/// it again.
+fn check_data_key(state: &State, command: &Command) -> Result<(), Rejection> {
+    let (Command::LoadPolicy { based_on, .. } | Command::ChangeAccount { based_on, .. }) = command
+    else {
+        return Ok(());
+    };
+    let mut generations = command.planned_changes().iter().filter_map(|change| match change {
+        Event::CredentialCreated { key, .. } => key.sealed.generation(),
+        Event::SecretVersionAdded { value, .. } | Event::IssuerSet { data: value, .. } => {
+            value.as_ref()?.generation()
+        }
+        _ => None,
+    });
+    if state.keyring().is_some_and(|keyring| generations.any(|used| used < keyring.generation)) {
+        return Err(Rejection::Stale { planned: *based_on, current: *based_on });
+    }
+    Ok(())
+}
+
+impl Prepared {
+    /// Adds a write of a later entry. Returns `false` if the change must be prepared again.
+    #[must_use]
+    pub fn follow(&mut self, effect: &Effect) -> bool {
+        let is_own_part = match effect {
+            Effect::Put(row) => {
+                matches!(**row, Row::StagedPart(stage_id, ..) if stage_id == self.stage_id)
+            }
+            Effect::Delete(key) => {
+                matches!(key, RowKey::StagedPart(stage_id, _) if *stage_id == self.stage_id)
+            }
+        };
+        self.state.apply(effect);
+        !is_own_part && self.footprint.commutes_with(effect)
+    }
+
+    /// The account that the change deletes.
+    pub fn deleted_account(&self) -> Option<&AccountName> {
+        self.deleted_account.as_ref()
+    }
+
+    /// Replaces the state, which the change must have followed up to here, and returns the writes that are not in
+    /// the [`Bulk`]. Afterward, `self` holds the old state, which may take long to free.
+    ///
+    /// # Errors
+    /// The rejection of the commit; the state is then unchanged.
+    pub fn commit(
+        &mut self,
+        state: &mut State,
+        index: LogIndex,
+        commit: &Envelope,
+    ) -> Result<(Execution, Vec<Write>), Rejection> {
+        let events = self.check(state, commit)?;
+        std::mem::swap(state, &mut self.state);
+        let mut effects = Vec::new();
+        let numbered =
+            self.numbered.values().map(|effect| self.renumbered(effect, index)).collect();
+        evolve::apply(state, numbered, &mut effects);
+        for event in &events {
+            evolve::apply(state, evolve::evolve(state, index, commit.at, event), &mut effects);
+        }
+        let mut execution = finish(state, index, commit, self.stage_id, Ok(self.outcome.clone()));
+        effects.append(&mut execution.effects);
+        let summaries = self.summaries.iter().cloned().map(|summary| {
+            Write::Summary(Box::new(if summary.index == self.provisional {
+                let decided_at = Some(summary.at).filter(|at| *at != commit.at);
+                Summary { index, at: commit.at, decided_at, ..summary }
+            } else {
+                Summary { undone_by: Some(index), ..summary }
+            }))
+        });
+        Ok((Execution { events, effects, ..execution }, summaries.collect()))
+    }
+
+    /// Returns the events of the commit's audit records.
+    fn check(&self, state: &State, commit: &Envelope) -> Result<Vec<Event>, Rejection> {
+        // An issuer may have got its first lease since the preparation. This comes first, because a member that
+        // prepares only now finds it before any of the following.
+        lease::check_deletions(state, &self.state)?;
+        if commit.request_id != self.request_id {
+            return Err(Rejection::Invalid(reason::malformed_stage()));
+        }
+        // The command was decided by the time of its parts. Its proposer stages it again.
+        let expired = |at| state.access_requests().expired_memberships(at).count();
+        if self.is_of_role && expired(self.at) != expired(commit.at) {
+            return Err(Rejection::Invalid(reason::stage_lost()));
+        }
+        match &commit.body {
+            Command::WithAudit { node, records, .. } => job_records(state, *node, records),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// `self` must hold the old state.
+    fn renumbered(&self, effect: &Effect, index: LogIndex) -> Effect {
+        let Effect::Put(row) = effect else { return effect.clone() };
+        let mut row = Row::clone(row);
+        let indexes = match &mut row {
+            Row::Account(name, account) => {
+                let before = self.state.account(name).map_or(0, |before| before.revision.0);
+                account.revision = Revision(index.0.max(before + 1));
+                Vec::new()
+            }
+            Row::Retention(row) => {
+                let row = &mut **row;
+                row.deleted_accounts.values_mut().chain([&mut row.last_undo]).collect()
+            }
+            Row::KvTrash(_, trash) => trash.0.iter_mut().map(|value| &mut value.entry).collect(),
+            Row::SecretIdRevocation(_, entry) => vec![entry],
+            Row::AccessRequest(_, request) => vec![&mut request.changed_in],
+            _ => Vec::new(),
+        };
+        for entry in indexes.into_iter().filter(|entry| **entry == self.provisional) {
+            *entry = index;
+        }
+        Effect::put(row)
+    }
+}
+
+/// Executes a commit whose request has been executed before; `None` for a new request.
+pub fn replay(state: &mut State, commit: &Envelope, stage_id: StageId) -> Option<Execution> {
+    let mut execution = evolve::replay(state, commit.request_id)?;
+    evolve::apply(state, discard_effects(state, stage_id), &mut execution.effects);
+    Some(execution)
+}
+
+/// Executes a commit that is rejected.
+pub fn refuse(
+    state: &mut State,
+    index: LogIndex,
+    commit: &Envelope,
+    stage_id: StageId,
+    rejection: Rejection,
+) -> Execution {
+    finish(state, index, commit, stage_id, Err(rejection))
+}
+
+/// Removes the parts, and stores the reply unless the proposer is expected to try again.
+fn finish(
+    state: &mut State,
+    index: LogIndex,
+    commit: &Envelope,
+    stage_id: StageId,
+    reply: Reply,
+) -> Execution {
+    let mut effects = Vec::new();
+    evolve::apply(state, discard_effects(state, stage_id), &mut effects);
+    let is_final = match &reply {
+        Err(Rejection::Stale { .. }) => false,
+        Err(Rejection::Invalid(reason)) => *reason != reason::stage_lost(),
+        _ => true,
+    };
+    if is_final {
+        let bytes = outcome::codec::encode(&reply, state.feature_level());
+        evolve::apply(state, store_reply(state, index, commit.request_id, bytes), &mut effects);
+    }
+    Execution { reply, events: Vec::new(), effects, replayed: false }
+}
+
+fn is_reply(effect: &Effect) -> bool {
+    match effect {
+        Effect::Put(row) => matches!(**row, Row::StoredReply(..)),
+        Effect::Delete(key) => matches!(key, RowKey::StoredReply(..)),
+    }
+}
+
+/// Deletions are included, because one may be the last write of its row.
+fn may_contain_index(effect: &Effect) -> bool {
+    matches!(
+        effect.key(),
+        RowKey::Account(_)
+            | RowKey::Retention
+            | RowKey::KvTrash(_)
+            | RowKey::SecretIdRevocation(_)
+            | RowKey::AccessRequest(_)
+    )
+}
