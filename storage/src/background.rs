@@ -1,7 +1,8 @@
-//! Runs flushes, compactions and the hashing of snapshots at a lower priority. Otherwise each would take a
-//! whole core for a tenth of a second or more, while requests queue up.
+//! Runs flushes, compactions, large changes and the hashing of snapshots at a lower priority. Otherwise each would
+//! take a whole core for a tenth of a second or more, while requests queue up.
 
 use std::panic::resume_unwind;
+use std::sync::mpsc::{SendError, channel};
 use std::thread;
 
 /// Added to the niceness of the process: a third of the normal weight. With less, flushes cannot keep up with
@@ -20,6 +21,20 @@ pub(crate) fn at_low_priority<T: Send>(work: impl Fn() -> T + Sync) -> T {
             Err(_out_of_threads) => work(),
         }
     })
+}
+
+/// Starts `work` on a thread of lower priority. If no thread can be started, it runs on this one.
+pub(crate) fn spawn_at_low_priority<W: FnOnce() + Send + 'static>(work: W) {
+    let (sender, receiver) = channel::<W>();
+    drop(thread::Builder::new().spawn(move || {
+        lower_priority();
+        for work in receiver {
+            work();
+        }
+    }));
+    if let Err(SendError(work)) = sender.send(work) {
+        work();
+    }
 }
 
 /// Only on Linux is niceness a property of the thread.

@@ -198,16 +198,43 @@ impl Batch {
 
     /// The writes in order.
     pub fn iter(&self) -> impl Iterator<Item = BatchWrite<'_>> {
-        let mut start = 0;
-        self.writes.iter().map(move |&(write, middle, end)| {
-            let (first, second) = (&self.buffer[start..middle], &self.buffer[middle..end]);
-            start = end;
-            match write {
-                WriteKind::Put => BatchWrite::Put(first, second),
-                WriteKind::Delete => BatchWrite::Delete(first),
-                WriteKind::DeleteRange => BatchWrite::DeleteRange(first, second),
-            }
-        })
+        (0..self.len()).map(|position| self.get(position))
+    }
+
+    /// Appends the writes of another batch.
+    pub(crate) fn append(&mut self, other: &Self) {
+        let offset = self.buffer.len();
+        self.buffer.extend_from_slice(&other.buffer);
+        let writes = other.writes.iter();
+        self.writes
+            .extend(writes.map(|(write, middle, end)| (*write, middle + offset, end + offset)));
+    }
+
+    /// Makes room for so many more writes and bytes.
+    pub(crate) fn reserve(&mut self, writes: usize, bytes: usize) {
+        self.writes.reserve(writes);
+        self.buffer.reserve(bytes);
+    }
+
+    pub(crate) fn get(&self, position: usize) -> BatchWrite<'_> {
+        let (write, middle, end) = self.writes[position];
+        let (first, second) =
+            (&self.buffer[self.start(position)..middle], &self.buffer[middle..end]);
+        match write {
+            WriteKind::Put => BatchWrite::Put(first, second),
+            WriteKind::Delete => BatchWrite::Delete(first),
+            WriteKind::DeleteRange => BatchWrite::DeleteRange(first, second),
+        }
+    }
+
+    /// The key and the value of a write.
+    pub(crate) fn get_mut(&mut self, position: usize) -> (&mut [u8], &mut [u8]) {
+        let (start, (_, middle, end)) = (self.start(position), self.writes[position]);
+        self.buffer[start..end].split_at_mut(middle - start)
+    }
+
+    fn start(&self, position: usize) -> usize {
+        position.checked_sub(1).map_or(0, |previous| self.writes[previous].2)
     }
 
     /// Clears the batch and keeps its memory.

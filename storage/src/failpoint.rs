@@ -68,11 +68,15 @@ pub enum SeededBug {
     MoveBeforeWrite,
     /// A member reports that it has erased a value without having purged its log.
     ScrubKeepsLog,
+    /// The rows of a staged change are written when it is prepared.
+    PreparedRowsWritten,
+    /// A prepared change is committed although a value that it deletes has been written since.
+    PreparationIgnoresWrites,
 }
 
 impl SeededBug {
     /// Every bug, in order.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::SkipVoteSync,
         Self::SkipLogSync,
         Self::AckBeforeFlush,
@@ -87,6 +91,8 @@ impl SeededBug {
         Self::DeltaWithoutCascade,
         Self::MoveBeforeWrite,
         Self::ScrubKeepsLog,
+        Self::PreparedRowsWritten,
+        Self::PreparationIgnoresWrites,
     ];
 
     /// Its name in a spec.
@@ -106,6 +112,8 @@ impl SeededBug {
             Self::DeltaWithoutCascade => "delta_without_cascade",
             Self::MoveBeforeWrite => "move_before_write",
             Self::ScrubKeepsLog => "scrub_keeps_log",
+            Self::PreparedRowsWritten => "prepared_rows_written",
+            Self::PreparationIgnoresWrites => "preparation_ignores_writes",
         }
     }
 }

@@ -13,7 +13,8 @@
 //! - [`keys`]: every table, key layout and value encoding of the state database.
 //! - [`log`]: the vote and the log entries, with group commit; `log_size` counts their bytes, `synced_mark`
 //!   tells lost data from a torn, unsynced tail.
-//! - [`state`]: the state machine; effects, history and applied mark go into one atomic batch.
+//! - [`state`]: the state machine; effects, history and applied mark go into one atomic batch. `write_behind`
+//!   writes the batch of a large change while later entries are applied.
 //! - [`audit`]: the stored audit chain; compression, index and search.
 //! - [`snapshot`]: checkpoints with checksums; export, resumable import, crash-safe install.
 //! - [`seal`]: encryption and decryption.
@@ -48,6 +49,7 @@ mod encoding;
 mod random;
 pub mod sim_disk;
 mod synced_mark;
+mod write_behind;
 
 pub use applied_mark::AppliedMark;
 pub use datadir::Datadir;
@@ -55,4 +57,6 @@ pub use error::StorageError;
 pub use failpoint::{FailPoints, SeededBug};
 pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::{Manifest, SnapshotFiles, SnapshotImport};
-pub use state::{CommittedEntry, EntryKind, HistoryEntry, Journal, StateStore, StateVersion, View};
+pub use state::{
+    CommittedEntry, EntryKind, HistoryEntry, Journal, Readiness, StateStore, StateVersion, View,
+};

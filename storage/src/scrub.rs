@@ -63,7 +63,11 @@ impl Scrub {
     /// [`StorageError::Database`].
     pub fn rewrite(&self) -> Result<(Vec<PathBuf>, u64), StorageError> {
         let (engine, mut replaced) = (self.store.engine(), Vec::new());
-        for (first, last) in [(Table::Trash, Table::Trash), (Table::Secret, Table::SecretValueV1)] {
+        for (first, last) in [
+            (Table::Trash, Table::Trash),
+            (Table::Secret, Table::SecretValueV1),
+            (Table::StagedPart, Table::StagedPart),
+        ] {
             replaced.extend(engine.rewrite(&first.bounds().0[..]..&last.bounds().1[..])?);
         }
         self.store.wait_for_snapshot_build();

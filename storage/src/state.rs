@@ -19,6 +19,7 @@ mod hash;
 mod history;
 mod journal;
 mod load;
+mod staging;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -37,8 +38,10 @@ use conclave_domain::pki::records::CertificateId;
 use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
 use conclave_domain::retention_time::Cutoff;
+use conclave_domain::stage_types::StageId;
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::{outcome, stage};
 
 pub use self::apply::{CommittedEntry, EntryKind};
 use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
@@ -52,8 +55,11 @@ pub use self::history::HistoryEntry;
 use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
+pub use self::staging::Readiness;
+use self::staging::{Base, Missed, Preparation};
 use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
+use crate::background::at_low_priority;
 use crate::datadir::Datadir;
 use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot};
 use crate::error::StorageError;
@@ -256,6 +262,8 @@ struct Writer {
     state: State,
     /// Reused for its memory.
     batch: Batch,
+    /// For the stage that was prepared last, as long as that exists.
+    preparation: Option<Arc<Preparation>>,
 }
 
 impl StateStore {
@@ -292,7 +300,11 @@ impl StateStore {
         let ahead = snapshot.clone().filter(|snapshot| snapshot.mark().index > applied);
         let store = Self(Arc::new(Inner {
             datadir: datadir.clone(),
-            writer: Mutex::new(Writer { state: state.clone(), batch: Batch::new() }),
+            writer: Mutex::new(Writer {
+                state: state.clone(),
+                batch: Batch::new(),
+                preparation: None,
+            }),
             published: ArcSwap::from_pointee(StateVersion::new(
                 state,
                 mark,
@@ -373,17 +385,19 @@ impl StateStore {
         entries: &[CommittedEntry],
         commands: &[Result<Option<Envelope>, DecodeError>],
     ) -> Result<Vec<Vec<u8>>, StorageError> {
-        let (current, Writer { state, batch }) = (self.current(), writer);
+        let (current, Writer { state, batch, preparation }) = (self.current(), writer);
         let (journal, points) = (Journal(&*current.rows), self.fail_points());
         let mut expected = current.mark.as_ref().map(|mark| mark.index + 1);
         let mut membership = None;
         let mut replies = Vec::with_capacity(entries.len());
+        let (mut missed, mut committed) = (Missed::default(), None);
         batch.clear();
         for (entry, command) in entries.iter().zip(commands) {
-            if !replies.is_empty()
-                && matches!(command, Ok(Some(envelope)) if reads_archive(state, envelope))
-                && !points.has_bug(SeededBug::MoveBeforeWrite)
-            {
+            let must_be_first = |envelope: &Envelope| {
+                stage::committed_by(envelope).is_some()
+                    || reads_archive(state, envelope) && !points.has_bug(SeededBug::MoveBeforeWrite)
+            };
+            if !replies.is_empty() && matches!(command, Ok(Some(one)) if must_be_first(one)) {
                 break;
             }
             if expected.is_some_and(|expected| entry.index != expected) {
@@ -395,7 +409,22 @@ impl StateStore {
             replies.push(match &entry.kind {
                 EntryKind::Command(_) => match command {
                     Ok(Some(envelope)) => {
-                        apply_command(state, batch, journal, points, entry.index, envelope)?
+                        let index = LogIndex(entry.index);
+                        let (execution, is_barrier) =
+                            if let Some(id) = stage::committed_by(envelope) {
+                                let own = preparation.take_if(|one| one.stage == id);
+                                let own = own.unwrap_or_else(|| Preparation::new(id));
+                                let execution;
+                                (execution, committed) =
+                                    own.commit(state, batch, journal, points, (index, envelope))?;
+                                (execution, committed.is_some())
+                            } else {
+                                apply_command(state, batch, journal, points, entry.index, envelope)?
+                            };
+                        if preparation.is_some() {
+                            missed.add(index, &execution.effects, is_barrier);
+                        }
+                        outcome::codec::encode(&execution.reply, state.feature_level())
                     }
                     Ok(None) => Vec::new(),
                     Err(error) => reject_unreadable_command(state, entry.index, error)?,
@@ -422,12 +451,59 @@ impl StateStore {
         }
         let _long = self.long_step();
         self.fail_points().hit("state.apply.write")?;
-        match engine.write(batch, Durability::Buffered) {
+        let written = match committed {
+            Some((large, garbage)) => engine.write_large(large, batch, garbage),
+            None => engine.write(batch, Durability::Buffered),
+        };
+        match written {
             Err(_) if self.fail_points().has_bug(SeededBug::WriteErrorSwallowed) => {}
             written => written?,
         }
+        // An overlay would keep a destroyed value in the database's files, out of sight of the scrub.
+        if state.retention().is_some_and(|row| row.last_destroy.0 != current.last_destroy()) {
+            engine.settle()?;
+        }
         self.publish(state.snapshot_after(&current.state), mark, Arc::clone(&current.generation));
+        preparation.take_if(|one| !state.has_stage(one.stage));
+        if let Some(preparation) = preparation {
+            preparation.record(missed);
+        }
         Ok(replies)
+    }
+
+    /// Executes a staged change on a copy of the state, so that its commit takes little time. Blocks for long, while
+    /// entries are still applied. A later call only catches up with these entries, unless one of them conflicts.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn prepare_stage(&self, stage: [u8; 16]) -> Result<Readiness, StorageError> {
+        let (stage, points) = (StageId(stage), self.fail_points());
+        let preparation = {
+            let mut writer = self.writer();
+            if !writer.state.has_stage(stage) {
+                return Ok(Readiness::Lost);
+            }
+            writer.preparation.take_if(|other| other.stage != stage);
+            Arc::clone(writer.preparation.get_or_insert_with(|| Preparation::new(stage)))
+        };
+        let readiness = at_low_priority(|| {
+            preparation.advance(points, |prepare| {
+                let version = self.current();
+                let view = version.view();
+                prepare(Base { state: view.state, journal: view.journal(), applied: view.applied })
+            })
+        })?;
+        if points.has_bug(SeededBug::PreparedRowsWritten)
+            && let Some(batch) = preparation.prepared_batch()
+        {
+            self.engine().write(&batch, Durability::Buffered)?;
+        }
+        Ok(readiness)
+    }
+
+    /// Whether the newest version has a part of a stage.
+    pub fn has_stage(&self, stage: [u8; 16]) -> bool {
+        self.read(|view| view.state.has_stage(StageId(stage)))
     }
 
     fn publish(&self, state: State, mark: AppliedMark, generation: Arc<Generation>) {
@@ -556,7 +632,7 @@ impl StateStore {
         write_current_generation(datadir, number)?;
         points.hit("snapshot.install.pointed")?;
         self.current().generation.retire();
-        writer.state = state.clone();
+        (writer.state, writer.preparation) = (state.clone(), None);
         self.publish(state, snapshot.mark().clone(), Arc::new(generation));
         self.set_newest_snapshot(snapshot);
         points.hit("snapshot.install.after")
@@ -780,7 +856,7 @@ impl StateStore {
     }
 
     pub(crate) fn engine(&self) -> Arc<dyn Engine> {
-        Arc::clone(self.current().generation.engine())
+        self.current().generation.engine().clone()
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Delta, RowChange, Scope, Summary, Write};
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
 use serde::Deserialize;
 
 use super::layout::{Table, put_key};
@@ -18,6 +18,8 @@ use crate::error::StorageError;
 const VERSION: u8 = 1;
 /// A summary that is followed by its scope.
 const SCOPED_SUMMARY_VERSION: u8 = 2;
+/// A summary that is followed by its scope, and by the time at which its staged change was decided.
+const STAGED_SUMMARY_VERSION: u8 = 3;
 const WHAT: &str = "a row of the journal";
 
 pub(crate) fn entry_key(table: Table, entry: LogIndex) -> Vec<u8> {
@@ -54,11 +56,16 @@ pub(crate) fn put_write(batch: &mut Batch, write: &Write) -> Result<(), StorageE
         }
         Write::ExpireTrash(through) => expire(Table::Trash, through),
         Write::Summary(summary) => {
-            let is_scoped = summary.scope != Scope::default();
-            let mut value = vec![if is_scoped { SCOPED_SUMMARY_VERSION } else { VERSION }];
-            put(&mut value, summary)?;
-            if is_scoped {
-                put(&mut value, &summary.scope)?;
+            let mut value = Vec::new();
+            if let Some(decided_at) = summary.decided_at {
+                value.push(STAGED_SUMMARY_VERSION);
+                put(&mut value, &(summary, &summary.scope, decided_at))?;
+            } else if summary.scope == Scope::default() {
+                value.push(VERSION);
+                put(&mut value, summary)?;
+            } else {
+                value.push(SCOPED_SUMMARY_VERSION);
+                put(&mut value, &(summary, &summary.scope))?;
             }
             batch.put(&entry_key(Table::Summary, summary.index), &value);
         }
@@ -81,11 +88,19 @@ pub(crate) fn put_write(batch: &mut Batch, write: &Write) -> Result<(), StorageE
 
 pub(crate) fn decode_summary(value: &[u8]) -> Result<Summary, StorageError> {
     let mut reader = Reader::new(value, WHAT);
-    if reader.version(SCOPED_SUMMARY_VERSION)? == VERSION {
-        return decode_body(Table::Summary, reader.into_rest());
-    }
-    let (summary, scope): (Summary, Scope) = decode_body(Table::Summary, reader.into_rest())?;
-    Ok(Summary { scope, ..summary })
+    let (version, body) = (reader.version(STAGED_SUMMARY_VERSION)?, reader.into_rest());
+    Ok(match version {
+        VERSION => decode_body(Table::Summary, body)?,
+        SCOPED_SUMMARY_VERSION => {
+            let (summary, scope): (Summary, Scope) = decode_body(Table::Summary, body)?;
+            Summary { scope, ..summary }
+        }
+        _ => {
+            let (summary, scope, at): (Summary, Scope, Timestamp) =
+                decode_body(Table::Summary, body)?;
+            Summary { scope, decided_at: Some(at), ..summary }
+        }
+    })
 }
 
 // version | count (u32) | for each change: key, value before, value after (empty if absent) | attachments

@@ -82,6 +82,7 @@ use conclave_domain::time::LogIndex;
 /// | 5b | set of recovery shares | | `RecoveryRecord` |
 /// | 5c | request for access | account NUL id (6) | `AccessRequest` |
 /// | 5d | temporary membership | id of the group NUL id of the member | `TemporaryMembership` |
+/// | 5e | part of a staged change | stage (16) number (u32) | `StagedPart` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -157,11 +158,12 @@ pub enum Table {
     RecoverySet = 0x5b,
     AccessRequest = 0x5c,
     TemporaryMembership = 0x5d,
+    StagedPart = 0x5e,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 56] = [
+    pub const ROWS: [Self; 57] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -218,6 +220,7 @@ impl Table {
         Self::RecoverySet,
         Self::AccessRequest,
         Self::TemporaryMembership,
+        Self::StagedPart,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -299,6 +302,10 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         }
         RowKey::SecretIdRevocation(digest) => {
             out.extend([Table::SecretIdRevocation as u8].iter().chain(&digest.0));
+        }
+        RowKey::StagedPart(stage, number) => {
+            out.push(Table::StagedPart as u8);
+            out.extend(stage.0.into_iter().chain(number.to_be_bytes()));
         }
         RowKey::Level => out.push(Table::Level as u8),
         RowKey::ServiceCa(key) => service_ca_key(out, key),

@@ -20,6 +20,7 @@ use conclave_domain::records::{
     Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
 use conclave_domain::secret_id_types::{Accessor, SecretIdDigest, SecretIdKey};
+use conclave_domain::stage_types::StageId;
 use conclave_domain::time::{LogIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -351,6 +352,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::PeriodicToken(_, role) => put(out, role),
         Row::SecretId(_, record) => put(out, record),
         Row::SecretIdRevocation(_, entry) => put(out, entry),
+        Row::StagedPart(_, _, part) => put(out, part),
         Row::RecoverySet(set) => put(out, set),
         Row::RootKeys(keys) => put(out, keys),
         Row::RetentionTime(row) => put(out, row),
@@ -681,6 +683,11 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         }
         Table::SecretIdRevocation => {
             Row::SecretIdRevocation(SecretIdDigest(parser.array(key)?), parser.body(body)?)
+        }
+        Table::StagedPart => {
+            let (stage, number) = key.split_at(key.len().saturating_sub(4));
+            let (stage, number) = (parser.array(stage)?, parser.array(number)?);
+            Row::StagedPart(StageId(stage), u32::from_be_bytes(number), parser.body(body)?)
         }
         Table::RecoverySet => Row::RecoverySet(parser.body(body)?),
         Table::RootKeys => Row::RootKeys(parser.body(body)?),

@@ -7,6 +7,7 @@ use conclave_domain::codec::DecodeError;
 use conclave_domain::command::{self, Command, Envelope};
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::event::Event;
+use conclave_domain::evolve::Execution;
 use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
 use conclave_domain::journal::{self, Write};
@@ -76,7 +77,7 @@ pub(super) fn reject_unreadable_command(
     Ok(outcome::codec::encode(&Err(rejection), state.feature_level()))
 }
 
-/// Executes one command in memory and adds its writes to the batch. Returns the encoded reply.
+/// Executes one command in memory and adds its writes to the batch. Also returns whether it has changed the archive.
 pub(super) fn apply_command(
     state: &mut State,
     batch: &mut Batch,
@@ -84,50 +85,63 @@ pub(super) fn apply_command(
     points: &FailPoints,
     index: u64,
     envelope: &Envelope,
-) -> Result<Vec<u8>, StorageError> {
-    let (execution, writes) = journal::execute(state, &journal, LogIndex(index), envelope)?;
-    for mut write in writes {
-        if let Write::Delta(_, delta) = &mut write
+) -> Result<(Execution, bool), StorageError> {
+    let (execution, mut writes) = journal::execute(state, &journal, LogIndex(index), envelope)?;
+    for write in &mut writes {
+        if let Write::Delta(_, delta) = write
             && points.has_bug(SeededBug::DeltaWithoutCascade)
         {
             delta.changes.retain(|change| {
                 !matches!(&change.key, RowKey::Permission(key) if state.resource(&key.resource).is_none())
             });
         }
-        put_write(batch, &write)?;
     }
-    if let (Some(Event::AccountDeleted { account }), Some(retention)) =
-        (execution.events.first(), state.retention())
-    {
-        empty_trash(batch, journal, account, retention.trash_after)?;
+    put_changes(batch, &writes, &execution.effects)?;
+    if let Some(Event::AccountDeleted { account }) = execution.events.first() {
+        empty_trash(batch, journal, state, account)?;
     }
     if let Command::ForgetHistory { before } = envelope.body
         && execution.reply.is_ok()
     {
         batch.delete_range(&keys::history_key(0)[..]..&keys::history_key(before)[..]);
     }
-    for effect in &execution.effects {
+    put_history(batch, index, envelope, &execution.events);
+    Ok((execution, !writes.is_empty()))
+}
+
+pub(super) fn put_changes(
+    batch: &mut Batch,
+    writes: &[Write],
+    effects: &[Effect],
+) -> Result<(), StorageError> {
+    writes.iter().try_for_each(|write| put_write(batch, write))?;
+    for effect in effects {
         match effect {
             Effect::Put(row) => keys::put_row(batch, row)?,
             Effect::Delete(key) => batch.delete_with(|out| keys::put_key(out, key)),
         }
     }
+    Ok(())
+}
+
+pub(super) fn put_history(batch: &mut Batch, index: u64, envelope: &Envelope, events: &[Event]) {
     // The audit chain already stores the others; history would store them twice.
     let events: Vec<&Event> =
-        execution.events.iter().filter(|event| !event.is_excluded_from_history()).collect();
+        events.iter().filter(|event| !event.is_excluded_from_history()).collect();
     if !events.is_empty() {
         batch.put(&keys::history_key(index), &encode_history(envelope, &events));
     }
-    Ok(outcome::codec::encode(&execution.reply, state.feature_level()))
 }
 
-fn empty_trash(
+/// Deletes the trash of an account.
+pub(super) fn empty_trash(
     batch: &mut Batch,
     journal: Journal<'_>,
+    state: &State,
     account: &AccountName,
-    after: LogIndex,
 ) -> Result<(), StorageError> {
-    journal.summaries(after, LogIndex(u64::MAX), |summary| {
+    let Some(retention) = state.retention() else { return Ok(()) };
+    journal.summaries(retention.trash_after, LogIndex(u64::MAX), |summary| {
         if summary.account == *account {
             let [from, to] = [summary.index, LogIndex(summary.index.0 - 1)]
                 .map(|entry| entry_key(Table::Trash, entry));

@@ -6,16 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::datadir::Datadir;
-use crate::engine::{Engine, Profile};
+use crate::engine::Profile;
 use crate::error::StorageError;
 use crate::snapshot::ManifestFile;
+use crate::write_behind::WriteBehind;
 
 /// An open generation. Dropping the last reference removes its directory if it is obsolete.
 pub(super) struct Generation {
     pub(super) number: u64,
     /// The files of the last snapshot built from it. Other databases use the same names for other files.
     pub(super) hashed_files: Mutex<Vec<ManifestFile>>,
-    engine: Option<Arc<dyn Engine>>,
+    engine: Option<Arc<WriteBehind>>,
     folder: PathBuf,
     datadir: Datadir,
     /// Set when a newer generation is active.
@@ -37,14 +38,15 @@ impl Generation {
     pub(super) fn open(datadir: &Datadir, number: u64) -> Result<Self, StorageError> {
         let folder = generation_folder(datadir, number);
         datadir.disk().create_dir(&folder)?;
-        let engine = Some(datadir.disk().open_engine(&folder, Profile::State)?);
+        let engine = datadir.disk().open_engine(&folder, Profile::State)?;
+        let engine = Some(Arc::new(WriteBehind::new(engine, &folder)));
         let obsolete = AtomicBool::new(false);
         let hashed_files = Mutex::default();
         Ok(Self { number, hashed_files, engine, folder, datadir: datadir.clone(), obsolete })
     }
 
     #[expect(clippy::expect_used, reason = "the engine is taken out in drop only")]
-    pub(super) fn engine(&self) -> &Arc<dyn Engine> {
+    pub(super) fn engine(&self) -> &Arc<WriteBehind> {
         self.engine.as_ref().expect("the engine is there until drop")
     }
 

@@ -51,6 +51,16 @@ pub(super) fn encode_history(envelope: &Envelope, events: &[&Event]) -> Vec<u8> 
     out
 }
 
+/// Changes the time of an encoded entry. Its checksum is adjusted without reading the events.
+pub(super) fn redate_history(value: &mut [u8], at: Timestamp) {
+    let Some((head, rest)) = value.split_first_chunk_mut::<9>() else { return };
+    let Some((events, sum)) = rest.split_last_chunk_mut::<4>() else { return };
+    let old = crc32c::crc32c(head);
+    head[1..].copy_from_slice(&at.0.to_be_bytes());
+    let difference = old ^ crc32c::crc32c(head);
+    *sum = crc32c::crc32c_combine(difference, u32::from_be_bytes(*sum), events.len()).to_be_bytes();
+}
+
 /// The index of a history entry and the time of its request.
 pub(super) fn decode_history_head(
     key: &[u8],
@@ -122,8 +132,11 @@ mod tests {
         assert_eq!(value[head.len() / 2 + 4..value.len() - 4], event);
         let read = decode_history(&keys::history_key(258), &value).unwrap();
         assert_eq!((read.index, read.at), (258, envelope.at));
-        assert_eq!((read.role, read.client_ip), (Some(admin), envelope.client_ip));
+        assert_eq!((read.role, read.client_ip), (Some(admin), envelope.client_ip.clone()));
         assert_eq!(read.events, events);
+        let (mut redated, at) = (value.clone(), Timestamp(5));
+        redate_history(&mut redated, at);
+        assert_eq!(redated, encode_history(&Envelope { at, ..envelope }, &[&events[0]]));
         for len in 0..value.len() {
             assert!(decode_history(&keys::history_key(258), &value[..len]).is_err());
         }

@@ -35,6 +35,7 @@ use conclave_domain::retention_time::{
 };
 use conclave_domain::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
 use conclave_domain::site_types::{Promotion, Sites};
+use conclave_domain::stage_types::{Part, StageId, StagedPart};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, StorageError, keys};
@@ -384,6 +385,9 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let at = rows.iter().position(|(row, _)| matches!(row, Row::Credential(..))).unwrap();
     rows.insert(at + 1, disabled_user_row());
     rows.extend(temporary_access_rows());
+    let (stage, part) =
+        (StageId([4; 16]), StagedPart { index: LogIndex(7), part: Part(vec![1, 2]) });
+    rows.push((Row::StagedPart(stage, 300, part), RowKey::StagedPart(stage, 300)));
     rows
 }
 

@@ -21,5 +21,6 @@ mod log;
 mod seal;
 mod service_ca;
 mod snapshots;
+mod staging;
 mod state;
 mod wal_gaps;
