@@ -66,6 +66,8 @@ pub(crate) struct RaftNode {
     pub(crate) snapshot_import_lock: tokio::sync::Mutex<()>,
     /// Held while the engine builds a snapshot.
     pub(crate) snapshot_build_lock: Arc<tokio::sync::Mutex<()>>,
+    /// On the leader, held from the preparation of a staged change until its commit.
+    pub(crate) stage_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) sites: SiteState,
     pub(crate) started_at: Instant,

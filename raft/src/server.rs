@@ -31,7 +31,8 @@ use crate::members::MemberList;
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
 use crate::service::{
-    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_RETIRE, SERVICE_TIMELINE,
+    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_PREPARE, SERVICE_PREPARE_ALL,
+    SERVICE_RETIRE, SERVICE_TIMELINE,
 };
 use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
@@ -207,6 +208,12 @@ impl RaftNode {
             }
             Request::Service { kind: SERVICE_ENDORSEMENTS, .. } => {
                 self.handle_endorsements_call().await
+            }
+            Request::Service { kind: kind @ (SERVICE_PREPARE | SERVICE_PREPARE_ALL), body } => {
+                match self.check_proposer(from) {
+                    Ok(()) => Box::pin(self.handle_prepare_call(kind, &body)).await,
+                    Err(refusal) => refusal,
+                }
             }
             Request::Service { kind, body } => self.call_service(from, kind, body).await,
         }

@@ -13,6 +13,10 @@ pub(crate) const SERVICE_TIMELINE: u8 = u8::MAX - 1;
 
 /// Asks a voter for the endorsements of timelines that it has.
 pub(crate) const SERVICE_ENDORSEMENTS: u8 = 17;
+/// Asks the leader to have all members prepare a staged change.
+pub(crate) const SERVICE_PREPARE_ALL: u8 = 19;
+/// Asks one member to prepare it.
+pub(crate) const SERVICE_PREPARE: u8 = 20;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -160,6 +160,7 @@ impl RaftHandle {
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             snapshot_build_lock,
+            stage_turn: Arc::default(),
             fence,
             sites: site_state,
             started_at: Instant::now(),
