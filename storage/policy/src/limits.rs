@@ -1,4 +1,4 @@
-//! Limits for policy texts. Planning takes well under a second for texts within them; others are
+//! Limits for policy texts. Planning takes a few seconds at most for texts within them; others are
 //! rejected early, with the location where the limit was exceeded.
 
 /// Longest policy text, in bytes. It also limits the values and tags of a text, counting each use of an
@@ -17,7 +17,7 @@ pub const DEPTH_MAX: usize = 200;
 pub const SCALAR_BYTES_MAX: usize = 64 << 10;
 /// Most rows (records, grants, permits) that one text may declare. `!grant` and `!permit` multiply
 /// lists, so a short text can declare very many.
-pub const ROWS_MAX: usize = 500_000;
+pub const ROWS_MAX: usize = 750_000;
 /// Most bytes of full ids, privileges and paths that resolving a text may produce. Each id repeats the
 /// path of its policy, and each row of a `!permit` repeats a role, a resource and a privilege.
-pub const RESOLVED_BYTES_MAX: usize = 64 << 20;
+pub const RESOLVED_BYTES_MAX: usize = 128 << 20;

@@ -505,6 +505,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::LoginRevocation(..)
         | Row::SecretId(..)
         | Row::SecretIdRevocation(..)
+        | Row::StagedPart(..)
         | Row::Level(_) => return None,
     })
 }

@@ -473,7 +473,7 @@ fn short_policy_that_repeats_a_long_text_is_rejected() {
         format!(
             "- !policy {{id: {path}, body: [!grant {{roles: [{groups}], members: [{users}]}}]}}"
         ),
-        format!("- !policy {{id: {path}, body: [{}]}}", repeated("!variable v#,", 20_000)),
+        format!("- !policy {{id: {path}, body: [{}]}}", repeated("!variable v#,", 40_000)),
     ] {
         assert_eq!(refused(&text), ParseRejection::RowsTooLarge);
     }
