@@ -25,6 +25,12 @@ pub fn off_runtime_if_many<R>(records: usize, work: impl FnOnce() -> R) -> R {
     if records > INLINE_RECORDS_MAX { off_runtime(work) } else { work() }
 }
 
+/// Runs a future that computes for long between its waits as [`off_runtime`] does.
+pub async fn polled_off_runtime<R>(future: impl Future<Output = R>) -> R {
+    let mut future = Box::pin(future);
+    std::future::poll_fn(|context| off_runtime(|| future.as_mut().poll(context))).await
+}
+
 /// Runs work on its own thread, so that its caller can be cancelled meanwhile. That exhausts the work's budget.
 pub(crate) async fn cancellable<R: Send + 'static>(
     work: impl FnOnce(Budget<'_>) -> R + Send + 'static,

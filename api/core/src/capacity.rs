@@ -107,6 +107,8 @@ pub struct Capacity {
     audit_scans: Quota<Client>,
     /// One policy load per account: concurrent loads would only make each other plan again.
     pub policy_loads: Quota<AccountName>,
+    /// The same for the loads that only remove access, and have stopped waiting for a slow load.
+    pub revocations: Quota<AccountName>,
 }
 
 impl Capacity {
@@ -121,6 +123,7 @@ impl Capacity {
             watcher_scans: Quota::new(scans / 2, scans / 4),
             audit_scans: Quota::new(scans / 2, scans / 4),
             policy_loads: Quota::new(Semaphore::MAX_PERMITS, 1),
+            revocations: Quota::new(Semaphore::MAX_PERMITS, 1),
         }
     }
 

@@ -13,12 +13,13 @@ pub use conclave_api_types::filters::HistoryFilter;
 pub use conclave_api_types::operator::Refusal;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
+use conclave_domain::stage_types::StageId;
 pub use conclave_domain::time::Clock;
 pub use conclave_raft::wire::COMMAND_BYTES_MAX;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, ProposalGroup, RaftHandle};
 pub use conclave_storage::seal::{Cipher, Secret};
-pub use conclave_storage::{StateStore, StateVersion, View};
+pub use conclave_storage::{Readiness, StateStore, StateVersion, View};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -147,6 +148,9 @@ pub struct Fork {
 pub trait Proposer: Send + Sync + 'static {
     /// Proposes an encoded envelope, and returns when the leader has applied it.
     fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Committed, ProposeError>>;
+
+    /// Has the members prepare a stage whose last part is at `index`. `None` if no leader has responded.
+    fn prepare_stage(&self, stage: StageId, index: u64) -> BoxFuture<'_, Option<Readiness>>;
 
     /// Confirms the commit index with the leader and waits until this node has applied it. Reads
     /// after this are linearizable. Returns the index.
@@ -381,6 +385,10 @@ impl Proposer for RaftProposer {
             let committed = self.handle.propose_with(command, self.group.as_deref()).await?;
             Ok(Committed { index: committed.index, reply: committed.reply })
         })
+    }
+
+    fn prepare_stage(&self, stage: StageId, index: u64) -> BoxFuture<'_, Option<Readiness>> {
+        Box::pin(self.handle.prepare_stage(stage.0, index))
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<u64, ReadError>> {

@@ -327,7 +327,7 @@ operations! {
         /// Its name.
         name: String,
     } -> Done {
-        Spec::new("delete-account"),
+        Spec::new("delete-account").deadline(Duration::from_mins(3)),
         audit "delete-account" => Description::new(format!("deleted the account {name}")).with("name", name),
     }
 

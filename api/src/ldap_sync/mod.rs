@@ -41,6 +41,7 @@ use self::profile::SyncProfile;
 use self::runs::{LOAD_TIME_MIN, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
 use conclave_api_core::audit::{AuditEvent, with_audit};
+use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::metrics::SYNC_RUNS;
@@ -56,6 +57,7 @@ use crate::ldap_sync::changes::SyncChanges;
 use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
+use crate::policy_load::overtaken::check_replanned;
 use crate::policy_load::plan::{PlanError, plan_load};
 use error::LdapSyncError;
 
@@ -366,10 +368,12 @@ async fn apply_changes(
     pending_events: &mut Vec<AuditEvent>,
 ) -> Result<(), LdapSyncError> {
     let FetchedDirectory { profile, snapshot } = found;
-    let deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    let cipher = services.cipher()?;
-    for _ in 0..ATTEMPTS_MAX {
+    let mut deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
+    let (newest_state, mut first_state) = (|| services.state.read(|view| view.state.clone()), None);
+    for conflicts in 0..ATTEMPTS_MAX {
         services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
+        let (cipher, first_state) =
+            (services.cipher()?, first_state.get_or_insert_with(newest_state));
         let draft = plan_sync(services, profile, snapshot).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);
@@ -390,6 +394,10 @@ async fn apply_changes(
             run.outcome = SyncOutcome::Unchanged;
             return Ok(());
         };
+        if conflicts > 0 {
+            // The snapshot of the directory may be older than the other change.
+            check_replanned(first_state, &newest_state(), &plan)?;
+        }
         let based_on = plan.based_on;
         let (changes, _keys) = complete_plan(services, &cipher, plan).await?;
         let newest = services.state.read(|view| {
@@ -419,7 +427,8 @@ async fn apply_changes(
         };
         let node = services.proposer.status().node_id;
         let (command, is_recorded) = with_audit(&services.state, node, &records, command);
-        match propose(services, order, profile, command, deadline).await? {
+        let (pace, started) = (Pace::after_conflicts(conflicts), Instant::now());
+        match propose(services, order, profile, command, pace, deadline).await? {
             Ok(Outcome::PolicyLoaded { version }) => {
                 if !is_recorded {
                     pending_events.extend(order.run_event.clone());
@@ -440,7 +449,7 @@ async fn apply_changes(
                 .into());
             }
             // Another change came first: plan again.
-            Err(Rejection::Stale { .. }) => {}
+            Err(Rejection::Stale { .. }) => deadline += started.elapsed(),
             Err(rejection) => return Err(LdapSyncError::Invalid(rejection.to_string())),
         }
     }
@@ -452,6 +461,7 @@ async fn propose(
     order: &SyncRequest,
     profile: &SyncProfile,
     body: Command,
+    pace: Pace,
     deadline: Instant,
 ) -> Result<conclave_domain::outcome::Reply, LdapSyncError> {
     let mut id = [0_u8; 16];
@@ -463,7 +473,7 @@ async fn propose(
         client_ip: order.client_ip.clone(),
         body,
     };
-    Ok(services.propose(&envelope, deadline, None).await?.1)
+    Ok(services.propose(&envelope, pace, deadline).await?.1)
 }
 
 /// A scheduled profile that is due.

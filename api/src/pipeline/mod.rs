@@ -23,9 +23,9 @@ use tokio::time::Instant;
 pub(crate) use self::entry::Entry;
 use self::stream::Stream;
 use conclave_api_core::audit::SpoolError;
+use conclave_api_core::blocking::{off_runtime_if_many, polled_off_runtime};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::http::limits::{URI_BYTES_MAX, discard_body};
-use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
@@ -107,6 +107,7 @@ async fn respond(
         // Without an audit record the client must not learn the outcome.
         Err(error) => check_in_service(call).and(Err(ApiError::unavailable(error.to_string()))),
     };
+    off_runtime_if_many(records.len(), || drop(records));
     let mut response = match outcome {
         Ok(response) => {
             delivery::confirm(call);
@@ -180,7 +181,7 @@ async fn handle(
     }
     let _turn = if route.access == Access::Scan { Some(call.scan_turn().await?) } else { None };
     let deadline = call.deadline;
-    let mut future = match route.handler {
+    let future = match route.handler {
         Handler::Plain(handler) => handler(call),
         Handler::WithAuthenticators(handler) => handler(call, logins),
     };
@@ -188,11 +189,7 @@ async fn handle(
         // A committed write must not be recorded as failed, so writes limit their own time.
         Access::Write | Access::Watch => return future.await,
         Access::Read | Access::ExternalEffect => tokio::time::timeout_at(deadline, future).await,
-        Access::Scan => {
-            let scan =
-                std::future::poll_fn(|context| off_runtime(|| future.as_mut().poll(context)));
-            tokio::time::timeout_at(deadline, scan).await
-        }
+        Access::Scan => tokio::time::timeout_at(deadline, polled_off_runtime(future)).await,
     };
     outcome.unwrap_or_else(|_elapsed| Err(ApiError::unavailable("the request timed out")))
 }

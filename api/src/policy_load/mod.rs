@@ -4,5 +4,6 @@
 mod access_warnings;
 pub(crate) mod audit_events;
 pub(crate) mod complete;
+pub(crate) mod overtaken;
 pub(crate) mod plan;
 mod secret_warnings;

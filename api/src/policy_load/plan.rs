@@ -17,6 +17,7 @@ use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::rbac::Subject;
+use conclave_domain::stage::CHANGE_BYTES_MAX;
 use conclave_domain::state::State;
 use conclave_policy::{
     self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError,
@@ -72,7 +73,7 @@ pub(crate) fn plan_load(
         budget.check()?;
         if let ComparisonStep::Done(mut plan) = comparison.advance(ROWS_PER_STEP)? {
             check_level(state, &plan.changes).map_err(PlanError::Refused)?;
-            check_size(&plan, request.text).map_err(PlanError::Refused)?;
+            check_size(state, &plan, request.text).map_err(PlanError::Refused)?;
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
             let after = || Ok(Preview::of(state, &plan.changes, budget)?.after);
             let warnings =
@@ -129,23 +130,26 @@ fn check_level(state: &State, changes: &[Event]) -> Result<(), ApiError> {
     Err(ApiError::unavailable(format!("cannot grant access to a folder: {refusal}")))
 }
 
-/// Refuses a load that cannot fit into one log entry. The estimate is a close lower bound; the log has the exact check.
-fn check_size(plan: &Plan, text: &str) -> Result<(), ApiError> {
-    // In a command, the events have no version byte of their own.
-    let changes = plan.changes.iter().map(|change| event::codec::encode(change).len() - 1);
+/// Refuses a load that is too large to be staged. The estimate is a close lower bound; the commit has the exact check.
+fn check_size(state: &State, plan: &Plan, text: &str) -> Result<(), ApiError> {
+    let is_staged = state.feature_level() >= feature_level::STAGED_CHANGES;
+    // The events lose their version byte, and in a stage each gets a length of four bytes.
+    let (limit, framing) = if is_staged { (CHANGE_BYTES_MAX, 4) } else { (COMMAND_BYTES_MAX, 0) };
+    let changes = plan.changes.iter().map(|one| event::codec::encode(one).len() - 1 + framing);
     let credentials =
         plan.credentials.iter().map(|(role, _)| CREDENTIAL_BYTES + role.identifier().len());
     let public_keys = plan.public_keys.iter().map(|(_, value)| value.len());
     let bytes = text.len() + changes.chain(credentials).chain(public_keys).sum::<usize>();
-    if bytes <= COMMAND_BYTES_MAX {
+    if bytes <= limit {
         return Ok(());
     }
     Err(ApiError::Unprocessable(format!(
-        "the policy and its {} changes require {} MiB, and the limit for one load is {} MiB; \
+        "the policy and its {} changes require {} MiB, and the limit for one load is {} MiB{}; \
          split the policy into several smaller loads",
         plan.changes.len(),
         bytes.div_ceil(1 << 20),
-        COMMAND_BYTES_MAX >> 20
+        limit >> 20,
+        if is_staged { "" } else { " until all members have been upgraded" },
     )))
 }
 

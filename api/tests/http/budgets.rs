@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;
@@ -57,7 +59,7 @@ async fn long_search_leaves_a_small_audit_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run() {
+async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run_until_it_can_be_staged() {
     let server = TestServer::with_settings(|settings| {
         settings.request_time_max = Duration::from_mins(1);
     });
@@ -72,6 +74,8 @@ async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run() {
         assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{uri}");
         assert!(reply.text().contains("16 MiB"), "{:.300}", reply.text());
     }
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::STAGED_CHANGES });
+    server.load_policy("demo", &text).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

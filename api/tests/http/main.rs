@@ -67,6 +67,7 @@ mod seeds;
 mod session_keys;
 mod sites;
 mod spiffe;
+mod staged_changes;
 mod temporary_access;
 mod token_groups;
 mod tokens;

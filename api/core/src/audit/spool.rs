@@ -46,6 +46,8 @@ const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 const CHAIN_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Most bytes waiting for the writer; beyond that, requests are refused.
 const WAITING_BYTES_MAX: usize = 16 << 20;
+/// Most records of one request for which the next request waits.
+const SLICE_RECORDS: usize = 2048;
 
 /// Longest record, leaving room for its number: longer ones cannot be sent to the chain.
 const BODY_BYTES_MAX: usize = RECORD_BYTES_MAX - 64;
@@ -201,8 +203,8 @@ impl Spool {
         *lock(&self.shared.durability) = durability;
     }
 
-    /// Stores the records together and in order. On success they are as durable as [`Durability`]
-    /// promises.
+    /// Stores the records in order. On success they are as durable as [`Durability`] promises. The
+    /// records of other requests can come between those of a large change.
     ///
     /// # Errors
     /// [`SpoolError`]; the caller must then fail the request.
@@ -211,11 +213,26 @@ impl Spool {
             return Ok(());
         }
         self.check()?;
-        let (last_number, is_first) = off_runtime_if_many(records.len(), || self.enqueue(records))?;
-        if is_first {
-            let _write = WriteOnDrop(&self.shared);
-            tokio::task::yield_now().await;
+        let (mut rest, mut stored) = (records, Ok(()));
+        while !rest.is_empty() {
+            // After an error, the rest is queued without waiting, so that the trail has all of the change.
+            let length = if stored.is_ok() { SLICE_RECORDS.min(rest.len()) } else { rest.len() };
+            let (slice, is_admitted) = (&rest[..length], rest.len() < records.len());
+            let (last_number, is_first) =
+                off_runtime_if_many(length, || self.enqueue(slice, is_admitted))?;
+            if is_first {
+                let _write = WriteOnDrop(&self.shared);
+                tokio::task::yield_now().await;
+            }
+            if stored.is_ok() {
+                stored = self.wait_until_stored(last_number).await;
+            }
+            rest = &rest[length..];
         }
+        stored
+    }
+
+    async fn wait_until_stored(&self, last_number: u64) -> Result<(), SpoolError> {
         let durability = *lock(&self.shared.durability);
         let reached = match durability {
             Durability::Os => &self.shared.written,
@@ -237,7 +254,7 @@ impl Spool {
     }
 
     /// Returns the number of the last record, and whether the queue was empty.
-    fn enqueue(&self, records: &[Record]) -> Result<(u64, bool), SpoolError> {
+    fn enqueue(&self, records: &[Record], is_admitted: bool) -> Result<(u64, bool), SpoolError> {
         let mut bodies = Vec::with_capacity(512 * records.len());
         let mut ends = Vec::with_capacity(records.len());
         for record in records {
@@ -254,7 +271,7 @@ impl Spool {
             ends.push(bodies.len());
         }
         let mut queue = lock(&self.shared.queue);
-        if queue.lines.len() > WAITING_BYTES_MAX + queue.largest_append {
+        if !is_admitted && queue.lines.len() > WAITING_BYTES_MAX + queue.largest_append {
             return Err(SpoolError::Overloaded);
         }
         let (is_first, mut start) = (queue.lines.is_empty(), 0);
@@ -635,10 +652,22 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let spool = Spool::open(folder.path(), Durability::Os, Timestamp(0)).unwrap();
         let large = vec![record(&"x".repeat(WAITING_BYTES_MAX / 100)); 101];
-        assert_eq!(spool.enqueue(&large), Ok((101, true)));
-        assert_eq!(spool.enqueue(&[record("small")]), Ok((102, false)));
-        assert_eq!(spool.enqueue(&large), Ok((203, false)));
-        assert_eq!(spool.enqueue(&[record("small")]), Err(SpoolError::Overloaded));
+        assert_eq!(spool.enqueue(&large, false), Ok((101, true)));
+        assert_eq!(spool.enqueue(&[record("small")], false), Ok((102, false)));
+        assert_eq!(spool.enqueue(&large, false), Ok((203, false)));
+        assert_eq!(spool.enqueue(&[record("small")], false), Err(SpoolError::Overloaded));
+    }
+
+    #[tokio::test]
+    async fn short_append_does_not_wait_for_all_records_of_a_long_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), Durability::Os, Timestamp(0)).unwrap();
+        let (long, short) = (vec![record("long"); 2 * SLICE_RECORDS + 1], [record("short")]);
+        let stored = futures::future::join(spool.append(&long), spool.append(&short)).await;
+        assert_eq!(stored, (Ok(()), Ok(())));
+        let lines = lines(folder.path());
+        let position = lines.iter().position(|line| line["message"] == "short");
+        assert_eq!((position, lines.len()), (Some(SLICE_RECORDS), long.len() + 1));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

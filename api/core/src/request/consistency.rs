@@ -220,7 +220,12 @@ impl RequestContext {
     pub async fn wait_for_index(&mut self, index: u64) -> Result<(), ApiError> {
         if self.services.state.applied_index() < index {
             let limit = self.services.settings().index_wait_max;
-            self.services.proposer.wait_applied(index, limit).await?;
+            while let Err(error) = self.services.proposer.wait_applied(index, limit).await {
+                if !self.services.waits_for_large_change(&error) || Instant::now() >= self.deadline
+                {
+                    return Err(error.into());
+                }
+            }
         }
         self.refresh_view();
         Ok(())
@@ -258,6 +263,14 @@ impl Services {
         self.proposer.staleness().unwrap_or_default().as_millis().try_into().unwrap_or(u64::MAX)
     }
 
+    /// Whether this node is behind because it commits a large change that it could not prepare. The other members
+    /// probably do the same, so the client would gain nothing from an error.
+    fn waits_for_large_change(&self, error: &ReadError) -> bool {
+        *error == ReadError::NotCaughtUp
+            && self.state.is_busy()
+            && self.state.read(|view| view.state.staged_parts().next().is_some())
+    }
+
     /// Takes a read barrier within `deadline`, and returns its index. Without a leader, it retries until `give_up`.
     pub async fn barrier(&self, give_up: Instant, deadline: Instant) -> Result<u64, ApiError> {
         loop {
@@ -271,6 +284,7 @@ impl Services {
                     // Retry, whether the wait ended with a new leader or timed out.
                     drop(tokio::time::timeout(LEADERLESS_PAUSE, next_leadership).await);
                 }
+                Ok(Err(error)) if self.waits_for_large_change(&error) => {}
                 Ok(Err(error)) => return Err(error.into()),
                 Err(_elapsed) => {
                     return Err(ApiError::unavailable(

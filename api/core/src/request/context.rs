@@ -125,6 +125,8 @@ pub struct Progress {
     pub(crate) body_memory: Option<OwnedSemaphorePermit>,
     /// The digest of the body, if the request has an idempotency key.
     pub(crate) body_digest: Option<[u8; 32]>,
+    /// How many of its staged changes the log has rejected because the account had changed.
+    pub stale_stages: usize,
     /// Set for requests that continue after their client has disconnected.
     pub cancellation: Option<Cancellation>,
     /// The version of the state that the request reads; without one, it reads the newest.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
-use conclave_domain::outcome::{self, Reply};
+use conclave_domain::outcome::{self, Rejection, Reply};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::Timestamp;
 use tokio::time::Instant;
 
-use crate::commit::{CommitError, Sender, commit};
+use crate::commit::{CommitError, Pace, Sender, commit, is_staged};
 use crate::console::login_changes::changes_login;
 use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::unique_id;
@@ -102,13 +102,33 @@ impl RequestContext {
             body,
         };
         let services = self.services.clone();
+        let started = is_staged(&services.state, &envelope).then(Instant::now);
+        let pace = Pace::after_conflicts(self.progress.stale_stages);
+        let (cancellation, conditions) =
+            (self.progress.cancellation.as_ref(), &self.progress.conditions);
+        let caller = self.principal.as_ref().filter(|_| started.is_some());
+        let sender = Sender::Client {
+            has_left: &|| cancellation.is_some_and(Cancellation::is_cancelled),
+            is_revoked: &|| {
+                caller.is_some_and(|caller| {
+                    services.state.read(|view| conditions.check(view.state, caller).is_err())
+                })
+            },
+            clock: &*services.clock,
+        };
         let (index, reply) = services
-            .propose(&envelope, self.deadline, self.progress.cancellation.as_ref())
+            .propose_for(sender, &envelope, pace, self.deadline)
             .await
             .inspect_err(|refusal| {
                 let reason = refusal.reason();
                 tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
             })?;
+        if let Some(started) = started {
+            // Staging has a time limit of its own.
+            self.deadline += started.elapsed();
+            self.progress.stale_stages +=
+                usize::from(matches!(reply, Err(Rejection::Stale { .. })));
+        }
         if reply.is_ok() {
             // A change that takes several commands is finished once it has begun.
             self.progress.cancellation = None;
@@ -148,23 +168,35 @@ impl Services {
     pub async fn propose(
         &self,
         envelope: &Envelope,
+        pace: Pace,
         deadline: Instant,
-        cancellation: Option<&Cancellation>,
+    ) -> Result<(u64, Reply), ApiError> {
+        let sender =
+            Sender::Client { has_left: &|| false, is_revoked: &|| false, clock: &*self.clock };
+        self.propose_for(sender, envelope, pace, deadline).await
+    }
+
+    async fn propose_for(
+        &self,
+        sender: Sender<'_>,
+        envelope: &Envelope,
+        pace: Pace,
+        deadline: Instant,
     ) -> Result<(u64, Reply), ApiError> {
         if let Some(reason) = &self.storage_status().writes_refused {
             return Err(ApiError::DiskFull(reason.clone()));
         }
-        let has_left = &|| cancellation.is_some_and(Cancellation::is_cancelled);
-        let sender = Sender::Client { has_left, clock: &*self.clock };
-        commit(&*self.proposer, &self.state, envelope, sender, deadline).await.map_err(|error| {
-            match error {
-                CommitError::Propose(error) => error.into(),
-                CommitError::Leaderless(leaderless) => leaderless.into(),
-                CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
-                CommitError::FeatureLevel { .. }
-                | CommitError::OutOfService(_)
-                | CommitError::Abandoned => ApiError::unavailable(error.to_string()),
-            }
+        let committed = commit(&*self.proposer, &self.state, envelope, sender, pace, deadline);
+        committed.await.map_err(|error| match error {
+            CommitError::Propose(error) => error.into(),
+            CommitError::Leaderless(leaderless) => leaderless.into(),
+            CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
+            CommitError::Revoked => ApiError::UNAUTHENTICATED,
+            CommitError::TooLarge(_) => ApiError::Unprocessable(error.to_string()),
+            CommitError::FeatureLevel { .. }
+            | CommitError::OutOfService(_)
+            | CommitError::Interrupted(_)
+            | CommitError::Abandoned => ApiError::unavailable(error.to_string()),
         })
     }
 }

@@ -1,11 +1,12 @@
 //! `POST`, `PATCH` and `PUT /policies/{account}/policy/{id}`: loads a policy. It is planned here on
 //! one view, and planned again if the account has changed before the commit. Loads into one account
-//! wait for each other for a limited time.
+//! wait for each other for a limited time, except that a revocation does not wait for a large load.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::blocking::off_runtime_if_many;
+use conclave_api_core::blocking::polled_off_runtime;
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::credentials::api_keys::api_key_digest;
 use conclave_api_core::credentials::random::fill_random;
@@ -26,14 +27,20 @@ use conclave_policy::{IgnoredChange, LoadRequest, PolicyError, PolicyErrorCode};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use tokio::time::timeout;
 
 use super::{dry_run, undo_header};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
+use crate::policy_load::overtaken::check_replanned;
 use crate::policy_load::plan::{PlanError, plan_load};
 
 /// Most attempts to plan a load before the client gets 409.
 const PLANS_MAX: usize = 8;
+/// A load that only removes access waits this long for another one. It then goes first, and the other is planned again.
+const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(100);
+/// A longer text is not planned just to find out whether it is such a load.
+const REVOCATION_BYTES_MAX: usize = 64 << 10;
 /// The header that lists the changes that an append ignored.
 const IGNORED_CHANGES_HEADER: HeaderName = HeaderName::from_static("x-conclave-ignored-changes");
 /// Longest value of that header, without the note that there are more.
@@ -42,15 +49,15 @@ const IGNORED_BYTES_MAX: usize = 4 << 10;
 const HEADER_ESCAPES: &AsciiSet = &CONTROLS.add(b',').add(b'%');
 
 pub(crate) async fn append(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    load(call, LoadMode::Append).await
+    polled_off_runtime(load(call, LoadMode::Append)).await
 }
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    load(call, LoadMode::Update).await
+    polled_off_runtime(load(call, LoadMode::Update)).await
 }
 
 pub(crate) async fn replace(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    load(call, LoadMode::Replace).await
+    polled_off_runtime(load(call, LoadMode::Replace)).await
 }
 
 async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, ApiError> {
@@ -112,17 +119,31 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
-    let cipher = call.services.cipher()?;
     let actor = Actor::Role(call.caller()?.role.clone());
     // One load per account at a time on this node: concurrent loads would only make each other plan
     // again.
-    let turn = call.services.capacity.policy_loads.acquire(target.account().clone());
-    let wait_max = call.services.settings().policy_wait_max;
-    let Ok(Some(_turn)) = tokio::time::timeout(wait_max, turn).await else {
-        return Err(conflict_error()?);
+    let services = call.services.clone();
+    let (capacity, wait_max) = (&services.capacity, services.settings().policy_wait_max);
+    let mut turn =
+        Box::pin(timeout(wait_max, capacity.policy_loads.acquire(target.account().clone())));
+    let may_revoke = mode != LoadMode::Append && text.len() <= REVOCATION_BYTES_MAX;
+    let only_removes = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
+        let changes = plan(view.state, caller, budget)?.changes;
+        Ok(!changes.is_empty() && changes.iter().all(undo_header::is_removal))
     };
+    let turn = match timeout(REVOCATION_WAIT_MAX, &mut turn).await {
+        Ok(turn) => turn,
+        Err(_) if may_revoke && call.scan(only_removes).await.unwrap_or(false) => {
+            drop(turn);
+            timeout(wait_max, capacity.revocations.acquire(target.account().clone())).await
+        }
+        Err(_) => turn.await,
+    };
+    let Ok(Some(_turn)) = turn else { return Err(conflict_error()?) };
+    let mut first_state = None;
     for _ in 0..PLANS_MAX {
         call.linearizable_barrier().await?;
+        let cipher = call.services.cipher()?;
         // Only success is final: a retry after an error is planned again, since the cause may be
         // gone.
         if let Some(Ok(Outcome::PolicyLoaded { version })) = call.previous_reply(&command_id)? {
@@ -137,10 +158,16 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let answer = response(call, &active_keys, version, &[]);
             return Ok(undo_header::add(call, &command_id, answer).await);
         }
+        let was_overtaken = first_state.is_some();
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
             let versions = view.state.policy_versions(&target);
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
-            Ok((plan(view.state, caller, budget)?, newest))
+            let plan = plan(view.state, caller, budget)?;
+            let first = first_state.get_or_insert_with(|| view.state.clone());
+            if was_overtaken {
+                check_replanned(first, view.state, &plan)?;
+            }
+            Ok((plan, newest))
         };
         let (plan, newest) = call.scan(planning).await?;
         if let Some(expected) = expected_version.filter(|expected| *expected != newest) {
@@ -153,9 +180,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let (warnings, ignored) = (plan.warnings.clone(), plan.ignored.clone());
         let based_on = plan.based_on;
         let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
-        let events = off_runtime_if_many(changes.len(), || {
-            audit_events::events_for_changes(&user, &target, &changes)
-        });
+        let events = audit_events::events_for_changes(&user, &target, &changes);
         let removes = changes.iter().any(undo_header::is_removal);
         let command = Command::LoadPolicy {
             policy: target.clone(),

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::blocking::polled_off_runtime;
 use conclave_api_core::console::login_changes::undo_changes_login;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::undo::UndoResult;
@@ -49,7 +49,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let result = if is_dry_run {
         preview(call, entry).await?
     } else {
-        commit(call, entry).await?.document()
+        polled_off_runtime(async { commit(call, entry).await.map(Report::document) }).await?
     };
     Ok(ApiResponse::json(&result))
 }
@@ -88,13 +88,11 @@ async fn commit(call: &mut RequestContext, entry: LogIndex) -> Result<Report, Ap
     planned.index = Some(LogIndex(call.log_index));
     if call.wait_for_index(call.log_index).await.is_ok() {
         // The view is unauthenticated because the undo may have removed the caller.
-        let _unreadable = off_runtime(|| {
-            call.with_unauthenticated_view(|view| {
-                planned.read_outcome(view, &command_id).map_err(unreadable)
-            })
+        let _unreadable = call.with_unauthenticated_view(|view| {
+            planned.read_outcome(view, &command_id).map_err(unreadable)
         });
     }
-    let events = off_runtime(|| planned.audit_events(&call.user()));
+    let events = planned.audit_events(&call.user());
     call.audit_events.extend(events);
     Ok(planned)
 }

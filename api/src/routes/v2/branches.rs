@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_api_core::blocking::polled_off_runtime;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -186,7 +187,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let policy = branch_in_path(call)?;
     let account = policy.account().clone();
     let prefix = format!("{}/", policy.identifier());
-    plan_and_commit(call, &account, &[0; 32], |view, caller| {
+    let deletion = plan_and_commit(call, &account, &[0; 32], |view, caller| {
         let state = view.state;
         let may = |id: &ResourceId| rbac::is_allowed(state, caller.as_subject(), "update", id);
         let mut below = state.resources_with_prefix(&account, &prefix);
@@ -200,8 +201,8 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
         let below = below.filter(|id| !kv::heir(state, id).is_some_and(is_above));
         let changes = std::iter::once(&policy).chain(below).map(removal).collect();
         Ok(PlannedChange::new("update", &policy, changes))
-    })
-    .await?;
+    });
+    polled_off_runtime(deletion).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

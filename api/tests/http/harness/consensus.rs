@@ -7,10 +7,12 @@ use std::time::Duration;
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{
     Clock, ClusterStatus, Committed, FollowerSeedRequest, Fork, HealthError, Leadership,
-    NodeHealth, ProposeError, Proposer, RaftRole, ReadError, SeedError, SeedIssuer, StateStore,
+    NodeHealth, ProposeError, Proposer, RaftRole, ReadError, Readiness, SeedError, SeedIssuer,
+    StateStore,
 };
 use conclave_domain::command::{self, Actor, Command, Envelope};
 use conclave_domain::records::{JoinToken, MemberRole, RequestId};
+use conclave_domain::stage_types::StageId;
 use conclave_domain::time::Timestamp;
 use conclave_storage::state::{CommittedEntry, EntryKind};
 use futures::future::BoxFuture;
@@ -43,6 +45,8 @@ impl Clock for TestClock {
     }
 }
 
+pub(crate) type Interference = Box<dyn FnOnce(StageId) -> Vec<Vec<u8>> + Send>;
+
 /// Consensus with a single node.
 pub(crate) struct SingleNodeConsensus {
     state: StateStore,
@@ -59,6 +63,8 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) commit_first: Mutex<Vec<Vec<u8>>>,
     /// Commands that this node applies only at the next read barrier, like one that lags.
     pub(crate) commit_at_barrier: Mutex<Vec<Vec<u8>>>,
+    /// Each of these returns the commands that are committed after one of the next preparations of a stage.
+    pub(crate) after_preparation: Mutex<Vec<Interference>>,
     /// The last proposal.
     pub(crate) last_proposal: Mutex<Vec<u8>>,
     pub(crate) read_barrier_fails: Mutex<bool>,
@@ -83,6 +89,7 @@ impl SingleNodeConsensus {
             lost_replies: AtomicU32::new(0),
             commit_first: Mutex::default(),
             commit_at_barrier: Mutex::default(),
+            after_preparation: Mutex::default(),
             last_proposal: Mutex::default(),
             read_barrier_fails: Mutex::new(false),
             outage: Mutex::default(),
@@ -141,6 +148,17 @@ impl Proposer for SingleNodeConsensus {
                 return Err(ProposeError::OutcomeUnknown);
             }
             Ok(committed)
+        })
+    }
+
+    fn prepare_stage(&self, stage: StageId, _index: u64) -> BoxFuture<'_, Option<Readiness>> {
+        Box::pin(async move {
+            let readiness = self.state.prepare_stage(stage.0).unwrap();
+            let meanwhile = self.after_preparation.lock().unwrap().pop();
+            for command in meanwhile.into_iter().flat_map(|commands| commands(stage)) {
+                self.commit(command);
+            }
+            Some(readiness)
         })
     }
 

@@ -1,11 +1,11 @@
-//! Proposes a command until its outcome is known. Requests, jobs and operators all commit through [`commit`].
+//! Proposes one log entry until its outcome is known.
 
 use std::time::Duration;
 
 use conclave_domain::command::{self, Envelope};
-use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Reply};
-use conclave_domain::time::Clock;
+use conclave_domain::stage::TooLarge;
+use conclave_domain::time::{Clock, Timestamp};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -27,12 +27,30 @@ pub enum Sender<'a> {
         /// Whether it has disconnected. A command that no leader has received is then dropped, because the client may
         /// already have sent a later write to another node, which this one would overwrite.
         has_left: &'a (dyn Fn() -> bool + Sync),
+        /// Whether its credential has been revoked. The log checks only privileges, and staging takes long.
+        is_revoked: &'a (dyn Fn() -> bool + Sync),
         /// Dates each attempt. A request may have waited for its body, its turn or a leader, and the history must not
         /// show a revocation before the reads that it did not yet prevent.
         clock: &'a dyn Clock,
     },
     /// The node itself or its operator, whose commands may be what ends an outage.
     Node,
+}
+
+impl Sender<'_> {
+    /// Fails if a command that is not in the log yet must no longer be proposed.
+    pub(super) fn check_present(self) -> Result<(), CommitError> {
+        match self {
+            Self::Client { has_left, .. } if has_left() => Err(CommitError::Abandoned),
+            Self::Client { is_revoked, .. } if is_revoked() => Err(CommitError::Revoked),
+            Self::Client { .. } | Self::Node => Ok(()),
+        }
+    }
+
+    /// The time with which a command is proposed now.
+    pub(super) fn time_of(self, envelope: &Envelope) -> Timestamp {
+        if let Self::Client { clock, .. } = self { clock.now() } else { envelope.at }
+    }
 }
 
 /// Why a command has no reply.
@@ -57,8 +75,17 @@ pub enum CommitError {
     #[error("{}", .0.reason())]
     Leaderless(Leaderless),
     /// See [`Sender::Client`].
-    #[error("the client disconnected while there was no leader")]
+    #[error("the client disconnected before the write was proposed")]
     Abandoned,
+    /// See [`Sender::Client`].
+    #[error("the credential was revoked before the write was proposed")]
+    Revoked,
+    /// The command cannot be staged.
+    #[error(transparent)]
+    TooLarge(#[from] TooLarge),
+    /// A staged command was not applied, for a reason that passes.
+    #[error("{0}")]
+    Interrupted(String),
     /// The last attempt has failed.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -67,24 +94,19 @@ pub enum CommitError {
     UnreadableReply(String),
 }
 
-/// Returns the log index of the command and its reply.
+/// Returns the log index of the entry and its reply.
 ///
 /// While no leader is known, or the outcome is unknown, the command is proposed again with the same request ID, to
 /// which the log replies as it did the first time. The next attempt starts as soon as a new leader is known, so that a
 /// leadership transfer adds little delay.
-pub async fn commit(
+pub(super) async fn commit_entry(
     proposer: &dyn Proposer,
     state: &StateStore,
     envelope: &Envelope,
     sender: Sender<'_>,
     deadline: Instant,
 ) -> Result<(u64, Reply), CommitError> {
-    let needed = feature_level::required_level(envelope);
-    let (present, prepared_after) =
-        state.read(|view| (view.state.feature_level(), promotion(view.state)));
-    if needed > present {
-        return Err(CommitError::FeatureLevel { needed, present });
-    }
+    let prepared_after = state.read(|view| promotion(view.state));
     let (mut pause, mut is_in_doubt) = (PAUSE_FIRST, false);
     loop {
         if let Some(outage) = proposer.outage()
@@ -104,8 +126,7 @@ pub async fn commit(
             });
         }
         let leadership = proposer.leadership();
-        let at = if let Sender::Client { clock, .. } = sender { clock.now() } else { envelope.at };
-        let bytes = command::codec::encode_at(envelope, at);
+        let bytes = command::codec::encode_at(envelope, sender.time_of(envelope));
         let error = match timeout_at(deadline, proposer.propose(bytes)).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
@@ -128,8 +149,8 @@ pub async fn commit(
             () = sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
         }
         // If the command may be in the log, the audit record must say whether it is.
-        if !is_in_doubt && matches!(sender, Sender::Client { has_left, .. } if has_left()) {
-            return Err(CommitError::Abandoned);
+        if !is_in_doubt {
+            sender.check_present()?;
         }
         // The command may rely on a credential or an encryption key that the new timeline does not have.
         if state.read(|view| promotion(view.state)) != prepared_after {

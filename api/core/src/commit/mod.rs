@@ -1,0 +1,38 @@
+//! Proposes a command until its outcome is known. Requests, jobs and operators all commit through [`commit`].
+
+mod entry;
+mod staged;
+
+use conclave_domain::command::Envelope;
+use conclave_domain::feature_level;
+use conclave_domain::outcome::Reply;
+use conclave_storage::StateStore;
+use tokio::time::Instant;
+
+pub use self::entry::{CommitError, Sender};
+use self::staged::Staging;
+pub(crate) use self::staged::is_staged;
+pub use self::staged::{Pace, STAGING_TIME_MAX};
+use crate::ports::Proposer;
+
+/// Returns the log index of the command and its reply. A large load, deletion or undo is staged, and can take
+/// [`STAGING_TIME_MAX`] longer than the deadline allows.
+pub async fn commit(
+    proposer: &dyn Proposer,
+    state: &StateStore,
+    envelope: &Envelope,
+    sender: Sender<'_>,
+    pace: Pace,
+    deadline: Instant,
+) -> Result<(u64, Reply), CommitError> {
+    let needed = feature_level::required_level(envelope);
+    let present = state.read(|view| view.state.feature_level());
+    if needed > present {
+        return Err(CommitError::FeatureLevel { needed, present });
+    }
+    if is_staged(state, envelope) {
+        let staging = Staging::new(proposer, state, envelope, sender, deadline);
+        return Box::pin(staging.commit(pace)).await;
+    }
+    entry::commit_entry(proposer, state, envelope, sender, deadline).await
+}

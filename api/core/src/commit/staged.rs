@@ -1,0 +1,208 @@
+//! Proposes a large change in parts, has the members prepare it, and commits it. See [`conclave_domain::stage`].
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use conclave_domain::command::{self, Command, Envelope};
+use conclave_domain::feature_level;
+use conclave_domain::journal::Origin;
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::outcome::{self, Rejection, Reply, reason};
+use conclave_domain::records::RequestId;
+use conclave_domain::stage::{self, PART_BYTES, Stage};
+use conclave_domain::stage_types::{StageCommand, StageId};
+use conclave_domain::time::LogIndex;
+use conclave_storage::{Readiness, StateStore, View};
+use tokio::time::{Instant, timeout_at};
+
+use super::entry::{CommitError, Sender, commit_entry};
+use crate::blocking::off_runtime;
+use crate::ports::{ProposeError, Proposer};
+use crate::timeline::promotion;
+
+/// The longest time for adding the parts of a change and preparing it.
+pub const STAGING_TIME_MAX: Duration = conclave_raft::PREPARE_TIME_MAX;
+/// A change within both limits delays other entries by less than 20 ms.
+const SMALL_ROWS_MAX: usize = 2_000;
+const SMALL_BYTES_MAX: usize = 1 << 20;
+/// An undo searches the rows of later deletions, which is so many times faster than writing them.
+const SEARCH_FACTOR: usize = 20;
+/// A new leader discards all stages, and the change is then staged again.
+const ATTEMPTS_MAX: usize = 3;
+/// The time for each entry, even if planning has used up that of the request.
+const ENTRY_TIME_MIN: Duration = Duration::from_secs(10);
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
+/// See [`Pace::after_conflicts`].
+const PREPARED_CONFLICTS_MAX: usize = 2;
+
+/// Whether the commit of a staged change waits until the members have prepared it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pace {
+    /// It waits, so that it delays no other write.
+    Prepared,
+    /// It does not wait, and other writes wait for it instead.
+    Immediate,
+}
+
+impl Pace {
+    /// The pace for a change that was rejected so often because its account had changed. On a busy account, a prepared
+    /// change would never be committed.
+    pub fn after_conflicts(conflicts: usize) -> Self {
+        if conflicts < PREPARED_CONFLICTS_MAX { Self::Prepared } else { Self::Immediate }
+    }
+}
+
+/// Whether a command is large enough to be staged, and all members support that.
+pub(crate) fn is_staged(state: &StateStore, envelope: &Envelope) -> bool {
+    let (_, command) = envelope.unwrapped();
+    command.can_be_staged()
+        && state.read(|view| view.state.feature_level()) >= feature_level::STAGED_CHANGES
+        && (state.read(|view| has_many_rows(view, command))
+            || command::codec::encode(envelope).len() > SMALL_BYTES_MAX)
+}
+
+fn has_many_rows(view: &View<'_>, command: &Command) -> bool {
+    let Command::Journal(JournalCommand::Undo(entry)) = command else {
+        return stage::writes_more_than(view.state, command, SMALL_ROWS_MAX);
+    };
+    let (before, mut rows) = (LogIndex(entry.0.saturating_sub(1)), 0);
+    // The undo itself reports a journal that cannot be read.
+    let _unreadable = view.journal().summaries(before, view.applied, |summary| {
+        let size = summary.added + summary.changed + summary.removed + 2 * summary.trashed_secrets;
+        if summary.index == *entry {
+            rows += size;
+        } else if summary.removed > 0 || matches!(summary.origin, Origin::Undo(_)) {
+            rows += size / SEARCH_FACTOR;
+        }
+        Ok(if rows > SMALL_ROWS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    });
+    rows > SMALL_ROWS_MAX
+}
+
+/// One change on its way through the log.
+pub(super) struct Staging<'a> {
+    proposer: &'a dyn Proposer,
+    state: &'a StateStore,
+    envelope: &'a Envelope,
+    sender: Sender<'a>,
+    entry_time: Duration,
+    ends_at: Instant,
+}
+
+impl<'a> Staging<'a> {
+    pub(super) fn new(
+        proposer: &'a dyn Proposer,
+        state: &'a StateStore,
+        envelope: &'a Envelope,
+        sender: Sender<'a>,
+        deadline: Instant,
+    ) -> Self {
+        let now = Instant::now();
+        let entry_time = deadline.saturating_duration_since(now).max(ENTRY_TIME_MIN);
+        Self { proposer, state, envelope, sender, entry_time, ends_at: now + STAGING_TIME_MAX }
+    }
+
+    pub(super) async fn commit(&self, pace: Pace) -> Result<(u64, Reply), CommitError> {
+        let timeline = || self.state.read(|view| promotion(view.state));
+        let (planned_in, mut has_proposed_commit) = (timeline(), false);
+        for _ in 0..ATTEMPTS_MAX {
+            let at = self.sender.time_of(self.envelope);
+            let stage = off_runtime(|| stage::split(self.envelope, at, PART_BYTES))?;
+            let id = stage.id;
+            let mut prepared = self.add_and_prepare(stage, pace).await;
+            // The command may rely on a credential or an encryption key that the new timeline does not have.
+            if timeline() != planned_in {
+                prepared = Err(ProposeError::OutcomeUnknown.into());
+            } else if !has_proposed_commit && let Err(error) = self.sender.check_present() {
+                prepared = Err(error);
+            }
+            match prepared {
+                // An earlier commit could still be on its way, so only the log can then reject the change.
+                Ok((index, Some(Readiness::Rejected(reply)))) if !has_proposed_commit => {
+                    self.discard(id).await;
+                    let reply = outcome::codec::decode(&reply)
+                        .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
+                    return Ok((index, reply));
+                }
+                // A stage is also lost if the request has been executed, and then the commit returns its reply.
+                Ok((_, Some(_))) => {}
+                Ok((_, None)) => {
+                    self.discard(id).await;
+                    continue;
+                }
+                Err(error) => {
+                    self.discard(id).await;
+                    return Err(
+                        if error == ProposeError::OutcomeUnknown.into() && !has_proposed_commit {
+                            CommitError::Interrupted(reason::stage_lost().into())
+                        } else {
+                            error
+                        },
+                    );
+                }
+            }
+            has_proposed_commit = true;
+            match self.propose(&self.commit_of(id)).await? {
+                (_, Err(Rejection::Invalid(why))) if why == reason::stage_lost() => {}
+                committed => return Ok(committed),
+            }
+        }
+        Err(CommitError::Interrupted(reason::stage_lost().into()))
+    }
+
+    /// Returns the index of the last part, and `None` instead of the readiness if the leader has changed.
+    async fn add_and_prepare(
+        &self,
+        Stage { id, parts }: Stage,
+        pace: Pace,
+    ) -> Result<(u64, Option<Readiness>), CommitError> {
+        let too_slow = || {
+            CommitError::Interrupted(format!(
+                "the cluster could not prepare the change within {} seconds, so it has no effect; \
+                 try again, or split it into several smaller changes",
+                STAGING_TIME_MAX.as_secs()
+            ))
+        };
+        let mut last = 0;
+        for (number, part) in (0..).zip(parts) {
+            if Instant::now() >= self.ends_at {
+                return Err(too_slow());
+            }
+            let add = self.envelope.with_body(Command::Stage(StageCommand::Add(id, number, part)));
+            match self.propose(&add).await? {
+                (_, Err(Rejection::Invalid(why))) if why.is("stages_full") => {
+                    return Err(CommitError::Interrupted(why.into()));
+                }
+                (index, _) => last = index,
+            }
+        }
+        if pace == Pace::Immediate {
+            return Ok((last, Some(Readiness::Ready)));
+        }
+        let prepared = timeout_at(self.ends_at, self.proposer.prepare_stage(id, last)).await;
+        Ok((last, prepared.map_err(|_elapsed| too_slow())?))
+    }
+
+    /// The audit records of a job are chained at the commit.
+    fn commit_of(&self, stage: StageId) -> Envelope {
+        let mut body = Command::Stage(StageCommand::Commit(stage));
+        if let Command::WithAudit { node, records, .. } = &self.envelope.body {
+            let (node, records) = (*node, records.clone());
+            body = Command::WithAudit { node, records, command: Box::new(body) };
+        }
+        self.envelope.with_body(body)
+    }
+
+    /// If this fails, the leader discards the stage later.
+    async fn discard(&self, stage: StageId) {
+        let discard = self.envelope.with_body(Command::Stage(StageCommand::Discard(stage)));
+        let discard = Envelope { request_id: RequestId(stage.0), ..discard };
+        let deadline = Instant::now() + DISCARD_TIME_MAX;
+        commit_entry(self.proposer, self.state, &discard, Sender::Node, deadline).await.ok();
+    }
+
+    async fn propose(&self, envelope: &Envelope) -> Result<(u64, Reply), CommitError> {
+        let deadline = Instant::now() + self.entry_time;
+        commit_entry(self.proposer, self.state, envelope, self.sender, deadline).await
+    }
+}

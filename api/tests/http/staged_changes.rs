@@ -1,0 +1,184 @@
+//! Large loads, deletions and undos, which are staged in several log entries.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_api_core::credentials::signing_keys::new_signing_key;
+use conclave_domain::command::{self, Actor, Command};
+use conclave_domain::id::Id;
+use conclave_domain::keys::KeyCommand;
+use conclave_domain::stage_types::StageCommand;
+use conclave_domain::{feature_level, stage};
+use http::{Method, StatusCode};
+
+use crate::harness::{Reply, TestServer};
+
+const ROOT: &str = "/policies/demo/policy/root";
+const BIG: &str = "/policies/demo/policy/big";
+const VARIABLES: usize = 2_100;
+
+async fn server() -> TestServer {
+    let server =
+        TestServer::with_settings(|settings| settings.request_time_max = Duration::from_mins(1));
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    let base = "[!policy big, !user ann, !user bo, !group ops, !grant {role: !group ops, members: [!user ann]},
+                 !permit {role: !group ops, privileges: [create, update], resource: !policy big}]";
+    server.load_policy("demo", base).await;
+    server
+}
+
+fn large_policy() -> String {
+    let mut text = "- !host app\n".to_owned();
+    text.extend((0..VARIABLES).map(|at| format!("- !variable v{at}\n")));
+    text
+}
+
+fn id(text: &str) -> Id {
+    format!("demo:{text}").parse().unwrap()
+}
+
+fn variables(server: &TestServer) -> usize {
+    server
+        .state
+        .read(|view| view.state.resources_with_prefix(id("user:ann").account(), "big/v").count())
+}
+
+/// Also checks that no part is left.
+fn was_staged(server: &TestServer) -> bool {
+    assert_eq!(server.state.read(|view| view.state.staged_parts().count()), 0);
+    let last = command::codec::decode(&server.consensus.last_proposal.lock().unwrap()).unwrap();
+    stage::committed_by(&last).is_some()
+}
+
+/// Commits a command after the next preparation.
+fn meanwhile(server: &TestServer, command: Command) {
+    let entry = server.envelope(Actor::Node, command);
+    server.consensus.after_preparation.lock().unwrap().push(Box::new(|_| vec![entry]));
+}
+
+async fn load(server: &TestServer, who: &str) -> Reply {
+    server.send_as(who, &Method::POST, BIG, large_policy()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_load_deletion_and_undo_are_staged_and_fully_audited() {
+    let server = server().await;
+    assert!(!was_staged(&server));
+    let loaded = load(&server, "demo/admin").await;
+    assert!(loaded.json()["created_roles"]["demo:host:big/app"]["api_key"].is_string());
+    assert_eq!((was_staged(&server), variables(&server)), (true, VARIABLES));
+    let is_addition = |record: &&serde_json::Value| {
+        record.to_string().contains("added resource demo:variable:big/")
+    };
+    assert_eq!(server.audit_records().iter().filter(is_addition).count(), VARIABLES);
+    server.set_variable("big/v7", "kept").await;
+
+    let deleted =
+        server.send_as("demo/admin", &Method::PATCH, ROOT, "- !delete {record: !policy big}").await;
+    assert_eq!((was_staged(&server), variables(&server)), (true, 0));
+    let undo = format!("/undo/demo/{}", deleted.header("x-conclave-undo"));
+    let undone = server.send_as("demo/admin", &Method::POST, &undo, "").await;
+    assert_eq!(undone.json()["index"], server.state.applied_index(), "{}", undone.text());
+    assert_eq!((was_staged(&server), variables(&server)), (true, VARIABLES));
+    let value =
+        server.send_as("demo/admin", &Method::GET, "/secrets/demo/variable/big%2Fv7", "").await;
+    assert_eq!(value.text(), "kept");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn role_that_loses_its_privilege_while_its_load_is_staged_is_refused() {
+    let server = server().await;
+    meanwhile(&server, Command::RemoveMember { role: id("group:ops"), member: id("user:ann") });
+    assert_eq!(load(&server, "demo/ann").await.status, StatusCode::NOT_FOUND);
+    assert_eq!((was_staged(&server), variables(&server)), (true, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_that_is_revoked_while_its_load_is_staged_loads_nothing() {
+    let (server, account) = (server().await, id("user:ann").account().clone());
+    let key = new_signing_key(&server.cipher.load_full().unwrap(), &account).unwrap();
+    meanwhile(&server, Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)])));
+    assert_eq!(load(&server, "demo/ann").await.status, StatusCode::UNAUTHORIZED);
+    assert_eq!((was_staged(&server), variables(&server)), (false, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_does_not_grant_again_what_was_revoked_while_it_was_staged() {
+    let server = server().await;
+    meanwhile(&server, Command::RemoveMember { role: id("group:ops"), member: id("user:ann") });
+    let text = large_policy() + "- !grant {role: !group ops, member: !user ann}";
+    let reply = server.send_as("demo/admin", &Method::POST, ROOT, text.clone()).await;
+    assert_eq!((reply.status, reply.header("retry-after")), (StatusCode::CONFLICT, ""));
+    assert!(server.state.read(|view| view.state.resource(&id("variable:v0")).is_none()));
+    server.load_policy("demo", &text).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_revocation_overtakes_the_load_that_is_in_progress() {
+    let server = TestServer::with_settings(|settings| {
+        settings.request_time_max = Duration::from_mins(1);
+        settings.policy_wait_max = Duration::from_millis(300);
+    });
+    let grant = "{role: !group ops, member: !user ann}";
+    server.load_policy("demo", &format!("[!user ann, !group ops, !grant {grant}]")).await;
+    let loads = &server.app.capacity.policy_loads;
+    let _in_progress = loads.acquire(id("user:ann").account().clone()).await;
+    for (text, status) in [
+        (format!("[!user bo, !revoke {grant}]"), StatusCode::CONFLICT),
+        (format!("[!revoke {grant}]"), StatusCode::CREATED),
+    ] {
+        assert_eq!(server.send_as("demo/admin", &Method::PATCH, ROOT, text).await.status, status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_into_a_busy_account_stops_waiting_for_its_preparation() {
+    let server = server().await;
+    let (role, member) = (id("group:ops"), id("user:bo"));
+    for _ in 0..4 {
+        meanwhile(&server, Command::RemoveMember { role: role.clone(), member: member.clone() });
+        meanwhile(&server, Command::AddMember { role: role.clone(), member: member.clone() });
+    }
+    assert_eq!(load(&server, "demo/admin").await.status, StatusCode::CREATED);
+    assert_eq!(server.consensus.after_preparation.lock().unwrap().len(), 6);
+    assert_eq!((was_staged(&server), variables(&server)), (true, VARIABLES));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn discarded_stage_is_staged_again_up_to_three_times() {
+    for (discards, status, count) in
+        [(2, StatusCode::CREATED, VARIABLES), (3, StatusCode::SERVICE_UNAVAILABLE, 0)]
+    {
+        let server = server().await;
+        for _ in 0..discards {
+            let template = command::codec::decode(
+                &server.envelope(Actor::Node, Command::SweepHostFactoryTokens),
+            )
+            .unwrap();
+            server.consensus.after_preparation.lock().unwrap().push(Box::new(move |stage| {
+                let discard = template.with_body(Command::Stage(StageCommand::Discard(stage)));
+                vec![command::codec::encode(&discard)]
+            }));
+        }
+        server.consensus.lost_replies.store(1, Ordering::SeqCst);
+        assert_eq!(load(&server, "demo/admin").await.status, status);
+        assert_eq!((was_staged(&server), variables(&server)), (true, count));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_beyond_the_limit_of_a_staged_change_is_refused_like_its_dry_run() {
+    let (server, name) = (server().await, "p".repeat(4_000));
+    server.load_policy("demo", &format!("- !policy {name}")).await;
+    let privileges: Vec<_> = (0..12_000).map(|at| format!("p{at}")).collect();
+    let text = format!(
+        "[!group g, !variable v, !permit {{role: !group g, privileges: [{}], resource: !variable v}}]",
+        privileges.join(", ")
+    );
+    for query in ["", "?dryRun=true"] {
+        let uri = format!("/policies/demo/policy/{name}{query}");
+        let reply = server.send_as("demo/admin", &Method::POST, &uri, text.clone()).await;
+        assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{query}");
+        assert!(reply.text().contains("for one load is 128 MiB"), "{:.300}", reply.text());
+    }
+}
