@@ -41,6 +41,7 @@ mod retention_file;
 mod retention_time;
 pub mod rotation;
 mod scrub;
+mod stage_expiry;
 mod stored_settings;
 mod token_expiry;
 mod unseal_check;
@@ -71,6 +72,7 @@ pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
         row(member, audit_retention::AuditRetention::new),
         row(member, certificate_loading::CertificateLoading::new),
         row(member, certificate_renewal::CertificateRenewal),
+        row(member, |_| stage_expiry::StageExpiry::default()),
     ]
 }
 

@@ -8,7 +8,7 @@ use conclave_domain::digest::{hex, unhex};
 use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_domain::{journal, outcome};
+use conclave_domain::{journal, outcome, stage};
 use conclave_raft::timeline::LostEntries;
 use conclave_storage::{StateStore, StorageError};
 use serde::{Deserialize, Serialize};
@@ -81,6 +81,8 @@ impl LostList {
         let mut copy = view.state.clone();
         for (index, command) in &entries.undecided {
             let envelope = decode_command(*index, command)?;
+            let staged = stage::committed_by(&envelope).map(|stage| stage::assemble(&copy, stage));
+            let envelope = staged.and_then(Result::ok).map_or(envelope, |staged| staged.envelope);
             let (execution, _) =
                 journal::execute(&mut copy, &view.journal(), LogIndex(*index), &envelope)?;
             if !execution.events.is_empty() {
