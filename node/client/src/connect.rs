@@ -21,6 +21,7 @@ use super::x509_files::{X509File, read_csr};
 use super::{revocation_reason, session};
 use crate::environment::{ClientEnvironment, ConsulEnvironment};
 use crate::output::{print, print_document, print_note, print_verbatim_line};
+use crate::session_key::is_session_key;
 
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 /// The provider whose keys are in the cluster.
@@ -245,11 +246,15 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
 /// Prints the saved login as the token that clients of Consul and Vault send.
 ///
 /// # Errors
-/// When nobody is logged in.
+/// When nobody is logged in with an API key.
 pub fn print_key_token() -> Result<(), Failure> {
     let environment = ClientEnvironment::read();
     let settings = Settings::load(&environment)?;
     let entry = session::credentials(environment, &settings)?;
+    if is_session_key(&entry.api_key) {
+        let message = "the saved login is a session key, which cannot be used as a token; log in with the API key of a host or user";
+        return Err(Failure::new(Exit::Unauthenticated, message));
+    }
     let text = Zeroizing::new(format!("{}:{}", entry.login, *entry.api_key));
     let token = Zeroizing::new(format!("key.{}", URL_SAFE_NO_PAD.encode(text.as_bytes())));
     print_verbatim_line(token.as_bytes())

@@ -82,6 +82,10 @@ async fn logout_through_a_read_only_follower_revokes_the_session_key() {
     let entry = format!("machine {} login carol password {key}\n", follower.url());
     fs::set_permissions(cluster.write(".netrc", entry), Permissions::from_mode(0o600)).unwrap();
 
+    let mut token = cluster.admin_command(follower, &["cert", "token"]);
+    token.env_remove("CONJUR_AUTHN_LOGIN").env_remove("CONJUR_AUTHN_API_KEY");
+    run(token).await.assert_exit_code(conclave_common::exit::Exit::Unauthenticated as i32);
+
     run(cluster.admin_command(follower, &["logout"])).await.assert_success();
 
     for node in cluster.nodes() {
