@@ -34,7 +34,7 @@ pub enum KeysCommand {
     /// Replace the root key, the data key, the audit key, and the keys for sessions and nonces.
     ///
     /// Run this command on any voter. Only current members receive the new keys, including members that are
-    /// down. Users of the web console must log in again. Older backups can still be restored.
+    /// down. Console sessions, session keys and invitations end. Older backups can still be restored.
     #[command(after_help = OPERATE_HELP)]
     RotateRoot(ConfigArg),
     /// List the secrets that you must still rotate after `keys rotate-all`.

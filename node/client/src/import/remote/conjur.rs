@@ -16,8 +16,7 @@ use crate::import::send::{CHUNK_SIZE, IN_FLIGHT};
 use crate::progress::Progress;
 use crate::session::Session;
 
-pub(super) const NEVER_COPIED: &str =
-    "API keys, passwords, host factory tokens, and the list of enabled authenticators";
+pub(super) const NEVER_COPIED: &str = "API keys, passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
 const DELETED: &str = "it was deleted during the import";
 const NO_VALUE: &str = "it was destroyed, or it was deleted during the import";
 const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
