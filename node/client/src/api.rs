@@ -24,6 +24,8 @@ pub use crate::tls::TrustedRoots;
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// Default time limit of a request.
 const DEADLINE: Duration = Duration::from_secs(30);
+/// Time limit of a request that can be a large change, which the server prepares for up to two minutes.
+pub(crate) const LARGE_CHANGE_DEADLINE: Duration = Duration::from_mins(3);
 /// The encoding in which the server can send binary values in a JSON document.
 const BASE64: &str = "base64";
 /// The header with the leader's URL, which a follower adds when it rejects a write.
@@ -575,7 +577,11 @@ impl HttpsClient {
             escape_segment(branch)
         );
         let ask = ClientRequest::new(method, path).bytes(text).retry(Retry::WithIdempotencyKey);
-        let ask = if dry_run { ask.query("dryRun", "true").query("access", "true") } else { ask };
+        let ask = if dry_run {
+            ask.query("dryRun", "true").query("access", "true")
+        } else {
+            ask.timeout(LARGE_CHANGE_DEADLINE)
+        };
         self.send(Caller::Token(token), ask).await
     }
 

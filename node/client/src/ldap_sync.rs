@@ -8,7 +8,9 @@ use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
 
-use super::api::{ClientRequest, HttpsClient, escape_segment, parse_response};
+use super::api::{
+    ClientRequest, HttpsClient, LARGE_CHANGE_DEADLINE, escape_segment, parse_response,
+};
 use super::session;
 use crate::output::{self, OutputFormat};
 
@@ -87,7 +89,8 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
         }
         LdapSyncCommand::Apply(args) => {
             let answer = session::send(|api| {
-                let ask = ClientRequest::new(Method::POST, args.profile.path(api)).timeout(TIMEOUT);
+                let ask = ClientRequest::new(Method::POST, args.profile.path(api))
+                    .timeout(TIMEOUT + LARGE_CHANGE_DEADLINE);
                 Ok(ask.query_opt("force", args.force.then_some("true")))
             })
             .await?

@@ -7,7 +7,7 @@ use conclave_common::text::Text;
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
+use crate::api::{Caller, ClientRequest, LARGE_CHANGE_DEADLINE, escape_segment, parse_response};
 use crate::ids::{label, without_account};
 use crate::output::{OutputFormat, print_note, show_typed, with_hint};
 use crate::retry::Retry;
@@ -39,6 +39,7 @@ pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
     };
     let request = ClientRequest::new(Method::POST, format!("{path}/{index}"))
         .query_opt("dryRun", args.dry_run.then_some(true))
+        .timeout(LARGE_CHANGE_DEADLINE)
         .retry(if args.dry_run { Retry::Always } else { Retry::WithIdempotencyKey });
     let response = session.api.send(Caller::Token(&session.token), request).await?;
     if let Ok(Refusal { conflicts }) = serde_json::from_slice(&response.body) {

@@ -16,6 +16,7 @@ mod followers;
 mod import;
 mod joining;
 mod key_rotation;
+mod large_changes;
 mod lease_job;
 mod login;
 mod lost_changes;
