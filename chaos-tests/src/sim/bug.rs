@@ -38,7 +38,7 @@ pub enum JobBug {
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 25] = [
+pub const NAMES: [&str; 27] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -50,6 +50,8 @@ pub const NAMES: [&str; 25] = [
     "delta-without-cascade",
     "move-before-write",
     "scrub-keeps-log",
+    "prepared-rows-written",
+    "preparation-ignores-writes",
     "demotion-before-promotion",
     "founder-is-only-voter",
     "two-agreements-for-one-number",
@@ -83,6 +85,8 @@ impl Bug {
             "delta-without-cascade" => Self::Storage(SeededBug::DeltaWithoutCascade),
             "move-before-write" => Self::Storage(SeededBug::MoveBeforeWrite),
             "scrub-keeps-log" => Self::Storage(SeededBug::ScrubKeepsLog),
+            "prepared-rows-written" => Self::Storage(SeededBug::PreparedRowsWritten),
+            "preparation-ignores-writes" => Self::Storage(SeededBug::PreparationIgnoresWrites),
             "demotion-before-promotion" => Self::Site(SiteBug::DemotionBeforePromotion),
             "founder-is-only-voter" => Self::Site(SiteBug::FounderIsOnlyVoter),
             "two-agreements-for-one-number" => Self::Site(SiteBug::TwoAgreementsForOneNumber),
@@ -117,6 +121,11 @@ impl Bug {
             )
         ) {
             Workload::Journal
+        } else if matches!(
+            self,
+            Self::Storage(SeededBug::PreparedRowsWritten | SeededBug::PreparationIgnoresWrites)
+        ) {
+            Workload::Staged
         } else if matches!(self, Self::Site(_)) {
             Workload::Sites
         } else if self.of_jobs().is_some() {

@@ -298,7 +298,7 @@ async fn simulate_in_runtime(workload: Workload, seed: u64, bug: Option<Bug>) ->
     match workload {
         Workload::Sites => return result_of(Box::pin(sites::run(rng, bug, network, trace)).await),
         Workload::Jobs => return result_of(Box::pin(jobs::run(rng, bug, network, trace)).await),
-        Workload::Secrets | Workload::Journal => {}
+        Workload::Secrets | Workload::Journal | Workload::Staged => {}
     }
     match Box::pin(setup::create_cluster(workload, &rng, bug, &network, trace)).await {
         Ok(simulation) => Box::pin(run_phases(simulation, rng, network)).await,
@@ -332,7 +332,7 @@ async fn run_phases(simulation: Rc<SimulationState>, rng: Rng, network: SimNetwo
         Workload::Secrets | Workload::Sites | Workload::Jobs => {
             (rng.fork("shape of load").between(3, 8), None)
         }
-        Workload::Journal => {
+        Workload::Journal | Workload::Staged => {
             match Journal::start(Rc::clone(&simulation), rng.fork("journal")).await {
                 Ok(journal) => (1, Some(journal)),
                 Err(error) => return harness_failure(&error.to_string()),

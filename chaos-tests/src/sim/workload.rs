@@ -13,6 +13,8 @@ pub enum Workload {
     Secrets,
     /// Also change policy, undo changes, destroy values, watch events and query past states.
     Journal,
+    /// As journal, but changes are staged in several entries, between which other writes are committed.
+    Staged,
     /// Read and write secrets while two sites are switched and promoted.
     Sites,
     /// Let the jobs delete old data and renew certificates while clocks go wrong.
@@ -24,6 +26,7 @@ impl Workload {
         match self {
             Self::Secrets => "secrets",
             Self::Journal => "journal",
+            Self::Staged => "staged",
             Self::Sites => "sites",
             Self::Jobs => "jobs",
         }
@@ -33,7 +36,7 @@ impl Workload {
     pub(super) fn secret_count(self) -> usize {
         match self {
             Self::Secrets => 120,
-            Self::Journal | Self::Sites => 16,
+            Self::Journal | Self::Staged | Self::Sites => 16,
             Self::Jobs => 1,
         }
     }
@@ -42,7 +45,7 @@ impl Workload {
     pub(super) fn scaled(self, milliseconds: u64) -> Duration {
         Duration::from_millis(match self {
             Self::Secrets | Self::Jobs => milliseconds,
-            Self::Journal | Self::Sites => milliseconds / 5,
+            Self::Journal | Self::Staged | Self::Sites => milliseconds / 5,
         })
     }
 }

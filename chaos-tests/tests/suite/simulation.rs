@@ -4,7 +4,7 @@
 use conclave_chaos::drill::report::Verdict;
 use conclave_chaos::sim;
 use conclave_chaos::sim::bug::{Bug, NAMES};
-use conclave_chaos::sim::workload::Workload::{Jobs, Journal, Secrets, Sites};
+use conclave_chaos::sim::workload::Workload::{Jobs, Journal, Secrets, Sites, Staged};
 
 /// A bug must be found within this many seeds.
 const BUG_SEEDS_MAX: u64 = 60;
@@ -35,6 +35,8 @@ const JOB_BUGS: [(&str, &str, u64); 4] = [
     ("postdated-certificate-kept", "J2 ", 1),
 ];
 
+const STAGING_BUGS: [&str; 2] = ["prepared-rows-written", "preparation-ignores-writes"];
+
 #[test]
 fn twenty_seeds_have_no_violation() {
     let report = sim::run(Secrets, 1, 20, None).expect("the simulation runs");
@@ -64,9 +66,9 @@ fn regression_seeds_have_no_violation() {
 
 #[test]
 fn every_seeded_bug_is_found() {
-    // The bugs of sites and jobs have stricter tests of their own.
-    let others = || SITE_BUGS.iter().chain(&JOB_BUGS);
-    for name in NAMES.into_iter().filter(|name| others().all(|(other, ..)| name != other)) {
+    // The bugs of sites, jobs and staged changes have stricter tests of their own.
+    let others = || SITE_BUGS.iter().chain(&JOB_BUGS).map(|(name, ..)| name).chain(&STAGING_BUGS);
+    for name in NAMES.into_iter().filter(|name| others().all(|other| name != other)) {
         let report = sim::run(Secrets, 1, BUG_SEEDS_MAX, Some(name)).expect("the simulation runs");
         assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
     }
@@ -98,6 +100,26 @@ fn each_journal_bug_violates_its_own_invariant() {
         let is_found = (1..=BUG_SEEDS_MAX).any(|seed| {
             let violations = sim::simulate(Journal, seed, Bug::parse(name)).violations;
             violations.iter().any(|violation| violation.invariant.starts_with(invariant))
+        });
+        assert!(is_found, "{name} was not found");
+    }
+}
+
+#[test]
+fn staged_seeds_commit_all_or_nothing_and_leave_no_parts() {
+    let report = sim::run(Staged, 1, 6, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    let reached =
+        report.coverage.iter().filter(|(name, count)| name.starts_with("E11") && **count > 0);
+    assert_eq!(reached.count(), 6, "{}", report.to_text());
+}
+
+#[test]
+fn each_staging_bug_violates_atomicity() {
+    for name in STAGING_BUGS {
+        let is_found = (1..=BUG_SEEDS_MAX).any(|seed| {
+            let violations = sim::simulate(Staged, seed, Bug::parse(name)).violations;
+            violations.iter().any(|violation| violation.invariant.starts_with("E11 "))
         });
         assert!(is_found, "{name} was not found");
     }

@@ -12,7 +12,7 @@ use conclave_storage::keys::Table;
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{StateStore, View};
 
-use super::invariants::{DESTROY, UNDO};
+use super::invariants::{DESTROY, STAGED, UNDO};
 use super::model::{Moment, account_rows};
 use super::rows::{Rows, mismatch};
 use super::scenario::{Checked, Scenario};
@@ -20,7 +20,8 @@ use crate::sim::findings::Findings;
 use crate::sim::machine::{ROOT, RunningNode};
 
 pub(super) fn check(scenario: &Scenario, node: &RunningNode) {
-    scenario.check(UNDO, node, |view, model| {
+    // The model executes a staged change whole, at the index of its commit.
+    scenario.check(if scenario.is_staged() { STAGED } else { UNDO }, node, |view, model| {
         let moment = model.at(view.applied);
         check_rows(&account_rows(view.state, scenario.admin.account()), moment)?;
         check_values(view, moment, &scenario.findings)?;

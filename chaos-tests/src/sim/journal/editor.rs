@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::rows::{VALUE_MARK, Value};
 use super::scenario::{Scenario, api_key, envelope};
-use super::{contents, policies};
+use super::{contents, policies, stager};
 use crate::rng::Rng;
 use crate::sim::load::Load;
 
@@ -26,8 +26,23 @@ pub(super) async fn run(scenario: Rc<Scenario>, mut rng: Rng) {
         let Some((node, now)) = scenario.member(rng.index(scenario.member_count())) else {
             continue;
         };
+        let commands =
+            |rng: &mut Rng| node.state.read(|view| draw(&scenario, view, rng)).unwrap_or_default();
+        let mut drawn = commands(&mut rng);
+        if let Some(change) = drawn.pop_if(|last| scenario.is_staged() && last.can_be_staged()) {
+            if rng.chance(300) {
+                drawn.extend(commands(&mut rng));
+            } else if let Some(variable) = rng.pick(&scenario.variables) {
+                drawn.push(set(variable, &mut rng));
+            }
+            let mut wrap = |command| envelope(&scenario.admin, command, now, &mut rng);
+            let (change, meanwhile) = (wrap(change), drawn.into_iter().map(wrap).collect());
+            let finished = stager::stage(&scenario, &node, change, meanwhile, &mut rng).await;
+            scenario.findings.count("E11 abandoned stages", finished.is_none());
+            continue;
+        }
         let mut encoded = Vec::new();
-        for command in node.state.read(|view| draw(&scenario, view, &mut rng)).unwrap_or_default() {
+        for command in drawn {
             let envelope = envelope(&scenario.admin, command, now, &mut rng);
             // A retry must have no effect. Values are not retried: a late copy would return to a scrubbed log.
             let is_retried = !matches!(envelope.body, Command::SetSecret { .. }) && rng.chance(50);

@@ -1,7 +1,8 @@
-//! The journal workload, which checks the invariants E1 to E4 of `node/docs/security.md`.
+//! The journal workload, which checks the invariants E1 to E4 and E11 of `node/docs/security.md`.
 //!
 //! An `editor` changes one account. Throughout the run, members are compared with a `model` of that account: `watcher`
-//! checks the event stream, `past` access and diffs, `contents` the rows and the trash, and `scrubber` the disks.
+//! checks the event stream, `past` access and diffs, `contents` the rows and the trash, and `scrubber` the disks. In
+//! the staged workload, the editor hands its changes to the `stager`.
 
 mod contents;
 mod editor;
@@ -14,6 +15,7 @@ mod policies;
 mod rows;
 mod scenario;
 mod scrubber;
+mod stager;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -56,7 +58,9 @@ impl Journal {
         let true_time = TrueTime::new(1);
         for at in 0..scenario.member_count() {
             let clock = WallClock::new(&true_time);
-            let installation = Installation::new(&["scrub"], "", clock, rng.fork("jobs"))?;
+            let jobs: &[_] =
+                if scenario.is_staged() { &["scrub", "stage-expiry"] } else { &["scrub"] };
+            let installation = Installation::new(jobs, "", clock, rng.fork("jobs"))?;
             scenario.simulation.machines.borrow_mut()[at].install(installation.into());
             tasks.push(spawn_local(scrubber::run(
                 shared(),
@@ -81,6 +85,9 @@ impl Journal {
     /// Checks the converged cluster, which is unusable afterward. Returns all violations and the coverage counters.
     pub(super) async fn finish(mut self) -> (Vec<Violation>, BTreeMap<&'static str, u64>) {
         let Self { scenario, rng, .. } = &mut self;
+        if scenario.is_staged() {
+            stager::check_nothing_is_left(scenario).await;
+        }
         scrubber::check_all_members(scenario).await;
         // All members have the same state hash, so one stands for all.
         let at = rng.index(scenario.member_count());

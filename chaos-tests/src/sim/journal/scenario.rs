@@ -23,6 +23,7 @@ use crate::sim::findings::Findings;
 use crate::sim::load::Load;
 use crate::sim::machine::RunningNode;
 use crate::sim::process::has_power;
+use crate::sim::workload::Workload;
 
 pub(super) struct Scenario {
     pub(super) simulation: Rc<SimulationState>,
@@ -81,6 +82,10 @@ impl Scenario {
     pub(super) async fn pause(&self, rng: &mut Rng, max_ms: u64) -> bool {
         sleep(Duration::from_millis(rng.between(1, max_ms))).await;
         !self.is_stopped.get()
+    }
+
+    pub(super) fn is_staged(&self) -> bool {
+        self.simulation.workload == Workload::Staged
     }
 
     pub(super) fn member_count(&self) -> usize {
