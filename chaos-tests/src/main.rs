@@ -34,7 +34,7 @@ struct Cli {
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
-    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness.
+    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
     Sim(SimArgs),
@@ -52,7 +52,8 @@ struct DrillArgs {
     /// Random seed: the same seed plans the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Duration of the drills calm and all-routes, in seconds. Default: 60 for calm, 600 for all-routes.
+    /// Duration of the drills calm and all-routes, and of the faults of mixed, in seconds. Default: 600 for
+    /// all-routes, otherwise 60.
     #[arg(long)]
     seconds: Option<u64>,
     /// Writes per second, for failover and hand-over; for upgrade and jobs at most 100.
@@ -82,6 +83,9 @@ struct DrillArgs {
     /// so that the nodes are only restarted.
     #[arg(long, value_name = "PATH")]
     old_binary: Option<PathBuf>,
+    /// Path of the `conclave` that the drill mixed tests, such as a release build. Default: this version.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
     /// Keep all cores busy, for the drill calm.
     #[arg(long)]
     busy: bool,
@@ -157,6 +161,7 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
         slow_elections: args.slow_elections,
         shared_machine: args.shared_machine,
         old_binary: args.old_binary.clone(),
+        server: args.server.clone(),
         mixed_logins: args.logins == "mixed",
         busy: args.busy,
         load: args.load,

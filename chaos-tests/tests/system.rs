@@ -53,6 +53,14 @@ fn cluster_converges_after_network_faults_and_membership_changes() {
 }
 
 #[test]
+fn mixed_faults_lose_nothing_while_all_workloads_run() {
+    require_root();
+    let report = drill("mixed", &["--seconds", "10", "--seed", "7", "--slow-elections"]);
+    assert_nothing_lost(&report);
+    assert!(report["work"]["large changes"].as_u64() > Some(0), "{report:#}");
+}
+
+#[test]
 fn every_answered_request_is_in_the_audit_chain_once() {
     require_root();
     let report = drill("audit", &["--trials", "2", "--seed", "7"]);

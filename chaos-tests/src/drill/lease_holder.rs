@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub(super) identity: Arc<Identity>,
     /// Logins bypass the shared address, because only the primary shows whether a change has taken effect.
     pub(super) primary_port: Arc<AtomicU16>,
+    /// A node whose clock is wrong rejects valid tokens.
+    pub(super) has_wrong_clocks: bool,
     pub(super) issued: AtomicU64,
     pub(super) stop: AtomicBool,
 }
@@ -184,7 +186,11 @@ impl LeaseHolder {
     /// `None` if the outcome is unknown.
     async fn send(&mut self, request: Asked) -> Option<ApiResponse> {
         let response = self.rng.pick(&self.shared.voters)?.send(request, DEADLINE, || {}).await;
-        let response = response.ok().filter(|response| !response.status.is_server_error());
+        let is_interrupted = |status: StatusCode| {
+            status.is_server_error()
+                || self.shared.has_wrong_clocks && status == StatusCode::UNAUTHORIZED
+        };
+        let response = response.ok().filter(|response| !is_interrupted(response.status));
         if response.is_none() {
             self.count("interrupted requests");
         }

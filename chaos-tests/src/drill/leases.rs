@@ -3,6 +3,7 @@
 //! match the leases.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -51,29 +52,16 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut database = PostgresPair::create().await?;
+    let mut database = PostgresPair::create(Ipv4Addr::LOCALHOST.into()).await?;
     let api_settings = "outbound_networks = [\"127.0.0.0/8\"]\n";
     let mut cluster =
         Cluster::create(options.adapt(ClusterConfig { api_settings, ..ClusterConfig::default() }))
             .await?;
     set_up(&cluster, &database).await?;
-    let shared = Arc::new(Shared {
-        voters: cluster
-            .voters()
-            .into_iter()
-            .map(|voter| cluster.client(voter))
-            .collect::<Result<_, _>>()?,
-        identity: Arc::clone(&cluster.admin),
-        primary_port: Arc::clone(&database.primary_port),
-        issued: 0.into(),
-        stop: false.into(),
-    });
     let mut rng = Rng::new(options.seed);
-    let holders: JoinSet<_> = (0..HOLDERS)
-        .map(|number| LeaseHolder::run(Arc::clone(&shared), rng.fork(&number.to_string())))
-        .collect();
+    let holders = Holders::start(&cluster, &database, HOLDERS, false, &rng)?;
 
-    wait_for_leases(&shared).await?;
+    wait_for_leases(&holders.shared).await?;
     for (fault, kills_leader, database_fault) in
         FAULTS.into_iter().cycle().take(options.trials as usize)
     {
@@ -98,36 +86,76 @@ pub(super) async fn run(
             None => {}
         }
         cluster.wait_healthy_under_load().await?;
-        wait_for_leases(&shared).await?;
+        wait_for_leases(&holders.shared).await?;
         *report.leases.entry(fault).or_default() += 1;
         report.trials += 1;
     }
-    shared.stop.store(true, Ordering::Relaxed);
-    let holders = holders.join_all().await;
-
-    match poll_until(SETTLE_TIMEOUT, async || matching_users(&cluster, &database.primary).await)
-        .await
-    {
-        Ok(count) => {
-            report.leases.extend([("users that match the remaining leases", count as u64)]);
-        }
-        Err(HarnessError(detail)) => {
-            report.add_violations([Violation { invariant: "users match leases", detail }]);
-        }
-    }
-    for mut holder in holders {
-        holder.check_all().await;
-        report.add_violations(holder.violations);
-        for (what, count) in holder.counts {
-            *report.leases.entry(what).or_default() += count;
-        }
-    }
+    holders.finish(&cluster, &database, report).await;
     verify(&mut cluster, &History::default(), report).await?;
     finish(cluster, options, report);
     database.stop().await
 }
 
-async fn set_up(cluster: &Cluster, database: &PostgresPair) -> Result<(), HarnessError> {
+/// The running clients.
+pub(super) struct Holders {
+    shared: Arc<Shared>,
+    tasks: JoinSet<LeaseHolder>,
+}
+
+impl Holders {
+    pub(super) fn start(
+        cluster: &Cluster,
+        database: &PostgresPair,
+        count: usize,
+        has_wrong_clocks: bool,
+        rng: &Rng,
+    ) -> Result<Self, HarnessError> {
+        let voters = cluster.voters().into_iter().map(|voter| cluster.client(voter));
+        let shared = Arc::new(Shared {
+            voters: voters.collect::<Result<_, _>>()?,
+            identity: Arc::clone(&cluster.admin),
+            primary_port: Arc::clone(&database.primary_port),
+            has_wrong_clocks,
+            issued: 0.into(),
+            stop: false.into(),
+        });
+        let run =
+            |number: usize| LeaseHolder::run(Arc::clone(&shared), rng.fork(&number.to_string()));
+        let tasks = (0..count).map(run).collect();
+        Ok(Self { shared, tasks })
+    }
+
+    /// Stops the clients, and compares the database's users with the leases.
+    pub(super) async fn finish(
+        self,
+        cluster: &Cluster,
+        database: &PostgresPair,
+        report: &mut DrillReport,
+    ) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        let holders = self.tasks.join_all().await;
+
+        match poll_until(SETTLE_TIMEOUT, async || matching_users(cluster, &database.primary).await)
+            .await
+        {
+            Ok(count) => {
+                report.leases.insert("users that match the remaining leases", count as u64);
+            }
+            Err(HarnessError(detail)) => {
+                report.add_violations([Violation { invariant: "users match leases", detail }]);
+            }
+        }
+        for mut holder in holders {
+            holder.check_all().await;
+            report.add_violations(holder.violations);
+            for (what, count) in holder.counts {
+                *report.leases.entry(what).or_default() += count;
+            }
+        }
+    }
+}
+
+pub(super) async fn set_up(cluster: &Cluster, database: &PostgresPair) -> Result<(), HarnessError> {
     let roles = "CREATE USER issuer CREATEROLE PASSWORD 'drill' IN ROLE pg_signal_backend;
         CREATE ROLE app ADMIN issuer; CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
     database.primary.superuser().await?.batch_execute(roles).await?;
@@ -146,7 +174,7 @@ async fn set_up(cluster: &Cluster, database: &PostgresPair) -> Result<(), Harnes
             .request_leader("the policy", || cluster.admin.policy_request(policy.clone()))
             .await?;
     }
-    let url = format!("127.0.0.1:{}/postgres?sslmode=disable", database.port);
+    let url = format!("{}/postgres?sslmode=disable", database.address);
     for (name, value) in [("url", url.as_str()), ("username", "issuer"), ("password", "drill")] {
         write_secret(cluster, &format!("conjur/issuers/db/{name}"), value).await?;
     }

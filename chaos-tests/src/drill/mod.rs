@@ -26,6 +26,7 @@ pub mod jobs;
 mod lease_holder;
 mod leases;
 pub mod logins;
+mod mixed;
 pub mod policy_changes;
 pub mod probe;
 pub mod report;
@@ -49,7 +50,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 23] = [
+pub const DRILL_NAMES: [&str; 24] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -73,6 +74,7 @@ pub const DRILL_NAMES: [&str; 23] = [
     "sites",
     "passive-site",
     "witness",
+    "mixed",
 ];
 
 /// Runs a drill. Errors of the harness make the verdict unknown.
@@ -94,6 +96,9 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
     }
     if !options.scenarios.is_empty() && name != "sites" {
         return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
+    }
+    if options.server.is_some() && name != "mixed" {
+        return Err(HarnessError(format!("{name} does not support --server; only mixed does")));
     }
     let is_mixed = options.mixed_logins;
     let start = Instant::now();
@@ -123,6 +128,7 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         "sites" => Box::pin(sites::run(&options, &mut report)).await,
         "passive-site" => Box::pin(sites::passive::run(&options, &mut report)).await,
         "witness" => Box::pin(sites::witness::run(&options, &mut report)).await,
+        "mixed" => Box::pin(mixed::run(&options, &mut report)).await,
         "jobs" => jobs::run(&options, &mut report).await,
         "upgrade" => upgrade::run(&options, &mut report).await,
         _ => {

@@ -94,7 +94,13 @@ pub struct DrillReport {
     /// From the last fault until all members had the same state; drill `converge`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub converged_ms: Option<Percentiles>,
-    /// Number of faults by kind; drill `converge`.
+    /// For how long faults were injected; drill `mixed`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub fault_seconds: u64,
+    /// Large changes and backups; drill `mixed`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub work: BTreeMap<&'static str, u64>,
+    /// Number of faults by kind; drills `converge` and `mixed`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub troubles: BTreeMap<String, u64>,
     /// Restarts of standbys and followers after the faults, which must not cause an election; drill
@@ -177,6 +183,8 @@ impl DrillReport {
             all_voters_down: None,
             upgraded: None,
             converged_ms: None,
+            fault_seconds: 0,
+            work: BTreeMap::new(),
             troubles: BTreeMap::new(),
             restarts: 0,
             audited: Vec::new(),
@@ -347,6 +355,11 @@ impl DrillReport {
             );
             let troubles = self.troubles.iter().map(|(kind, count)| format!("{count} {kind}"));
             text += &format!("faults      {}\n", troubles.collect::<Vec<_>>().join(", "));
+        }
+        if !self.work.is_empty() {
+            let work = self.work.iter().map(|(kind, count)| format!("{count} {kind}"));
+            let work = work.collect::<Vec<_>>().join(", ");
+            text += &format!("work        {work}, during {} s of faults\n", self.fault_seconds);
         }
         for found in &self.audited {
             text += &format!(

@@ -38,7 +38,7 @@ pub struct DrillOptions {
     pub trials: u32,
     /// Random seed.
     pub seed: u64,
-    /// Duration, for the drills `calm` and `all-routes`.
+    /// Duration, for the drills `calm`, `all-routes` and `mixed`.
     pub seconds: u64,
     /// Writes a second, for drills behind a load balancer.
     pub rate: u32,
@@ -52,6 +52,8 @@ pub struct DrillOptions {
     pub shared_machine: bool,
     /// The program to upgrade from; none for this one.
     pub old_binary: Option<PathBuf>,
+    /// The program that the drill `mixed` tests; none for this one.
+    pub server: Option<PathBuf>,
     /// Whether to use all login methods.
     pub mixed_logins: bool,
     /// Whether to keep all cores busy.

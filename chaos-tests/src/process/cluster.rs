@@ -99,7 +99,7 @@ impl Cluster {
         let folder = tempfile::Builder::new().prefix("conclave-chaos-").tempdir()?;
         let count = config.voters + config.followers;
         let network = match config.environment {
-            Environment::Namespaces => Some(NodeNetwork::create(count)?),
+            Environment::Namespaces | Environment::Machines => Some(NodeNetwork::create(count)?),
             Environment::Loopback | Environment::OwnDisks => None,
         };
         let mut cluster = Self {
@@ -122,7 +122,7 @@ impl Cluster {
             let role = if number <= config.voters { SeedRole::Voter } else { SeedRole::Follower };
             let spec = cluster.node_spec(number, role);
             std::fs::create_dir_all(&spec.folder)?;
-            if config.environment == Environment::OwnDisks {
+            if matches!(config.environment, Environment::OwnDisks | Environment::Machines) {
                 cluster.disks.push(Disk::create(&spec.folder)?);
             }
             write_durably(&spec.config(), &configuration(&spec, config))?;
@@ -315,6 +315,18 @@ impl Cluster {
         self.nodes[at].freeze().await?;
         self.disks[at].cut_power()?;
         self.nodes[at].signal(Signal::KILL)
+    }
+
+    /// Makes every later access of a node to its disk fail, while the node keeps running. The caller must kill it
+    /// before the disk is restored.
+    ///
+    /// # Errors
+    /// As [`Self::cut_power`].
+    pub async fn fail_disk(&self, at: usize) -> Result<(), HarnessError> {
+        // A sync that is in progress would report success for data that is lost.
+        self.nodes[at].freeze_all_threads().await?;
+        self.disks[at].cut_power()?;
+        self.nodes[at].signal(Signal::CONT)
     }
 
     /// Waits until all nodes run with their roles, agree on one leader, and have applied its whole log.

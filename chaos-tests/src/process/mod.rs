@@ -14,6 +14,7 @@
 pub mod balancer;
 pub mod ca;
 mod client_tls;
+pub(crate) mod clock;
 pub mod cluster;
 pub mod command;
 pub mod disk;

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::command::{CleanupCommands, HarnessError, run_command};
 
+/// The number of the harness itself in the network.
+pub const HARNESS_NUMBER: u8 = 254;
 /// Counts the networks of this process, so that two can exist at the same time.
 static NETWORKS: AtomicU32 = AtomicU32::new(0);
 
@@ -91,7 +93,14 @@ impl NodeNetwork {
             &["ip", "link", "del", &harness],
         )?;
         run_command(&["ip", "-n", &hub, "link", "set", "up0", "master", "br0", "up"])?;
-        run_command(&["ip", "addr", "add", &format!("10.99.{subnet}.254/24"), "dev", &harness])?;
+        run_command(&[
+            "ip",
+            "addr",
+            "add",
+            &format!("10.99.{subnet}.{HARNESS_NUMBER}/24"),
+            "dev",
+            &harness,
+        ])?;
         run_command(&["ip", "link", "set", &harness, "up"])?;
         let mut network =
             Self { subnet, tag, nodes: 0, created: BTreeSet::new(), undo, _claim: claim };

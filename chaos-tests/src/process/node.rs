@@ -1,6 +1,7 @@
 //! The process of one node: start, signal, stop. It exits with the harness, because it ends when its
 //! standard input is closed.
 
+use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -147,18 +148,24 @@ pub struct NodeProcess {
     /// Its id in the cluster, once it has one.
     pub id: u64,
     program: Program,
+    environment: Vec<(&'static str, OsString)>,
     child: Option<Child>,
 }
 
 impl NodeProcess {
     /// A node that has not been started.
     pub fn new(place: NodeSpec, program: Program) -> Self {
-        Self { spec: place, id: 0, program, child: None }
+        Self { spec: place, id: 0, program, environment: Vec::new(), child: None }
     }
 
     /// Sets the program for the next start.
     pub fn set_program(&mut self, program: Program) {
         self.program = program;
+    }
+
+    /// Sets environment variables for the next start.
+    pub fn set_environment(&mut self, environment: Vec<(&'static str, OsString)>) {
+        self.environment = environment;
     }
 
     /// Its process id while it runs.
@@ -180,6 +187,7 @@ impl NodeProcess {
             command = delay.wrap(&command)?;
         }
         let child = command
+            .envs(self.environment.iter().cloned())
             .stdin(std::process::Stdio::piped())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -204,11 +212,20 @@ impl NodeProcess {
     /// # Errors
     /// When it does not run, or has not stopped in time.
     pub(super) async fn freeze(&self) -> Result<(), HarnessError> {
+        // Once one thread has stopped, all others are stopping, too.
+        self.stop_until(|states| states.contains(&STOPPED)).await
+    }
+
+    /// As [`Self::freeze`], and also waits for the system calls that are in progress.
+    pub(super) async fn freeze_all_threads(&self) -> Result<(), HarnessError> {
+        self.stop_until(|states| states.iter().all(|state| *state == STOPPED)).await
+    }
+
+    async fn stop_until(&self, is_stopped: fn(&[u8]) -> bool) -> Result<(), HarnessError> {
         self.signal(Signal::STOP)?;
         let pid = self.pid().unwrap_or_default();
         let deadline = Instant::now() + FREEZE_TIMEOUT;
-        // Once one thread has stopped, all others are stopping, too.
-        while !thread_states(pid)?.contains(&STOPPED) {
+        while !is_stopped(&thread_states(pid)?) {
             if Instant::now() > deadline {
                 return Err(HarnessError(format!("{} did not freeze", self.spec.name)));
             }

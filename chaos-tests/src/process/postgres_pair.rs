@@ -2,7 +2,7 @@
 //!
 //! The address behaves like a DNS name or a TCP load balancer: a change affects only new connections.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -16,8 +16,8 @@ use crate::process::postgres::Postgres;
 pub(crate) struct PostgresPair {
     pub(crate) primary: Postgres,
     standby: Postgres,
-    /// The port of the shared address.
-    pub(crate) port: u16,
+    /// The shared address.
+    pub(crate) address: SocketAddr,
     /// The primary's own port, which changes before that of the address does.
     pub(crate) primary_port: Arc<AtomicU16>,
     /// The port to which the address forwards new connections.
@@ -26,17 +26,17 @@ pub(crate) struct PostgresPair {
 }
 
 impl PostgresPair {
-    pub(crate) async fn create() -> Result<Self, HarnessError> {
+    pub(crate) async fn create(host: IpAddr) -> Result<Self, HarnessError> {
         let [mut primary, mut standby] = Postgres::create_replicas()?;
         primary.start().await?;
         standby.start_as_standby().await?;
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let port = listener.local_addr()?.port();
+        let listener = TcpListener::bind((host, 0)).await?;
+        let address = listener.local_addr()?;
         let primary_port = Arc::new(AtomicU16::new(primary.port));
         let target = Arc::new(AtomicU16::new(primary.port));
         let mut forwarder = JoinSet::new();
         forwarder.spawn(forward(listener, Arc::clone(&target)));
-        Ok(Self { primary, standby, port, primary_port, target, _forwarder: forwarder })
+        Ok(Self { primary, standby, address, primary_port, target, _forwarder: forwarder })
     }
 
     /// Swaps the servers' roles without losing a transaction. The address leads to the new standby until

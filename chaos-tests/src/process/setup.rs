@@ -24,6 +24,8 @@ pub enum Environment {
     Namespaces,
     /// On loopback addresses, each with its own file system; see [`super::disk`].
     OwnDisks,
+    /// Each with both a network namespace and a file system of its own.
+    Machines,
 }
 
 /// Configuration of a cluster.

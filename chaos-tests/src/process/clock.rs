@@ -1,0 +1,41 @@
+//! The wall clock of a node, which libfaketime reads from a file. The monotonic clock stays true.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::PathBuf;
+
+use super::command::HarnessError;
+use super::node::NodeSpec;
+
+const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+
+/// Sets the node's clock to the true time, and returns the environment in which the node must be started.
+pub(crate) fn install(spec: &NodeSpec) -> Result<Vec<(&'static str, OsString)>, HarnessError> {
+    conclave_toolbox::program("faketime")?;
+    let mut libraries = fs::read_dir("/usr/lib")?.flatten().map(|entry| entry.path().join(LIBRARY));
+    let library = libraries.find(|path| path.exists());
+    set_offset(spec, 0)?;
+    Ok(vec![
+        (
+            "LD_PRELOAD",
+            library.ok_or_else(|| HarnessError(format!("{LIBRARY} is missing")))?.into(),
+        ),
+        ("FAKETIME_TIMESTAMP_FILE", file(spec).into()),
+        ("FAKETIME_CACHE_DURATION", "1".into()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+        // Under libfaketime, the timed waits of the allocator's threads return at once.
+        ("_RJEM_MALLOC_CONF", "background_thread:false".into()),
+    ])
+}
+
+/// Takes effect within a second.
+pub(crate) fn set_offset(spec: &NodeSpec, seconds: i64) -> Result<(), HarnessError> {
+    let new = spec.folder.with_extension("new-clock");
+    fs::write(&new, format!("{seconds:+}\n"))?;
+    Ok(fs::rename(new, file(spec))?)
+}
+
+/// Outside the node's directory, so that it survives a power cut.
+fn file(spec: &NodeSpec) -> PathBuf {
+    spec.folder.with_extension("clock")
+}
