@@ -68,7 +68,7 @@ enum Command {
     Stalls(StallsArgs),
     /// Measure event latency, the cost of idle streams and queries about past access, in a cluster.
     Events(FigureArgs<events::Sizes>),
-    /// Measure how long loading a policy of 20,000 records delays writes, in a cluster.
+    /// Measure how long a large load, its deletion and the undo delay writes and reads, in a cluster.
     PolicyLoad(FigureArgs<stalls::policy_load::Sizes>),
     /// Measure how the CPU time for paging through a change grows from 5,000 to 50,000 variables, on one node.
     Paging(FigureArgs<paging::Sizes>),
