@@ -89,6 +89,8 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Memory for decoded", vec![constant("api/core/src/page_cache", "BYTES_MAX")]),
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
+        ("Time to replicate", vec![constant("raft/src/staging", "PREPARE_TIME_MAX")]),
+        ("Large changes", vec![domain("decide/stages", "STAGED_BYTES_MAX")]),
         ("Resource ID", vec![domain("id", "IDENTIFIER_BYTES_MAX")]),
         (
             "AppRole secret IDs",
@@ -126,7 +128,13 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Nesting depth of YAML", vec![policy("DEPTH_MAX")]),
         ("Size of a YAML scalar", vec![policy("SCALAR_BYTES_MAX")]),
         ("Declared records", vec![policy("ROWS_MAX"), policy("RESOLVED_BYTES_MAX")]),
-        ("Policy text and", vec![constant("raft/src/wire/mod", "COMMAND_BYTES_MAX")]),
+        (
+            "Policy text and",
+            vec![
+                domain("stage/codec", "CHANGE_BYTES_MAX"),
+                constant("raft/src/wire/mod", "COMMAND_BYTES_MAX"),
+            ],
+        ),
         ("Resources compared", vec![domain("access_change", "RESOURCES_MAX")]),
         ("Access changes", vec![domain("access_change", "CHANGES_MAX")]),
         ("Encrypted values", vec![domain("journal/record", "TRASH_BYTES_MAX")]),
