@@ -86,7 +86,7 @@ impl Journal {
     pub(super) async fn finish(mut self) -> (Vec<Violation>, BTreeMap<&'static str, u64>) {
         let Self { scenario, rng, .. } = &mut self;
         if scenario.is_staged() {
-            stager::check_nothing_is_left(scenario).await;
+            stager::check_nothing_is_left(scenario, rng).await;
         }
         scrubber::check_all_members(scenario).await;
         // All members have the same state hash, so one stands for all.

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use conclave_domain::command::{Command, Envelope, codec};
-use conclave_domain::outcome;
 use conclave_domain::stage::{self, Stage};
 use conclave_domain::stage_types::StageCommand;
+use conclave_domain::{feature_level, outcome};
 use conclave_storage::Readiness;
 use tokio::time::{sleep, timeout};
 
 use super::contents;
 use super::invariants::STAGED;
-use super::scenario::Scenario;
+use super::scenario::{Scenario, envelope};
 use crate::rng::Rng;
 use crate::sim::machine::RunningNode;
 
@@ -77,13 +77,21 @@ fn check_members(scenario: &Scenario) {
 }
 
 /// After the faults, the leader must discard every stage that was abandoned.
-pub(super) async fn check_nothing_is_left(scenario: &Scenario) {
+pub(super) async fn check_nothing_is_left(scenario: &Scenario, rng: &mut Rng) {
     let is_left = || {
         let mut members = (0..scenario.member_count()).filter_map(|at| scenario.member(at));
         members.any(|(node, _)| node.state.read(|view| view.state.staged_parts().next().is_some()))
     };
     scenario.findings.count("E11 abandoned stages left to expire", is_left());
+    // The model knows only the journal's first rules for an undo, so the level that the job needs comes last.
+    let raise = Command::RaiseLevel { level: feature_level::STAGED_CHANGES };
     let expiry = async {
+        for (node, now) in (0..scenario.member_count()).filter_map(|at| scenario.member(at)) {
+            let raise = envelope(&scenario.admin, raise.clone(), now, rng);
+            if node.handle.propose(codec::encode(&raise)).await.is_ok() {
+                break;
+            }
+        }
         while is_left() {
             sleep(Duration::from_secs(1)).await;
         }
