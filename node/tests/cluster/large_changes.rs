@@ -32,7 +32,7 @@ async fn large_load_deletion_and_undo_through_a_standby_reach_every_member() {
     let deleted = run(cluster.admin_command(&standby, &arguments)).await;
     deleted.assert_success();
     standby.secret_request(Method::GET, LAST).send().await.assert_status(StatusCode::NOT_FOUND);
-    let entry = deleted.stderr.split_once("conclave undo ").unwrap().1.trim();
+    let entry = deleted.stderr.split_once("conclave undo ").unwrap().1.lines().next().unwrap();
     run(cluster.admin_command(&standby, &["undo", entry])).await.assert_success();
 
     stopped.restart().await;
