@@ -10,10 +10,10 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::readers::{ReaderSizes, Readers};
-use super::wait;
 use crate::figures::Figure;
 use crate::scratch::ScratchDir;
 use crate::servers::conclave::{ApiClient, Roles, pids, start_with_followers};
+use crate::servers::wait;
 use crate::usage::process_tree_usage;
 use crate::{BenchError, idle};
 

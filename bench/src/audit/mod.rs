@@ -2,9 +2,8 @@
 //!
 //! - [`storage`]: disk space and search time, on one node
 //! - [`followers`]: what reads at followers cost the leader
-//! - `readers`: the hosts that read; `wait`: waits for their records
+//! - `readers`: the hosts that read
 
 pub mod followers;
 mod readers;
 pub mod storage;
-pub(crate) mod wait;

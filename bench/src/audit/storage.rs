@@ -14,12 +14,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::readers::{Read, ReaderSizes, Readers};
-use super::wait;
 use crate::BenchError;
 use crate::calibrate::to_millis;
 use crate::figures::Figure;
 use crate::scratch::ScratchDir;
 use crate::servers::conclave::{ApiClient, encode_segment, server_error, start_node};
+use crate::servers::wait;
 use crate::usage::directory_bytes;
 
 /// Reads between two chances to renew the tokens.

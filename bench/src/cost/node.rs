@@ -12,9 +12,9 @@ use super::callgrind::Callgrind;
 use super::model::Sample;
 use super::requests::Series;
 use crate::BenchError;
-use crate::audit::wait::{self, INDEXED_AT_ONCE, UNINDEXED_RECORDS, UNSHIPPED_RECORDS};
 use crate::scratch::ScratchDir;
 use crate::servers::conclave::{ApiClient, AuthHeader, program, server_error};
+use crate::servers::wait::{self, INDEXED_AT_ONCE, UNINDEXED_RECORDS, UNSHIPPED_RECORDS};
 use crate::wire::{Connection, Protocol};
 
 /// Time for the node to ship its last audit batch, and to see whether a segment of the index is due.

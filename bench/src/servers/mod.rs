@@ -10,6 +10,7 @@ mod openbao;
 pub(crate) mod postgres;
 pub(crate) mod process;
 mod running;
+pub(crate) mod wait;
 
 use std::path::PathBuf;
 

@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep};
 use super::policies;
 use super::writer::Writer;
 use crate::BenchError;
-use crate::audit::wait::{UNSHIPPED_RECORDS, until};
 use crate::calibrate::to_millis;
 use crate::figures::Figure;
 use crate::report::{maximum, median};
 use crate::scratch::ScratchDir;
 use crate::servers::conclave::{ApiClient, AuthHeader, Roles, server_error, start_cluster};
+use crate::servers::wait::{UNSHIPPED_RECORDS, until};
 use crate::tls::SERVER_NAME;
 use crate::wire::Request;
 

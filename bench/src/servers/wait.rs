@@ -35,7 +35,7 @@ pub(crate) async fn until(
 
 /// Waits until all audit records are in the chain of every node, and indexed if the server has an index. Returns the
 /// length of the chain.
-pub(super) async fn for_records(cluster: &DevCluster) -> Result<f64, BenchError> {
+pub(crate) async fn for_records(cluster: &DevCluster) -> Result<f64, BenchError> {
     let nodes = (0..cluster.len()).map(|node| ApiClient::of_node(cluster, node));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     for node in &nodes {
