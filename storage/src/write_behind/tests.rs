@@ -1,3 +1,5 @@
+//! Tests that readers see every write while a large batch is written behind.
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, channel};
