@@ -59,9 +59,16 @@ pub fn run_command<S: AsRef<OsStr>>(command: &[S]) -> Result<String, HarnessErro
     Err(HarnessError(format!("{}: {}: {}", text(), output.status, stderr.trim())))
 }
 
+/// Makes `nsenter` enter a network namespace. `ip netns exec` would also copy all mounts, and so keep the disks of
+/// other nodes mounted during their power cuts.
+pub(super) fn nsenter_option(namespace: &str) -> String {
+    format!("--net=/run/netns/{namespace}")
+}
+
 /// A command in a network namespace, if one is given. The kernel kills it if the drill is killed.
 pub fn child_command(program: &Path, namespace: Option<&str>) -> tokio::process::Command {
-    let mut prefix = namespace.map_or_else(Vec::new, |name| vec!["ip", "netns", "exec", name]);
+    let option = namespace.map(nsenter_option);
+    let mut prefix = option.as_deref().map_or_else(Vec::new, |option| vec!["nsenter", option]);
     prefix.extend(["setpriv", "--pdeathsig", "KILL"]);
     let mut command = tokio::process::Command::new(prefix[0]);
     command.args(&prefix[1..]).arg(program).stdin(Stdio::null()).kill_on_drop(true);

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::command::HarnessError;
+use super::command::{HarnessError, nsenter_option};
 
 /// How long a node may take to drain and exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -101,8 +101,8 @@ impl NodeSpec {
     pub fn command(&self, program: &Program, args: &[&str]) -> Command {
         let mut command = match &self.namespace {
             Some(namespace) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace]).arg(&program.path);
+                let mut command = Command::new("nsenter");
+                command.arg(nsenter_option(namespace)).arg(&program.path);
                 command
             }
             None => Command::new(&program.path),
