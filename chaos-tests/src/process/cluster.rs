@@ -596,15 +596,15 @@ impl Cluster {
         }
     }
 
+    /// All nodes are asked at once, because jobs can commit entries while a large state is hashed.
     async fn current_node_states(&self) -> Result<Vec<NodeState>, HarnessError> {
-        let mut states = Vec::with_capacity(self.nodes.len());
-        for node in &self.nodes {
+        let states = self.nodes.iter().map(|node| async move {
             let hash = admin::send(&node.spec.data(), &HashState {}).await?;
             let state_hash = conclave_domain::digest::unhex(&hash.state_hash)
                 .ok_or_else(|| HarnessError(format!("invalid state hash: {}", hash.state_hash)))?;
-            states.push(NodeState { node: hash.node_id, applied: hash.applied, state_hash });
-        }
-        Ok(states)
+            Ok(NodeState { node: hash.node_id, applied: hash.applied, state_hash })
+        });
+        futures::future::try_join_all(states).await
     }
 
     /// Panic messages in the nodes' logs.
