@@ -122,7 +122,7 @@ impl LeaseHolder {
             held.valid_until = valid_until;
             self.count("renewed");
         } else if Instant::now() < held.valid_until {
-            self.violate("a valid lease can be renewed", response.summary());
+            self.ended_early("a valid lease can be renewed", response.summary());
         }
     }
 
@@ -148,12 +148,21 @@ impl LeaseHolder {
         match self.works(held).await {
             Some(true) => self.count("logins"),
             Some(false) if Instant::now() < held.valid_until => {
-                self.violate(
+                self.ended_early(
                     "a credential works until its lease expires",
                     held.lease.data.username.clone(),
                 );
             }
             Some(false) | None => {}
+        }
+    }
+
+    /// While the reachable voters disagree about the time, leases expire by the later one.
+    fn ended_early(&mut self, invariant: &'static str, detail: String) {
+        if self.shared.has_wrong_clocks {
+            self.count("uses that failed before the expiry");
+        } else {
+            self.violate(invariant, detail);
         }
     }
 
