@@ -67,6 +67,8 @@ impl LargeChanges {
                 editor.step().await;
                 sleep(Duration::from_millis(editor.rng.below(2_000))).await;
             }
+            // The faults may have interrupted every earlier change.
+            editor.step().await;
             editor
         });
         Ok(Self { stop, task })
