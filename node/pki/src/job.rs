@@ -34,7 +34,7 @@ use crate::cluster::{
 };
 use crate::declared::declarations::published_root;
 use crate::declared::keys::{activate_root, record_retention};
-use crate::declared::spec::has_workloads;
+use crate::declared::spec::{CaSpec, has_workloads};
 use crate::declared::tokens::{self, KeyStep};
 use crate::error::is_stale;
 use crate::mesh::jobs::{MeshVault, MeshWatchers, VaultFailure, changes, mesh_ca};
@@ -49,7 +49,7 @@ use crate::schedule::{self, Step};
 const ROUND_EVERY: Duration = Duration::from_millis(500);
 /// How often it removes what has expired, and counts the consumers that are behind.
 const SWEEP_EVERY: Duration = Duration::from_mins(5);
-/// When a failed task is repeated, unless its account or CA changes earlier.
+/// When a failed task is repeated, unless its inputs change earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// The same, if the cluster or a Vault was unavailable.
 const RETRY_UNAVAILABLE_AFTER: Duration = Duration::from_secs(2);
@@ -95,9 +95,43 @@ enum Task {
     Sweep,
 }
 
+/// What a task depends on.
+#[derive(Default, PartialEq)]
+struct Inputs {
+    revision: Option<Revision>,
+    /// The last change of the task's CA. A declaration can use any CA of its account.
+    ca_change: LogIndex,
+    /// See [`CaSpec::text`]. It has the versions of the variables with the key, which change no revision.
+    key_spec: Option<String>,
+}
+
+impl Task {
+    fn inputs(&self, node: &Node) -> Inputs {
+        let version = node.state().current();
+        let state = version.view().state;
+        let revision = |account| state.account(account).map(|account| account.revision);
+        match self {
+            Self::Key(ca) | Self::Steps(ca) => Inputs {
+                revision: revision(&ca.account),
+                ca_change: changes(node, ca),
+                key_spec: CaSpec::read(state, ca).ok().map(|spec| spec.text),
+            },
+            Self::Declaration(policy) => {
+                let cas = state.service_cas().cas_in(policy.account());
+                Inputs {
+                    revision: revision(policy.account()),
+                    ca_change: cas.map(|(_, ca)| ca.modified).max().unwrap_or_default(),
+                    key_spec: None,
+                }
+            }
+            Self::Sweep => Inputs::default(),
+        }
+    }
+}
+
 /// Why a task has failed, and when it is repeated.
 struct Failure {
-    seen: (Revision, LogIndex),
+    seen: Inputs,
     retry_at: Instant,
     error: CaError,
 }
@@ -254,13 +288,7 @@ impl Leader {
 
     /// Runs a task, unless it has failed recently and nothing has changed since.
     async fn attempt(&mut self, task: Task) {
-        let (account, ca) = match &task {
-            Task::Key(ca) | Task::Steps(ca) => (Some(&ca.account), Some(ca)),
-            Task::Declaration(policy) => (Some(policy.account()), None),
-            Task::Sweep => (None, None),
-        };
-        let revision = self.read(|state| state.account(account?).map(|account| account.revision));
-        let seen = (revision.unwrap_or(Revision(0)), changes(&*self.node, ca));
+        let seen = task.inputs(&*self.node);
         if self
             .failures
             .get(&task)
@@ -399,7 +427,7 @@ impl Leader {
             .vault_failure
             .borrow()
             .clone()
-            .filter(|(seen, _)| ca.is_mesh() && *seen == changes(&*self.node, Some(ca)));
+            .filter(|(seen, _)| ca.is_mesh() && *seen == changes(&*self.node, ca));
         let is_undeclared = !ca.is_reserved() && !self.is_declared(ca);
         let reason = is_undeclared.then(|| UNDECLARED.to_owned()).or_else(|| {
             of_task(Task::Key(ca.clone()))

@@ -31,9 +31,9 @@ pub(crate) fn mesh_ca(node: &Node) -> Option<CaId> {
 }
 
 /// The log index of the last change to a CA.
-pub(crate) fn changes(node: &Node, ca: Option<&CaId>) -> LogIndex {
+pub(crate) fn changes(node: &Node, ca: &CaId) -> LogIndex {
     let found = node.state().read(|view| {
-        view.state.service_cas().ca(ca?).map(|ca| ca.modified.max(ca.generations_modified))
+        view.state.service_cas().ca(ca).map(|ca| ca.modified.max(ca.generations_modified))
     });
     found.unwrap_or_default()
 }
@@ -52,7 +52,7 @@ impl Job for MeshWatchers {
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let Some(ca) = mesh_ca(&*self.node) else { return Ok(Next::After(UNTIL_RELOAD)) };
         let applied = control.raft().applied_index();
-        self.node.services().publish_ca_index(changes(&*self.node, Some(&ca)).0);
+        self.node.services().publish_ca_index(changes(&*self.node, &ca).0);
         publish_metrics(control, &ca);
         let is_idle = std::mem::replace(&mut self.seen, applied) == applied;
         Ok(if is_idle { Next::Idle } else { Next::After(WAKE_PAUSE) })
@@ -105,7 +105,7 @@ impl Job for MeshVault {
         let cleans_up = self.rounds == 0;
         self.rounds = (self.rounds + 1) % CLEANUP_EVERY_ROUNDS;
         let error = self.mesh.maintain_vault(node, &ca, cleans_up).await.err();
-        let failure = error.as_ref().map(|error| (changes(node, Some(&ca)), error.to_string()));
+        let failure = error.as_ref().map(|error| (changes(node, &ca), error.to_string()));
         self.failure.send_replace(failure);
         error.map_or(Ok(Next::Idle), |_| {
             Err(Failure::new(
