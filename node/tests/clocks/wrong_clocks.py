@@ -1,13 +1,22 @@
 """What wrong clocks must not do, with one voter and with three. Its arguments are the program and a directory."""
 
+import base64
 import json
 import signal
 import subprocess
 
 from fake_time import ACCOUNT, CA_POLICY, DAY, WORK, Case, Cluster, declaration, run, run_all, time_of, until
 
+import databases  # isort: skip
+
 RETENTION_JOBS = ["audit-retention", "history-retention", "journal-retention", "backups"]
 USAGE, REFUSED, WARNING = 2, 7, 9
+ISSUER_POLICY = """
+- !policy
+  id: conjur/issuers/db
+  annotations: {issuer/type: postgresql, issuer/roles: shop_ro}
+  body: [!variable url, !variable username, !variable password]
+"""
 
 
 def run_retention_jobs(node):
@@ -277,6 +286,36 @@ def external_ca_is_reported_weeks_before_it_expires(cluster):
     cluster.wait_healthy()
 
 
+def token_and_lease_from_a_fast_clock_end_when_it_is_corrected():
+    cluster = Cluster("leases", 1)
+    [node] = cluster.nodes
+    with databases.server("postgresql-18") as database:
+        cluster.load(ISSUER_POLICY)
+        terms = "dynamic/issuer: db, dynamic/role: shop_ro, dynamic/ttl: 86400"
+        cluster.load(f"- !variable {{id: data/dynamic/db, annotations: {{{terms}}}}}")
+        for name, value in database.issuer_variables().items():
+            cluster.write(f"conjur/issuers/db/{name}", value)
+        earlier = json.loads(cluster.read("data/dynamic/db"))["data"]
+
+        def postdated_login():
+            login = json.loads(cluster.read("data/dynamic/db"))["data"]
+            leases = json.loads(cluster.request(f"/leases/{ACCOUNT}"))["leases"]
+            [lease] = [one for one in leases if one["username"] == login["username"]]
+            return time_of(lease["issued_at"]) > cluster.now() + 600 and login
+
+        cluster.set_error(node, 1800)
+        postdated = until("a lease with the wrong time", postdated_login)
+        token = cluster.curl(node, f"/authn/{ACCOUNT}/admin/authenticate", "-d", cluster.key).stdout
+        header = f'Authorization: Token token="{base64.b64encode(token).decode()}"'
+        assert database.accepts(**postdated) and cluster.curl(node, "/whoami", "-H", header).returncode == 0
+
+        cluster.set_error(node, 0)
+        assert b"401" in cluster.curl(node, "/whoami", "-H", header).stderr
+        until("the revocation", lambda: not database.accepts(**postdated))
+        assert database.accepts(**earlier)
+    cluster.stop()
+
+
 def main():
     clusters = {"one": Cluster("one", 1), "three": Cluster("three", 3)}
     both, three = list(clusters), ["three"]
@@ -302,6 +341,7 @@ def main():
     ]
     run_all([
         *cases,
+        token_and_lease_from_a_fast_clock_end_when_it_is_corrected,
         data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age,
         restart_with_a_fast_clock_deletes_nothing_before_and_while_the_feature_level_is_raised,
     ])

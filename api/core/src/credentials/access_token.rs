@@ -231,7 +231,9 @@ impl VerifiedToken {
 
     /// Checks expiry and address, at every use.
     pub fn check_expiry_and_address(&self, now: Timestamp, from: IpAddr) -> Result<(), TokenError> {
-        if now.seconds() >= self.expires_at {
+        // A token from a fast clock would otherwise live longer by as much as that clock was ahead.
+        let is_postdated = Timestamp(self.issued_at.saturating_mul(1000)).is_postdated(now);
+        if is_postdated || now.seconds() >= self.expires_at {
             return Err(TokenError::Invalid);
         }
         if !self.cidr.is_empty() && !self.cidr.iter().any(|range| range.contains(&from)) {

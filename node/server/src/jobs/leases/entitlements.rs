@@ -1,4 +1,4 @@
-//! Revokes the leases whose holders are no longer entitled to them.
+//! Revokes the leases whose holders are no longer entitled to them, and those that a fast clock has dated.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,17 +13,19 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
 use super::log::LeaseLog;
+use super::records;
 use crate::running_node::RunningNode;
 
 /// Limits the cost of frequent policy loads, each of which may affect any lease.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
-/// After this time any entry causes a check, in case one has changed an entitlement but no revision.
+/// An entry can change an entitlement without changing a revision.
 const RECHECK_AFTER: Duration = Duration::from_mins(1);
+const POSTDATED: &str = "the lease was issued while a clock was ahead";
 
 pub(in crate::jobs) struct Entitlements {
     node: Arc<RunningNode>,
-    /// The entry at the last round; `None` before the first.
-    seen: Option<u64>,
+    /// The time of the last round; `None` before the first.
+    last_round: Option<Timestamp>,
     /// The revisions of the accounts and the time of the last theft, at the last check.
     checked: Option<(Vec<Revision>, Option<Timestamp>)>,
     checked_at: Duration,
@@ -31,7 +33,7 @@ pub(in crate::jobs) struct Entitlements {
 
 impl Entitlements {
     pub(in crate::jobs) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, seen: None, checked: None, checked_at: Duration::ZERO }
+        Self { node, last_round: None, checked: None, checked_at: Duration::ZERO }
     }
 }
 
@@ -46,11 +48,12 @@ impl Job for Entitlements {
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let (version, uptime) = (control.state().current(), control.uptime());
-        let (state, applied) = (version.view().state, version.view().applied.0);
-        match self.seen.replace(applied) {
+        let log = LeaseLog { node: self.node.clone(), control: control.clone() };
+        let (state, now) = (version.view().state, log.now());
+        match self.last_round.replace(now) {
             // A new leader first serves the requests that have waited for the election.
             None => return Ok(Next::After(CHECK_EVERY)),
-            Some(seen) if seen == applied && self.checked.is_some() => return Ok(Next::Idle),
+            Some(last) if last.is_postdated(now) => self.checked = None,
             Some(_) => {}
         }
         let revisions = state.accounts().map(|(_, account)| account.revision).collect();
@@ -61,10 +64,33 @@ impl Job for Entitlements {
             return Ok(Next::Idle);
         }
         let steps = control.blocking(move || Ok(withdrawals(version.view().state))).await?;
-        LeaseLog { node: self.node.clone(), control: control.clone() }.commit(&steps).await;
+        log.commit(&steps).await;
+        end_postdated(&log).await?;
         (self.checked, self.checked_at) = (inputs, uptime);
         Ok(Next::Idle)
     }
+}
+
+/// Such leases would outlive their maximum TTL by as much as the clock was ahead.
+async fn end_postdated(log: &LeaseLog) -> Result<(), Failure> {
+    // By one slow clock, every lease would seem to be postdated.
+    let Ok(now) = log.control.clock().confirm_recently().await else { return Ok(()) };
+    let version = log.control.state().current();
+    let search = move || {
+        let (mut active, mut failed) = (Vec::new(), Vec::new());
+        for (id, lease) in version.view().state.leases().all() {
+            if lease.state == LeaseState::Active && lease.issued_at.is_postdated(now) {
+                active.push(id);
+            } else if matches!(lease.state, LeaseState::Failed { at, .. } if at.is_postdated(now)) {
+                failed.push((id, Step::Remove));
+            }
+        }
+        Ok((active, failed))
+    };
+    let (active, failed) = log.control.blocking(search).await?;
+    log.revoke(&active, |id, lease, at| records::of_withdrawal(id, lease, POSTDATED, at)).await;
+    log.commit(&failed).await;
+    Ok(())
 }
 
 fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {
