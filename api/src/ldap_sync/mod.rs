@@ -41,6 +41,7 @@ use self::profile::SyncProfile;
 use self::runs::{LOAD_TIME_MIN, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
 use conclave_api_core::audit::{AuditEvent, with_audit};
+use conclave_api_core::blocking::off_runtime;
 use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
@@ -57,7 +58,7 @@ use crate::ldap_sync::changes::SyncChanges;
 use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
-use crate::policy_load::overtaken::check_replanned;
+use crate::policy_load::overtaken::check_overtaken;
 use crate::policy_load::plan::{PlanError, plan_load};
 use error::LdapSyncError;
 
@@ -369,11 +370,11 @@ async fn apply_changes(
 ) -> Result<(), LdapSyncError> {
     let FetchedDirectory { profile, snapshot } = found;
     let mut deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    let (newest_state, mut first_state) = (|| services.state.read(|view| view.state.clone()), None);
+    let mut began = None;
     for conflicts in 0..ATTEMPTS_MAX {
         services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
-        let (cipher, first_state) =
-            (services.cipher()?, first_state.get_or_insert_with(newest_state));
+        let cipher = services.cipher()?;
+        let began = *began.get_or_insert_with(|| services.state.read(|view| view.applied));
         let draft = plan_sync(services, profile, snapshot).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);
@@ -396,7 +397,7 @@ async fn apply_changes(
         };
         if conflicts > 0 {
             // The snapshot of the directory may be older than the other change.
-            check_replanned(first_state, &newest_state(), &plan)?;
+            off_runtime(|| check_overtaken(&services.state.current().view(), began, &plan))?;
         }
         let based_on = plan.based_on;
         let (changes, _keys) = complete_plan(services, &cipher, plan).await?;

@@ -182,3 +182,47 @@ async fn load_beyond_the_limit_of_a_staged_change_is_refused_like_its_dry_run() 
         assert!(reply.text().contains("for one load is 128 MiB"), "{:.300}", reply.text());
     }
 }
+
+const GRANT: &str = "- !grant {role: !group ops, member: !user ann}";
+
+fn revoke(server: &TestServer) {
+    let revocation = Command::RemoveMember { role: id("group:ops"), member: id("user:ann") };
+    server.propose(Actor::Node, revocation);
+}
+
+#[tokio::test]
+async fn retry_does_not_grant_again_what_was_revoked_since_its_first_attempt() {
+    let server = server().await;
+    let before = server.state.applied_index().to_string();
+    revoke(&server);
+    let after = server.state.applied_index().to_string();
+    let token = server.auth_header("demo/admin").await;
+    for (since, text, status) in [
+        (&*before, GRANT, StatusCode::CONFLICT),
+        (&*before, "- !grant {role: !group ops, member: !user bo}", StatusCode::CREATED),
+        // The journal does not reach back that far.
+        ("0", "- !user cy", StatusCode::CONFLICT),
+        ("yesterday", GRANT, StatusCode::UNPROCESSABLE_ENTITY),
+        (&*after, GRANT, StatusCode::CREATED),
+    ] {
+        let headers = [("authorization", &*token), ("x-conclave-retry-since", since)];
+        let reply = server.send(&Method::POST, ROOT, &headers, text).await;
+        assert_eq!(reply.status, status, "{since} {text}: {}", reply.text());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn load_does_not_grant_again_what_was_revoked_while_it_waited_for_another() {
+    let server = server().await;
+    let token = server.auth_header("demo/admin").await;
+    let loads = &server.app.capacity.policy_loads;
+    let in_progress = loads.acquire(id("user:ann").account().clone()).await;
+    let headers = [("authorization", &*token)];
+    let (reply, ()) = tokio::join!(server.send(&Method::POST, ROOT, &headers, GRANT), async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::resume();
+        revoke(&server);
+        drop(in_progress);
+    });
+    assert_eq!((reply.status, reply.header("retry-after")), (StatusCode::CONFLICT, ""));
+}

@@ -1,6 +1,7 @@
 //! HTTPS client for the public API. It turns error responses into exit codes and messages. `conclave dev`
 //! uses it, too, to load its sample policy.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub struct HttpsClient {
     /// How the user specifies the CA certificate of this server.
     ca_option: Option<&'static str>,
     retry_window: Duration,
+    /// The highest log index of any response; 0 before the first.
+    seen_index: Arc<AtomicU64>,
     /// Whether the node may check a login against its own copy of the data, which needs no leader.
     pub(crate) logs_in_locally: bool,
 }
@@ -101,6 +104,8 @@ pub struct ClientRequest {
     timeout: Duration,
     headers: Vec<(&'static str, String)>,
     retry: Retry,
+    /// See [`HttpsClient::load_policy`].
+    retry_since: Option<u64>,
 }
 
 impl ClientRequest {
@@ -108,6 +113,7 @@ impl ClientRequest {
     pub fn new(method: Method, path: impl Into<String>) -> Self {
         Self {
             retry: if method.is_safe() { Retry::Always } else { Retry::UnlessSent },
+            retry_since: None,
             headers: Vec::new(),
             method,
             target: path.into(),
@@ -343,6 +349,7 @@ impl HttpsClient {
             ca_option: None,
             logs_in_locally: false,
             retry_window: retry::WINDOW,
+            seen_index: Arc::default(),
         })
     }
 
@@ -496,6 +503,9 @@ impl HttpsClient {
                 && backoff.wait(&self.url, reason, pause).await
             {
                 may_be_applied |= ask.retry == Retry::WithIdempotencyKey && is_sent && !is_rejected;
+                if let Some(index) = ask.retry_since.take() {
+                    ask = ask.header("x-conclave-retry-since", &index.to_string());
+                }
                 continue;
             }
             if may_be_applied && is_rejected {
@@ -527,7 +537,22 @@ impl HttpsClient {
         if !prints_warnings {
             response.headers_mut().remove(WARNING);
         }
-        ClientResponse::read(response).await
+        let response = ClientResponse::read(response).await?;
+        self.seen_index.fetch_max(response.index.unwrap_or(0), Ordering::Relaxed);
+        Ok(response)
+    }
+
+    /// A log index that the cluster has reached; `None` if the server reports none, as Conjur does.
+    async fn known_index(&self, token: &Token) -> Result<Option<u64>, Failure> {
+        let seen = || Some(self.seen_index.load(Ordering::Relaxed)).filter(|index| *index > 0);
+        if seen().is_none() {
+            let response =
+                self.send(Caller::Token(token), ClientRequest::new(Method::GET, "/whoami")).await?;
+            if response.status.is_server_error() {
+                return Err(response.to_failure());
+            }
+        }
+        Ok(seen())
     }
 
     /// The HTTP request, without a time limit or retries.
@@ -559,7 +584,8 @@ impl HttpsClient {
         request
     }
 
-    /// Loads a policy text; `method` says how: POST appends, PATCH updates, PUT replaces.
+    /// Loads a policy text; `method` says how: POST appends, PATCH updates, PUT replaces. A retry tells the server
+    /// when the first attempt began, so that it restores nothing that has been revoked since.
     ///
     /// # Errors
     /// When the server does not answer.
@@ -580,7 +606,8 @@ impl HttpsClient {
         let ask = if dry_run {
             ask.query("dryRun", "true").query("access", "true")
         } else {
-            ask.timeout(LARGE_CHANGE_DEADLINE)
+            let retry_since = self.known_index(token).await?;
+            ClientRequest { retry_since, ..ask.timeout(LARGE_CHANGE_DEADLINE) }
         };
         self.send(Caller::Token(token), ask).await
     }

@@ -14,6 +14,7 @@ const UNAVAILABLE: &str = "503 Service Unavailable";
 const NOT_FOUND: &str = "404 Not Found";
 /// Closes the connection instead of responding.
 const LOST: &str = "";
+const KEY: &str = "idempotency-key: ";
 
 #[tokio::test]
 async fn command_succeeds_while_the_load_balancer_still_routes_to_the_killed_leader() {
@@ -51,6 +52,24 @@ async fn write_is_repeated_with_the_same_idempotency_key() {
     output.assert_success();
     assert!(keys[1].is_some());
     assert_eq!(keys[1..], vec![keys[1].clone(); responses.len() - 1]);
+}
+
+#[tokio::test]
+async fn retries_of_a_load_name_the_index_from_before_its_first_attempt() {
+    let responses = &[
+        "200 OK\r\nx-conclave-index: 7",
+        "503 Service Unavailable\r\nx-conclave-index: 9",
+        LOST,
+        "409 Conflict",
+    ];
+    let policy = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&policy, "- !user ann").unwrap();
+    let line = format!("policy load -b root -f {}", policy.path().display());
+    let certificate = self_signed_for("127.0.0.1");
+    let (output, sent) =
+        against_mock_with(&certificate, &line, responses, "x-conclave-retry-since: ").await;
+    output.assert_exit_code(7);
+    assert_eq!(sent, [None, None, Some("7".into()), Some("7".into())]);
 }
 
 #[tokio::test]
@@ -104,7 +123,7 @@ async fn configured_server_certificate_must_be_current_and_name_the_host() {
         (self_signed_for("other.example"), 8, 0),
         (expired, 8, 0),
     ] {
-        let (output, keys) = against_mock_with(&certificate, "whoami", &[NOT_FOUND]).await;
+        let (output, keys) = against_mock_with(&certificate, "whoami", &[NOT_FOUND], KEY).await;
         output.assert_exit_code(code);
         assert_eq!(keys.len(), requests, "{}", output.stderr);
     }
@@ -119,13 +138,14 @@ fn self_signed_for(host: &str) -> CertificateParams {
 
 /// Runs a command against a server with fixed responses, and returns the idempotency key of each request.
 async fn against_mock(line: &str, responses: &'static [&str]) -> (Output, Vec<Option<String>>) {
-    against_mock_with(&self_signed_for("127.0.0.1"), line, responses).await
+    against_mock_with(&self_signed_for("127.0.0.1"), line, responses, KEY).await
 }
 
 async fn against_mock_with(
     certificate: &CertificateParams,
     line: &str,
     responses: &'static [&str],
+    recorded_header: &'static str,
 ) -> (Output, Vec<Option<String>>) {
     let signing_key = KeyPair::generate().unwrap();
     let certificate = certificate.self_signed(&signing_key).unwrap();
@@ -155,7 +175,7 @@ async fn against_mock_with(
             let header = |prefix: &str| head.iter().find_map(|line| line.strip_prefix(prefix));
             let length = header("content-length: ").map_or(0, |length| length.parse().unwrap());
             stream.read_exact(&mut vec![0; length]).unwrap();
-            sender.send(header("idempotency-key: ").map(str::to_owned)).unwrap();
+            sender.send(header(recorded_header).map(str::to_owned)).unwrap();
             if *response != LOST {
                 let text = format!(
                     "HTTP/1.1 {response}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"

@@ -22,6 +22,7 @@ use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::ResourceId;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::state::State;
+use conclave_domain::time::LogIndex;
 use conclave_domain::{rbac, text};
 use conclave_policy::{IgnoredChange, LoadRequest, PolicyError, PolicyErrorCode};
 use http::StatusCode;
@@ -32,7 +33,7 @@ use tokio::time::timeout;
 use super::{dry_run, undo_header};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
-use crate::policy_load::overtaken::check_replanned;
+use crate::policy_load::overtaken::check_overtaken;
 use crate::policy_load::plan::{PlanError, plan_load};
 
 /// Most attempts to plan a load before the client gets 409.
@@ -41,6 +42,8 @@ const PLANS_MAX: usize = 8;
 const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(100);
 /// A longer text is not planned just to find out whether it is such a load.
 const REVOCATION_BYTES_MAX: usize = 64 << 10;
+/// With a retry, a client sends the last log index that it had seen before its first attempt.
+const RETRY_SINCE_HEADER: &str = "x-conclave-retry-since";
 /// The header that lists the changes that an append ignored.
 const IGNORED_CHANGES_HEADER: HeaderName = HeaderName::from_static("x-conclave-ignored-changes");
 /// Longest value of that header, without the note that there are more.
@@ -117,6 +120,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
     }
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
+    let mut began = retry_since(call)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
     let actor = Actor::Role(call.caller()?.role.clone());
@@ -137,10 +141,13 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             drop(turn);
             timeout(wait_max, capacity.revocations.acquire(target.account().clone())).await
         }
-        Err(_) => turn.await,
+        Err(_) => {
+            call.linearizable_barrier().await?;
+            began.get_or_insert(call.version().view().applied);
+            turn.await
+        }
     };
     let Ok(Some(_turn)) = turn else { return Err(conflict_error()?) };
-    let mut first_state = None;
     for _ in 0..PLANS_MAX {
         call.linearizable_barrier().await?;
         let cipher = call.services.cipher()?;
@@ -158,15 +165,11 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let answer = response(call, &active_keys, version, &[]);
             return Ok(undo_header::add(call, &command_id, answer).await);
         }
-        let was_overtaken = first_state.is_some();
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
             let versions = view.state.policy_versions(&target);
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
             let plan = plan(view.state, caller, budget)?;
-            let first = first_state.get_or_insert_with(|| view.state.clone());
-            if was_overtaken {
-                check_replanned(first, view.state, &plan)?;
-            }
+            check_overtaken(view, *began.get_or_insert(view.applied), &plan)?;
             Ok((plan, newest))
         };
         let (plan, newest) = call.scan(planning).await?;
@@ -237,6 +240,17 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         }
     }
     Err(conflict_error()?)
+}
+
+fn retry_since(call: &RequestContext) -> Result<Option<LogIndex>, ApiError> {
+    let Some(value) = call.headers.get(RETRY_SINCE_HEADER) else { return Ok(None) };
+    let index = value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(|| {
+        ApiError::Unprocessable(format!(
+            "X-Conclave-Retry-Since must be a log index, got {value:?}; send the X-Conclave-Index header of a \
+             response from before the first attempt"
+        ))
+    })?;
+    Ok(Some(LogIndex(index)))
 }
 
 /// Whether these keys are the active ones.
