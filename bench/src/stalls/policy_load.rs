@@ -28,8 +28,6 @@ const BEFORE: Duration = Duration::from_secs(1);
 const AFTER: Duration = Duration::from_secs(2);
 /// The two clients cause fewer audit records than this while a batch is shipped.
 const AUDIT_BACKLOG_MAX: f64 = 2_000.0;
-/// With more aliases, a policy of 200,000 records would exceed the limit for YAML nodes.
-const LINKED_RECORDS_MAX: u32 = 40_000;
 /// The names of each step's figures.
 const FIGURES: [[&str; 3]; 3] = [
     ["load, longest write delay (ms)", "load, longest read delay (ms)", "policy load (ms)"],
@@ -40,7 +38,7 @@ const FIGURES: [[&str; 3]; 3] = [
 /// How much is measured.
 #[derive(Debug, Clone, Copy, clap::Args, Serialize)]
 pub struct Sizes {
-    /// Number of records in each policy. The first 40,000 are users with a grant and variables with two permits.
+    /// Number of records in each policy. A tenth are users with a grant, and the others variables with two permits.
     #[arg(long, default_value_t = 20_000, value_parser = value_parser!(u32).range(10..=200_000))]
     pub records: u32,
     /// Number of rounds, each with a new branch.
@@ -75,9 +73,8 @@ async fn measure(
         .await?;
     leader.request("POST", &leader.secret_path("written"), &admin, b"v").await?;
     let standby = ApiClient::of_node(cluster, Roles::of(cluster).await?.standbys[0])?;
-    let linked = sizes.records.min(LINKED_RECORDS_MAX) as usize;
-    let mut policy = policies::wide(linked - linked / 10, linked / 10);
-    policy.extend((linked..sizes.records as usize).map(|at| format!("- !variable app/key{at}\n")));
+    let records = sizes.records as usize;
+    let policy = policies::wide(records - records / 10, records / 10);
 
     let (mut results, mut between) = ([const { [const { Vec::new() }; 3] }; 3], Vec::new());
     let account = leader.account();

@@ -5,7 +5,7 @@
 /// alias or a tag prefix.
 pub const TEXT_BYTES_MAX: usize = 10 << 20;
 /// Most YAML nodes in one text, counting each use of an alias. A record has two to ten.
-pub const NODES_MAX: usize = 500_000;
+pub const NODES_MAX: usize = 1_000_000;
 /// With aliases expanded, a text of N nodes may have at most `ALIASED_NODES + ALIASED_FACTOR * N`.
 /// Real policies stay far below.
 pub const ALIASED_FACTOR: usize = 10;

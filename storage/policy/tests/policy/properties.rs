@@ -572,3 +572,12 @@ fn ownership_chain_of_20000_groups_is_accepted() {
     let plan = PolicyFixture::new().plan(&id("policy:root"), LoadMode::Append, &text).unwrap();
     assert_eq!(plan.changes.len(), 2 * 20_001);
 }
+
+#[test]
+fn policy_with_permits_for_200000_variables_is_within_the_limits() {
+    let mut text = "- !group readers\n- &all\n".to_owned();
+    text.extend((0..200_000).map(|at| format!("  - !variable app/db/password{at}\n")));
+    text += "- !permit {role: !group readers, privileges: [read, execute], resources: *all}";
+    let plan = PolicyFixture::new().plan(&id("policy:root"), LoadMode::Append, &text).unwrap();
+    assert_eq!(plan.changes.len(), 2 + 3 * 200_000);
+}
