@@ -63,7 +63,7 @@ struct DrillArgs {
     #[arg(long, value_delimiter = ',', value_parser =
         clap::builder::PossibleValuesParser::new(drill::failover::LEADER_FAULTS))]
     faults: Vec<String>,
-    /// Comma-separated scenarios of the drill sites. Default: switch, site-loss, partition and lease.
+    /// Comma-separated scenarios of the drill sites. Default: switch, site-loss, partition, lease and removed-voters.
     #[arg(long, value_enum, value_delimiter = ',')]
     scenarios: Vec<drill::site_scenario::Scenario>,
     /// Use longer Raft timeouts, which suit a debug build or a busy machine.

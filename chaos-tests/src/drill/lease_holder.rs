@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::checker::Violation;
 use crate::node_client::{ApiResponse, Asked, Identity, NodeClient};
+use crate::process::clock::Clocks;
 use crate::process::cluster::ACCOUNT;
 use crate::process::postgres::log_in;
 use crate::rng::Rng;
@@ -27,8 +28,7 @@ pub(super) struct Shared {
     pub(super) identity: Arc<Identity>,
     /// Logins bypass the shared address, because only the primary shows whether a change has taken effect.
     pub(super) primary_port: Arc<AtomicU16>,
-    /// A node whose clock is wrong rejects valid tokens.
-    pub(super) has_wrong_clocks: bool,
+    pub(super) clocks: Clocks,
     pub(super) issued: AtomicU64,
     pub(super) stop: AtomicBool,
 }
@@ -48,6 +48,7 @@ struct Login {
 struct Held {
     lease: Issued,
     ttl: Duration,
+    requested_at: Instant,
     /// The lease cannot expire earlier, because this counts from before the request.
     valid_until: Instant,
 }
@@ -98,7 +99,7 @@ impl LeaseHolder {
     async fn obtain(&mut self) {
         let (variable, seconds) = VARIABLES[self.rng.index(VARIABLES.len())];
         let ttl = Duration::from_secs(seconds);
-        let valid_until = Instant::now() + ttl;
+        let requested_at = Instant::now();
         let Some(response) = self.send(self.shared.identity.read_request(variable, None)).await
         else {
             return;
@@ -106,7 +107,7 @@ impl LeaseHolder {
         let Ok(lease) = serde_json::from_slice(&response.body) else {
             return self.violate("a fault causes no 4xx response", response.summary());
         };
-        let held = Held { lease, ttl, valid_until };
+        let held = Held { lease, ttl, requested_at, valid_until: requested_at + ttl };
         self.count("issued");
         self.shared.issued.fetch_add(1, Ordering::Relaxed);
         self.check(&held).await;
@@ -122,7 +123,7 @@ impl LeaseHolder {
             held.valid_until = valid_until;
             self.count("renewed");
         } else if Instant::now() < held.valid_until {
-            self.ended_early("a valid lease can be renewed", response.summary());
+            self.ended_early(held, "a valid lease can be renewed", response.summary());
         }
     }
 
@@ -149,6 +150,7 @@ impl LeaseHolder {
             Some(true) => self.count("logins"),
             Some(false) if Instant::now() < held.valid_until => {
                 self.ended_early(
+                    held,
                     "a credential works until its lease expires",
                     held.lease.data.username.clone(),
                 );
@@ -158,9 +160,9 @@ impl LeaseHolder {
     }
 
     /// While the reachable voters disagree about the time, leases expire by the later one.
-    fn ended_early(&mut self, invariant: &'static str, detail: String) {
-        if self.shared.has_wrong_clocks {
-            self.count("uses that failed before the expiry");
+    fn ended_early(&mut self, held: &Held, invariant: &'static str, detail: String) {
+        if self.shared.clocks.were_wrong_since(held.requested_at) {
+            self.count("uses that failed early after a wrong clock");
         } else {
             self.violate(invariant, detail);
         }
@@ -194,10 +196,13 @@ impl LeaseHolder {
 
     /// `None` if the outcome is unknown.
     async fn send(&mut self, request: Asked) -> Option<ApiResponse> {
+        let sent_at = Instant::now();
         let response = self.rng.pick(&self.shared.voters)?.send(request, DEADLINE, || {}).await;
+        // A node whose clock is wrong rejects valid tokens.
         let is_interrupted = |status: StatusCode| {
             status.is_server_error()
-                || self.shared.has_wrong_clocks && status == StatusCode::UNAUTHORIZED
+                || self.shared.clocks.were_wrong_since(sent_at)
+                    && status == StatusCode::UNAUTHORIZED
         };
         let response = response.ok().filter(|response| !is_interrupted(response.status));
         if response.is_none() {

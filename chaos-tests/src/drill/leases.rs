@@ -59,7 +59,7 @@ pub(super) async fn run(
             .await?;
     set_up(&cluster, &database).await?;
     let mut rng = Rng::new(options.seed);
-    let holders = Holders::start(&cluster, &database, HOLDERS, false, &rng)?;
+    let holders = Holders::start(&cluster, &database, HOLDERS, &rng)?;
 
     wait_for_leases(&holders.shared).await?;
     for (fault, kills_leader, database_fault) in
@@ -107,7 +107,6 @@ impl Holders {
         cluster: &Cluster,
         database: &PostgresPair,
         count: usize,
-        has_wrong_clocks: bool,
         rng: &Rng,
     ) -> Result<Self, HarnessError> {
         let voters = cluster.voters().into_iter().map(|voter| cluster.client(voter));
@@ -115,7 +114,7 @@ impl Holders {
             voters: voters.collect::<Result<_, _>>()?,
             identity: Arc::clone(&cluster.admin),
             primary_port: Arc::clone(&database.primary_port),
-            has_wrong_clocks,
+            clocks: cluster.clocks.clone(),
             issued: 0.into(),
             stop: false.into(),
         });

@@ -3,18 +3,44 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::command::HarnessError;
 use super::node::NodeSpec;
 
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+/// A node notices a change of its clock within a second, and the members use a reading of it for 15 more.
+const AFTEREFFECT: Duration = Duration::from_secs(16);
+
+/// Sets the clocks of a cluster, one wrong clock at a time, and tells its clients when that can have affected them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Clocks {
+    /// The offset that was last set, and when.
+    last_change: Arc<Mutex<Option<(i64, Instant)>>>,
+}
+
+impl Clocks {
+    pub(crate) fn set_offset(&self, spec: &NodeSpec, seconds: i64) -> Result<(), HarnessError> {
+        *self.last_change.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((seconds, Instant::now()));
+        write_offset(spec, seconds)
+    }
+
+    pub(crate) fn were_wrong_since(&self, since: Instant) -> bool {
+        let last_change = *self.last_change.lock().unwrap_or_else(PoisonError::into_inner);
+        last_change.is_some_and(|(offset, at)| offset != 0 || since < at + AFTEREFFECT)
+    }
+}
 
 /// Sets the node's clock to the true time, and returns the environment in which the node must be started.
 pub(crate) fn install(spec: &NodeSpec) -> Result<Vec<(&'static str, OsString)>, HarnessError> {
     conclave_toolbox::program("faketime")?;
     let mut libraries = fs::read_dir("/usr/lib")?.flatten().map(|entry| entry.path().join(LIBRARY));
     let library = libraries.find(|path| path.exists());
-    set_offset(spec, 0)?;
+    write_offset(spec, 0)?;
     Ok(vec![
         (
             "LD_PRELOAD",
@@ -28,8 +54,7 @@ pub(crate) fn install(spec: &NodeSpec) -> Result<Vec<(&'static str, OsString)>, 
     ])
 }
 
-/// Takes effect within a second.
-pub(crate) fn set_offset(spec: &NodeSpec, seconds: i64) -> Result<(), HarnessError> {
+fn write_offset(spec: &NodeSpec, seconds: i64) -> Result<(), HarnessError> {
     let new = spec.folder.with_extension("new-clock");
     fs::write(&new, format!("{seconds:+}\n"))?;
     Ok(fs::rename(new, file(spec))?)

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::balancer::{Balancer, BalancerConfig, BalancerHost};
 use super::ca::CertificateWithKey;
 use super::client_tls::{client_config, client_config_builder, node_client};
+use super::clock::Clocks;
 use super::command::HarnessError;
 use super::disk::Disk;
 use super::ldap_server::LdapServer;
@@ -67,6 +68,7 @@ pub struct Cluster {
     pub disks: Vec<Disk>,
     /// Their network, if they have their own.
     pub network: Option<NodeNetwork>,
+    pub(crate) clocks: Clocks,
     /// The administrator of [`ACCOUNT`].
     pub admin: Arc<Identity>,
     /// The pause between the status requests of [`Self::wait_for`].
@@ -106,6 +108,7 @@ impl Cluster {
             nodes: Vec::new(),
             disks: Vec::new(),
             network,
+            clocks: Clocks::default(),
             admin: Arc::new(Identity::new(ACCOUNT, "admin", "")),
             poll_interval: if config.shared_machine {
                 SHARED_MACHINE_POLL_INTERVAL

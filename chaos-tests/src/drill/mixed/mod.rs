@@ -114,7 +114,7 @@ async fn run_trial(
     let admin = Arc::clone(&cluster.admin);
     let load = Load::start(cluster.targets()?, admin, secrets, rates, clock, rng.fork("load"));
     let large_changes = LargeChanges::start(cluster, rng.fork("large changes"))?;
-    let holders = Holders::start(cluster, database, 1, true, &rng.fork("leases"))?;
+    let holders = Holders::start(cluster, database, 1, &rng.fork("leases"))?;
     let backups = Backups::start(cluster, program, rng.fork("backups"));
 
     let (started, mut faults) = (Instant::now(), rng.fork("faults"));

@@ -7,16 +7,15 @@ use tokio::time::sleep;
 
 use crate::checker::Violation;
 use crate::drill::report::DrillReport;
-use crate::process::clock;
 use crate::process::cluster::Cluster;
 use crate::process::command::HarnessError;
 use crate::process::network::Impairment;
 use crate::process::poll::poll_until;
 use crate::rng::Rng;
 
-/// From a few minutes to ten years, in seconds.
+/// In seconds. A clock that is less than five minutes ahead prolongs leases, and a trial waits for their expiry.
 const CLOCK_ERRORS: [i64; 8] =
-    [-315_360_000, -86_400, -3_600, -200, 200, 3_600, 3_456_000, 315_360_000];
+    [-315_360_000, -86_400, -3_600, -200, 60, 3_600, 3_456_000, 315_360_000];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -110,10 +109,9 @@ async fn inject(
         }
         Fault::DiskError => cluster.fail_disk(at).await,
         Fault::WrongClock => {
-            clock::set_offset(
-                &cluster.nodes[at].spec,
-                CLOCK_ERRORS[rng.index(CLOCK_ERRORS.len())],
-            )?;
+            cluster
+                .clocks
+                .set_offset(&cluster.nodes[at].spec, CLOCK_ERRORS[rng.index(CLOCK_ERRORS.len())])?;
             // A node reads its clock file once per second, and its jobs need time to act on the error.
             sleep(Duration::from_secs(3)).await;
             Ok(())
@@ -135,7 +133,7 @@ async fn heal(cluster: &mut Cluster, at: usize, fault: Fault) -> Result<(), Harn
             cluster.nodes[at].reap().await?;
             restore_disk(cluster, at).await
         }
-        Fault::WrongClock => clock::set_offset(&cluster.nodes[at].spec, 0),
+        Fault::WrongClock => cluster.clocks.set_offset(&cluster.nodes[at].spec, 0),
     }
 }
 
