@@ -11,7 +11,7 @@ use conclave_storage::Readiness;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
@@ -29,7 +29,6 @@ const ROUNDS_MAX: usize = 4;
 const GRACE: Duration = Duration::from_secs(1);
 /// How long the next stage waits for the commit of the previous one, which would undo its preparation.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
-const COMMIT_CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// A stage, and the entry of its last part.
 #[derive(Clone, Copy)]
@@ -86,11 +85,9 @@ impl RaftNode {
                 break;
             }
         }
-        let state = self.state.clone();
+        let (state, mut applied) = (self.state.clone(), self.applied.subscribe());
         tokio::spawn(timeout(COMMIT_WAIT_MAX, async move {
-            while state.has_stage(call.stage) {
-                sleep(COMMIT_CHECK_EVERY).await;
-            }
+            applied.wait_for(|_| !state.has_stage(call.stage)).await.ok();
             drop(turn);
         }));
         Some(readiness)
