@@ -20,6 +20,7 @@ mod history;
 mod journal;
 mod load;
 mod staging;
+mod version;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -30,17 +31,12 @@ use arc_swap::ArcSwap;
 use conclave_domain::audit::AuditRecord;
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::Envelope;
-use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
-use conclave_domain::id::ResourceId;
-use conclave_domain::journal::{Archive, reads_archive};
-use conclave_domain::pki::records::CertificateId;
-use conclave_domain::pki::rows::CaRow;
-use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
+use conclave_domain::journal::reads_archive;
 use conclave_domain::retention_time::Cutoff;
 use conclave_domain::stage_types::StageId;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::time::LogIndex;
 use conclave_domain::{outcome, stage};
 
 pub use self::apply::{CommittedEntry, EntryKind};
@@ -57,173 +53,16 @@ pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 pub use self::staging::Readiness;
 use self::staging::{Base, Missed, Preparation};
+pub use self::version::{StateVersion, View};
 use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
 use crate::background::at_low_priority;
 use crate::datadir::Datadir;
-use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot};
+use crate::engine::{Batch, Durability, Engine, EngineCounters};
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
 use crate::snapshot::{self, SnapshotFiles, SnapshotImport};
-
-/// A consistent view of the state for the duration of one read.
-pub struct View<'a> {
-    /// All but secret values.
-    pub state: &'a State,
-    /// The last entry applied.
-    pub applied: LogIndex,
-    engine: &'a dyn EngineSnapshot,
-}
-
-impl View<'_> {
-    /// The encrypted value of a version of a secret; `None` if that version is deleted or no longer kept. Whatever
-    /// returns or uses a value gets it here.
-    ///
-    /// # Errors
-    /// As [`Self::stored_value`].
-    pub fn secret_value(
-        &self,
-        resource: &ResourceId,
-        version: Version,
-    ) -> Result<Option<Sealed>, StorageError> {
-        let record = self.state.secret(resource).and_then(|secret| secret.versions.get(&version));
-        if record.is_some_and(|record| record.availability() == Availability::Deleted) {
-            return Ok(None);
-        }
-        self.stored_value(resource, version)
-    }
-
-    /// The encrypted value of the newest version; `None` if that gives the variable no current value.
-    ///
-    /// # Errors
-    /// As [`Self::stored_value`].
-    pub fn current_value(&self, resource: &ResourceId) -> Result<Option<Sealed>, StorageError> {
-        let newest = self.state.secret(resource).and_then(|one| one.versions.last_key_value());
-        let current = newest.filter(|(_, record)| record.has_value());
-        current.map_or(Ok(None), |(version, _)| self.stored_value(resource, *version))
-    }
-
-    /// As [`Self::secret_value`], but includes deleted versions. It is only for the maintenance of keys.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], also if memory knows the version but its row is missing.
-    /// [`StorageError::Database`].
-    pub fn stored_value(
-        &self,
-        resource: &ResourceId,
-        version: Version,
-    ) -> Result<Option<Sealed>, StorageError> {
-        let value = self.journal().value(resource, version)?;
-        let is_known = || {
-            let secret = self.state.secret(resource);
-            secret
-                .and_then(|secret| secret.versions.get(&version))
-                .is_some_and(SecretVersion::is_stored)
-        };
-        if value.is_none() && is_known() {
-            return Err(StorageError::corrupt("a secret's version", "its value is missing"));
-        }
-        Ok(value)
-    }
-
-    /// The history, the deltas and the trash.
-    pub fn journal(&self) -> Journal<'_> {
-        Journal(self.engine)
-    }
-
-    /// The audit records.
-    pub fn audit_chain(&self) -> AuditChain<'_> {
-        AuditChain { head: self.state.audit_head(), rows: self.engine }
-    }
-
-    /// A certificate that a service CA issued, as DER; `None` if it is not in the inventory.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn certificate_der(&self, id: &CertificateId) -> Result<Option<Vec<u8>>, StorageError> {
-        let key = keys::certificate_der_key(id);
-        let Some(value) = self.engine.get(&key)? else { return Ok(None) };
-        let row = keys::decode_row(&key, &value)?;
-        let Row::ServiceCa(CaRow::CertificateDer(_, der)) = row else {
-            return Err(StorageError::corrupt(
-                "a certificate",
-                "the stored row has an unexpected type",
-            ));
-        };
-        Ok(Some(der))
-    }
-}
-
-/// One version of the state: the rows in memory and the values in the database at the same log index.
-/// It never changes, and holding it delays no write. It does keep old rows alive, so do not hold it
-/// while waiting.
-pub struct StateVersion {
-    state: State,
-    mark: Option<AppliedMark>,
-    /// Declared before the generation, so that it is dropped before the database's files are removed.
-    rows: Arc<dyn EngineSnapshot>,
-    generation: Arc<Generation>,
-    /// The last entry that destroyed a value. Versions share it, so that a scrub can tell when all older ones are gone.
-    epoch: Arc<u64>,
-    /// The last result of [`Self::at`], with the number of memberships that it lacks.
-    without_expired: Mutex<Option<(usize, Arc<StateVersion>)>>,
-}
-
-impl StateVersion {
-    fn new(
-        state: State,
-        mark: Option<AppliedMark>,
-        generation: Arc<Generation>,
-        previous: Option<&Self>,
-    ) -> Self {
-        let rows = Arc::clone(generation.engine()).snapshot().into();
-        let last_destroy = state.retention().map_or(0, |retention| retention.last_destroy.0);
-        let epoch = match previous {
-            Some(previous) if *previous.epoch == last_destroy => Arc::clone(&previous.epoch),
-            _ => Arc::new(last_destroy),
-        };
-        Self { state, mark, rows, generation, epoch, without_expired: Mutex::default() }
-    }
-
-    /// This version without the temporary memberships that have expired by a time. A member enforces their expiry in
-    /// this way even if the entry that removes them never arrives.
-    #[must_use]
-    pub fn at(self: Arc<Self>, now: Timestamp) -> Arc<Self> {
-        let count = self.state.access_requests().expired_memberships(now).count();
-        let mut cached = self.without_expired.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, version)) = cached.as_ref().filter(|(lacking, _)| *lacking == count) {
-            return Arc::clone(version);
-        }
-        let Some(state) = self.state.without_expired_memberships(now) else {
-            return Arc::clone(&self);
-        };
-        let version = Arc::new(Self {
-            state,
-            mark: self.mark.clone(),
-            rows: Arc::clone(&self.rows),
-            generation: Arc::clone(&self.generation),
-            epoch: Arc::clone(&self.epoch),
-            without_expired: Mutex::default(),
-        });
-        *cached = Some((count, Arc::clone(&version)));
-        version
-    }
-
-    pub(crate) fn generation_number(&self) -> u64 {
-        self.generation.number
-    }
-
-    pub(crate) fn last_destroy(&self) -> u64 {
-        *self.epoch
-    }
-
-    /// Reads this version.
-    pub fn view(&self) -> View<'_> {
-        let applied = LogIndex(self.mark.as_ref().map_or(0, |mark| mark.index));
-        View { state: &self.state, applied, engine: &*self.rows }
-    }
-}
 
 /// The state of one node. Clones share it.
 #[derive(Clone)]
