@@ -14,6 +14,7 @@ use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
+use crate::suite::Suite;
 use crate::{
     BenchError, audit, cost, delivery, events, idle, layers, paging, revocation, scale, stalls,
 };
@@ -37,6 +38,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Measure all published reports with one server, one after the other.
+    All(Suite),
     /// Write secrets: three voters, fsync, TLS.
     Write(CompareArgs),
     /// Read secrets with an access token over keep-alive connections.
@@ -141,6 +144,9 @@ struct StallsArgs {
 
 #[derive(Debug, clap::Args)]
 struct ScaleArgs {
+    /// Path of the `conclave` to measure in the cluster. Default: the one built into this program.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
     /// Maximum number of secrets in this process.
     #[arg(long, default_value_t = 1_000_000)]
     secrets: usize,
@@ -260,6 +266,13 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
     let compare = |workload, contest| run_comparison(workload, contest, arguments.json, &scratch);
     let say = |line: String| eprintln!("{line}");
     match &arguments.command {
+        Command::All(suite) => {
+            let measure = async |words| {
+                let folder = arguments.folder.clone();
+                Box::pin(run(&Arguments { folder, ..Arguments::parse_from(words) })).await
+            };
+            suite.run(measure).await
+        }
         Command::Calibrate => {
             let found = calibrate(scratch.path())?;
             if arguments.json {
@@ -283,7 +296,7 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
                 in_process: growth.secrets,
                 in_cluster: growth.cluster_resources,
             };
-            let report = scale::run(limits, &scratch, |line| eprintln!("{line}")).await?;
+            let report = scale::run(limits, growth.server.as_deref(), &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Certificates(args) => {
@@ -423,6 +436,23 @@ fn to_json(value: &impl serde::Serialize) -> Result<String, BenchError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn suite_has_valid_arguments_and_keeps_no_earlier_report_for_one_that_fails() {
+        let out = tempfile::tempdir().unwrap();
+        let path = out.path().to_str().unwrap();
+        std::fs::write(out.path().join("idle.json"), "earlier").unwrap();
+        let all = Arguments::parse_from(["conclave-bench", "all", "--server", path, "--out", path]);
+        let Command::All(suite) = all.command else { unreachable!() };
+        let measure = async |words| {
+            let is_idle =
+                matches!(Arguments::try_parse_from(words).unwrap().command, Command::Idle(_));
+            if is_idle { Err(BenchError::Usage(String::new())) } else { Ok("{}".to_owned()) }
+        };
+        let result = suite.run(measure).await;
+        assert!(matches!(result, Err(BenchError::ReportsFailed(names)) if names == ["idle"]));
+        assert!(!out.path().join("idle.json").exists() && out.path().join("scale.json").exists());
+    }
 
     #[test]
     fn invalid_option_combinations_are_rejected() {

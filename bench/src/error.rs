@@ -43,6 +43,9 @@ pub enum BenchError {
     /// The workload cannot be run against that peer, or the arguments make no sense together.
     #[error("{0}")]
     Usage(String),
+    /// Some reports of the suite have failed.
+    #[error("these reports failed: {}; pass their names to repeat them", .0.join(" "))]
+    ReportsFailed(Vec<&'static str>),
     /// TLS material could not be made or used.
     #[error("TLS material: {0}")]
     Tls(String),

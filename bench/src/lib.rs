@@ -7,6 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`cli`] | the arguments, and the run from start to exit code |
+//! | `suite` | the list of the published reports |
 //! | [`wire`] | one keep-alive connection: HTTP/1.1, or gRPC over HTTP/2, with requests built beforehand |
 //! | [`load`] | closed loop (the peak) and open loop (latency from the intended start) |
 //! | [`servers`] | the servers under test: `conclave`, `etcd`, `openbao`, `nginx`, `slapd` |
@@ -60,6 +61,7 @@ pub mod scale;
 pub mod scratch;
 pub mod servers;
 pub mod stalls;
+mod suite;
 pub mod tls;
 pub mod usage;
 pub mod wire;

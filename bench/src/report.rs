@@ -14,7 +14,7 @@ use crate::usage;
 /// Where, when and with what a run was made.
 #[derive(Clone, Debug, Serialize)]
 pub struct Provenance {
-    /// Commit of the source tree, with `-dirty` when it had changes.
+    /// Commit of the source tree, with `-dirty` when it had changes other than new reports.
     pub commit: String,
     /// UTC.
     pub time: String,
@@ -37,7 +37,9 @@ impl Provenance {
         };
         let mut commit =
             git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or_else(|| "unknown".to_owned());
-        if git(&["status", "--porcelain"]).is_some_and(|changes| !changes.is_empty()) {
+        if git(&["status", "--porcelain", "--", ":/", ":!results"])
+            .is_some_and(|changes| !changes.is_empty())
+        {
             commit.push_str("-dirty");
         }
         let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Measures how costs grow as clients see them, in a cluster of three voters over HTTPS.
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -21,10 +22,11 @@ const READS: usize = 1_000;
 /// Fills a cluster up to so many variables, and measures at each size on the way.
 pub(super) async fn run(
     most: usize,
+    server: Option<&Path>,
     scratch: &ScratchDir,
     say: &impl Fn(String),
 ) -> Result<Vec<StepResult>, BenchError> {
-    let (cluster, client) = start_cluster(None, scratch).await?;
+    let (cluster, client) = start_cluster(server, scratch).await?;
     let pids: Vec<u32> = (0..cluster.len()).filter_map(|index| cluster.pid(index)).collect();
     let measured = async {
         let mut lines = StepResults::default();

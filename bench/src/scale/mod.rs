@@ -13,6 +13,7 @@ pub(crate) mod steps;
 mod store;
 
 use std::fmt::Write;
+use std::path::Path;
 
 use serde::Serialize;
 
@@ -47,6 +48,7 @@ pub struct ScaleReport {
 /// Any error of the store or the cluster.
 pub async fn run(
     limits: ScaleLimits,
+    server: Option<&Path>,
     scratch: &ScratchDir,
     say: impl Fn(String),
 ) -> Result<ScaleReport, BenchError> {
@@ -55,7 +57,7 @@ pub async fn run(
     let in_cluster = if limits.in_cluster == 0 {
         Vec::new()
     } else {
-        cluster::run(limits.in_cluster, scratch, &say).await?
+        cluster::run(limits.in_cluster, server, scratch, &say).await?
     };
     Ok(ScaleReport { provenance, in_process, in_cluster })
 }
