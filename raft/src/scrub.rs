@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_storage::{SeededBug, StorageError};
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
+use crate::adapter::Engine;
 use crate::handle::RaftHandle;
 use crate::runtime::run_blocking;
 use crate::types::to_log_index;
@@ -62,6 +64,11 @@ impl RaftHandle {
                 .purge_log(applied - to_log_index(0))
                 .await
                 .map_err(|_| ScrubError::Closed)?;
+            // A leader postpones the purge of entries that it is sending. If it then loses its leadership, the
+            // engine ignores the same request, and purges only after a newer snapshot.
+            if is_snapshot_of_earlier_term(engine()?) {
+                engine()?.trigger().snapshot().await.map_err(|_| ScrubError::Closed)?;
+            }
             wait.pause().await?;
         }
         let log = Arc::clone(&node.log);
@@ -76,6 +83,12 @@ impl RaftHandle {
             wait.pause().await?;
         }
     }
+}
+
+fn is_snapshot_of_earlier_term(engine: &Engine) -> bool {
+    let metrics = engine.metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.snapshot.map(|id| id.leader_id) < metrics.last_applied.map(|id| id.leader_id)
 }
 
 async fn blocking<T: Send + 'static>(

@@ -65,6 +65,14 @@ fn regression_seeds_have_no_violation() {
 }
 
 #[test]
+fn scrub_finishes_on_a_leader_that_was_deposed_while_it_postponed_the_purge() {
+    for (workload, seed) in [(Journal, 1099), (Staged, 1030)] {
+        let report = sim::run(workload, seed, 1, None).expect("the simulation runs");
+        assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    }
+}
+
+#[test]
 fn every_seeded_bug_is_found() {
     // The bugs of sites, jobs and staged changes have stricter tests of their own.
     let others = || SITE_BUGS.iter().chain(&JOB_BUGS).map(|(name, ..)| name).chain(&STAGING_BUGS);
