@@ -80,6 +80,15 @@ async fn list_while_appending() {
     assert_eq!(fetched["consumers"][0]["fetched_at"], "2026-11-22T05:28:00Z", "{fetched}");
 }
 
+#[tokio::test]
+async fn first_listing_shows_the_fetches_of_a_certificate_that_is_still_being_issued() {
+    let server = TestServer::new();
+    server.load_policy("demo", &policy()).await;
+    append_fetches(&server);
+    let reply = server.send_as("demo/admin", &Method::GET, "/certificates/demo", "").await;
+    assert!(reply.text().contains(r#""fetched_at":"2026-11-22T05:28:00Z""#), "{}", reply.text());
+}
+
 #[test]
 fn listing_certificates_does_not_deadlock_with_apply() {
     // Deadlocked threads cannot be joined, so the test only waits for a message from them.

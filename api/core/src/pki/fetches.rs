@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::site_types::Promotion;
-use conclave_domain::state::State;
+use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
 use conclave_storage::{StateStore, StorageError};
 
@@ -119,7 +119,9 @@ impl Fetches {
     /// Forgets roles that are deleted, and variables that are not of a declared certificate.
     fn prune(&mut self, state: &State) {
         self.last.retain(|(policy, role), _| {
-            policy.parse().is_ok_and(|policy| state.service_cas().declaration(&policy).is_some())
+            policy
+                .parse()
+                .is_ok_and(|policy| state.annotation(&policy, CERTIFICATE_ANNOTATION).is_some())
                 && role.parse().is_ok_and(|role| state.role(&role).is_some())
         });
     }
