@@ -2,18 +2,19 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "the other changes give no access")]
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
-use conclave_domain::effect::RowKey;
+use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::id::Id;
-use conclave_domain::journal::{Archive, Summary};
+use conclave_domain::journal::{Archive, RowChange};
 use conclave_domain::time::LogIndex;
 use conclave_policy::Plan;
 use http::StatusCode;
 
-/// Refuses a plan that restores what an entry after `began` has removed or changed.
+/// Refuses a plan that restores access that an entry after `began` has taken away.
 pub(crate) fn check_overtaken(
     view: &View<'_>,
     began: LogIndex,
@@ -22,19 +23,33 @@ pub(crate) fn check_overtaken(
     let Some(retention) = view.state.retention().filter(|_| began < view.applied) else {
         return Ok(());
     };
-    let rows: BTreeMap<_, _> = plan.changes.iter().filter_map(granting_row).collect();
+    let unreadable = |error| ApiError::Internal(format!("cannot read the journal: {error}"));
+    let (journal, mut is_overtaken) = (view.journal(), began < retention.deltas_after);
+    let note = |_summary| {
+        is_overtaken = true;
+        Ok(ControlFlow::Break(()))
+    };
+    journal.summaries(began, view.applied, note).map_err(unreadable)?;
+    if !is_overtaken {
+        return Ok(());
+    }
+    let rows: BTreeMap<_, _> = plan
+        .changes
+        .iter()
+        .filter_map(|change| granting_row(change).map(|(key, id)| (key, (id, change))))
+        .collect();
     if began < retention.deltas_after && !rows.is_empty() {
         return Err(conflict("the changes since this load began are no longer known"));
     }
-    let can_revoke = |entry: &Summary| entry.removed + entry.changed > 0;
-    let entries = view
-        .journal()
-        .changes_after(began, &can_revoke, &rows.keys().cloned().collect())
-        .map_err(|error| ApiError::Internal(format!("cannot read the journal: {error}")))?;
-    let changes = entries.iter().flat_map(|(_, _, changes)| changes);
-    let mut revocations = changes.filter(|one| one.before.is_some() && one.is_significant());
-    match revocations.find_map(|change| rows.get(&change.key)) {
-        Some(id) => Err(conflict(&format!(
+    let entries = journal
+        .changes_after(began, &|_| true, &rows.keys().cloned().collect())
+        .map_err(unreadable)?;
+    let reverted = entries
+        .iter()
+        .flat_map(|(_, _, changes)| changes)
+        .find_map(|other| rows.get(&other.key).filter(|(_, planned)| reverts(planned, other)));
+    match reverted {
+        Some((id, _)) => Err(conflict(&format!(
             "another request changed {id} or the access to it while this policy was being loaded, and the load \
              would revert that"
         ))),
@@ -51,11 +66,24 @@ fn granting_row(change: &Event) -> Option<(RowKey, &Id)> {
         Event::MembershipAdded { key, .. } => (RowKey::Membership(key.clone()), &key.role),
         Event::PermissionAdded { key, .. } => (RowKey::Permission(key.clone()), &key.resource),
         Event::RestrictionChanged { role, .. } => (RowKey::Credential(role.clone()), role),
-        Event::AnnotationSet { resource, name, .. } => {
+        // An annotation can restrict logins, so its removal can give access too.
+        Event::AnnotationSet { resource, name, .. }
+        | Event::AnnotationRemoved { resource, name } => {
             (RowKey::Annotation(resource.clone(), name.clone()), resource)
         }
         _ => return None,
     })
+}
+
+fn reverts(planned: &Event, other: &RowChange) -> bool {
+    match (planned, other.before.as_deref()) {
+        // A third value, such as the next build number, takes nothing back.
+        (Event::AnnotationSet { annotation, .. }, Some(Row::Annotation(_, _, before))) => {
+            annotation.value == before.value
+        }
+        (Event::AnnotationRemoved { .. }, before) => before.is_none(),
+        (_, before) => before.is_some() && other.is_significant(),
+    }
 }
 
 fn conflict(cause: &str) -> ApiError {

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use axum::body::Body;
 use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_domain::command::{self, Actor, Command};
 use conclave_domain::id::Id;
@@ -10,6 +11,7 @@ use conclave_domain::keys::KeyCommand;
 use conclave_domain::stage_types::StageCommand;
 use conclave_domain::{feature_level, stage};
 use http::{Method, StatusCode};
+use tokio::sync::oneshot;
 
 use crate::harness::{Reply, TestServer};
 
@@ -202,6 +204,7 @@ async fn retry_does_not_grant_again_what_was_revoked_since_its_first_attempt() {
         (&*before, "- !grant {role: !group ops, member: !user bo}", StatusCode::CREATED),
         // The journal does not reach back that far.
         ("0", "- !user cy", StatusCode::CONFLICT),
+        ("1798761600", GRANT, StatusCode::UNPROCESSABLE_ENTITY),
         ("yesterday", GRANT, StatusCode::UNPROCESSABLE_ENTITY),
         (&*after, GRANT, StatusCode::CREATED),
     ] {
@@ -211,18 +214,38 @@ async fn retry_does_not_grant_again_what_was_revoked_since_its_first_attempt() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn load_does_not_grant_again_what_was_revoked_while_it_waited_for_another() {
+#[tokio::test]
+async fn load_does_not_grant_again_what_was_revoked_during_its_upload() {
     let server = server().await;
     let token = server.auth_header("demo/admin").await;
-    let loads = &server.app.capacity.policy_loads;
-    let in_progress = loads.acquire(id("user:ann").account().clone()).await;
+    let ((begin, begun), (send, sent)) = (oneshot::channel(), oneshot::channel());
+    let body = Body::from_stream(futures::stream::once(async {
+        begin.send(()).unwrap();
+        sent.await
+    }));
     let headers = [("authorization", &*token)];
-    let (reply, ()) = tokio::join!(server.send(&Method::POST, ROOT, &headers, GRANT), async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        tokio::time::resume();
+    let (reply, ()) = tokio::join!(server.send(&Method::POST, ROOT, &headers, body), async {
+        begun.await.unwrap();
         revoke(&server);
-        drop(in_progress);
+        send.send(GRANT).unwrap();
     });
     assert_eq!((reply.status, reply.header("retry-after")), (StatusCode::CONFLICT, ""));
+}
+
+#[tokio::test]
+async fn overtaken_load_may_change_an_annotation_but_not_back() {
+    let server = server().await;
+    let token = server.auth_header("demo/admin").await;
+    let replace = async |annotations: &str, since: u64| {
+        let (since, text) =
+            (since.to_string(), format!("- !host {{id: h, annotations: {{{annotations}}}}}"));
+        let headers = [("authorization", &*token), ("x-conclave-retry-since", &since)];
+        server.send(&Method::PUT, BIG, &headers, text).await.status
+    };
+    assert_eq!(replace("build: a", server.state.applied_index()).await, StatusCode::CREATED);
+    let began = server.state.applied_index();
+    assert_eq!(replace("build: b, authn-jwt/ci/ref: main", began).await, StatusCode::CREATED);
+    assert_eq!(replace("build: b", began).await, StatusCode::CONFLICT);
+    assert_eq!(replace("build: a, authn-jwt/ci/ref: main", began).await, StatusCode::CONFLICT);
+    assert_eq!(replace("build: c, authn-jwt/ci/ref: main", began).await, StatusCode::CREATED);
 }

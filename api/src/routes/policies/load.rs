@@ -85,6 +85,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     // Check the permission before reading the text.
     call.check_write(|view, caller| check_load_permission(view.state, caller, &target, mode))
         .await?;
+    // Before the text is read, which can take seconds.
+    let began = if dry { LogIndex(0) } else { beginning(call).await? };
     let bytes_max = call.services.settings().policy_bytes_max;
     let bytes = call.take_body(bytes_max).await?;
     let text: Arc<str> = text::decode(&bytes).map(Arc::from).map_err(|odd| {
@@ -120,7 +122,6 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
     }
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
-    let mut began = retry_since(call)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
     let actor = Actor::Role(call.caller()?.role.clone());
@@ -141,11 +142,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             drop(turn);
             timeout(wait_max, capacity.revocations.acquire(target.account().clone())).await
         }
-        Err(_) => {
-            call.linearizable_barrier().await?;
-            began.get_or_insert(call.version().view().applied);
-            turn.await
-        }
+        Err(_) => turn.await,
     };
     let Ok(Some(_turn)) = turn else { return Err(conflict_error()?) };
     for _ in 0..PLANS_MAX {
@@ -169,7 +166,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let versions = view.state.policy_versions(&target);
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
             let plan = plan(view.state, caller, budget)?;
-            check_overtaken(view, *began.get_or_insert(view.applied), &plan)?;
+            check_overtaken(view, began, &plan)?;
             Ok((plan, newest))
         };
         let (plan, newest) = call.scan(planning).await?;
@@ -242,15 +239,19 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     Err(conflict_error()?)
 }
 
-fn retry_since(call: &RequestContext) -> Result<Option<LogIndex>, ApiError> {
-    let Some(value) = call.headers.get(RETRY_SINCE_HEADER) else { return Ok(None) };
-    let index = value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(|| {
+/// The last entry before the client's first attempt.
+async fn beginning(call: &mut RequestContext) -> Result<LogIndex, ApiError> {
+    call.linearizable_barrier().await?;
+    let newest = call.version().view().applied;
+    let Some(value) = call.headers.get(RETRY_SINCE_HEADER) else { return Ok(newest) };
+    let index = value.to_str().ok().and_then(|text| text.parse().ok()).map(LogIndex);
+    index.filter(|index| *index <= newest).ok_or_else(|| {
         ApiError::Unprocessable(format!(
-            "X-Conclave-Retry-Since must be a log index, got {value:?}; send the X-Conclave-Index header of a \
-             response from before the first attempt"
+            "X-Conclave-Retry-Since must be a log index up to {}, got {value:?}; send the X-Conclave-Index header \
+             of a response from before the first attempt",
+            newest.0
         ))
-    })?;
-    Ok(Some(LogIndex(index)))
+    })
 }
 
 /// Whether these keys are the active ones.
