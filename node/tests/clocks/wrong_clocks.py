@@ -286,33 +286,25 @@ def external_ca_is_reported_weeks_before_it_expires(cluster):
     cluster.wait_healthy()
 
 
-def token_and_lease_from_a_fast_clock_end_when_it_is_corrected():
+def token_and_lease_gain_no_lifetime_when_the_clock_is_set_back():
     cluster = Cluster("leases", 1)
     [node] = cluster.nodes
     with databases.server("postgresql-18") as database:
         cluster.load(ISSUER_POLICY)
-        terms = "dynamic/issuer: db, dynamic/role: shop_ro, dynamic/ttl: 86400"
-        cluster.load(f"- !variable {{id: data/dynamic/db, annotations: {{{terms}}}}}")
+        for name, ttl in [("long", 3600), ("short", 15)]:
+            terms = f"dynamic/issuer: db, dynamic/role: shop_ro, dynamic/ttl: {ttl}"
+            cluster.load(f"- !variable {{id: data/dynamic/{name}, annotations: {{{terms}}}}}")
         for name, value in database.issuer_variables().items():
             cluster.write(f"conjur/issuers/db/{name}", value)
-        earlier = json.loads(cluster.read("data/dynamic/db"))["data"]
-
-        def postdated_login():
-            login = json.loads(cluster.read("data/dynamic/db"))["data"]
-            leases = json.loads(cluster.request(f"/leases/{ACCOUNT}"))["leases"]
-            [lease] = [one for one in leases if one["username"] == login["username"]]
-            return time_of(lease["issued_at"]) > cluster.now() + 600 and login
-
-        cluster.set_error(node, 1800)
-        postdated = until("a lease with the wrong time", postdated_login)
         token = cluster.curl(node, f"/authn/{ACCOUNT}/admin/authenticate", "-d", cluster.key).stdout
         header = f'Authorization: Token token="{base64.b64encode(token).decode()}"'
-        assert database.accepts(**postdated) and cluster.curl(node, "/whoami", "-H", header).returncode == 0
+        assert cluster.curl(node, "/whoami", "-H", header).returncode == 0
+        long, short = (json.loads(cluster.read(f"data/dynamic/{name}"))["data"] for name in ["long", "short"])
 
-        cluster.set_error(node, 0)
+        cluster.set_error(node, -1800)
         assert b"401" in cluster.curl(node, "/whoami", "-H", header).stderr
-        until("the revocation", lambda: not database.accepts(**postdated))
-        assert database.accepts(**earlier)
+        until("the revocation", lambda: not database.accepts(**short))
+        assert database.accepts(**long)
     cluster.stop()
 
 
@@ -341,7 +333,7 @@ def main():
     ]
     run_all([
         *cases,
-        token_and_lease_from_a_fast_clock_end_when_it_is_corrected,
+        token_and_lease_gain_no_lifetime_when_the_clock_is_set_back,
         data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age,
         restart_with_a_fast_clock_deletes_nothing_before_and_while_the_feature_level_is_raised,
     ])

@@ -13,14 +13,13 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
 use super::log::LeaseLog;
-use super::records;
+use super::postdated::Postdated;
 use crate::running_node::RunningNode;
 
 /// Limits the cost of frequent policy loads, each of which may affect any lease.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// An entry can change an entitlement without changing a revision.
 const RECHECK_AFTER: Duration = Duration::from_mins(1);
-const POSTDATED: &str = "the lease was issued while a clock was ahead";
 
 pub(in crate::jobs) struct Entitlements {
     node: Arc<RunningNode>,
@@ -28,12 +27,20 @@ pub(in crate::jobs) struct Entitlements {
     last_round: Option<Timestamp>,
     /// The revisions of the accounts and the time of the last theft, at the last check.
     checked: Option<(Vec<Revision>, Option<Timestamp>)>,
-    checked_at: Duration,
+    /// The uptime of the next check, even if these have not changed.
+    recheck_at: Duration,
+    postdated: Postdated,
 }
 
 impl Entitlements {
     pub(in crate::jobs) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, last_round: None, checked: None, checked_at: Duration::ZERO }
+        Self {
+            node,
+            last_round: None,
+            checked: None,
+            recheck_at: Duration::ZERO,
+            postdated: Postdated::default(),
+        }
     }
 }
 
@@ -58,39 +65,15 @@ impl Job for Entitlements {
         }
         let revisions = state.accounts().map(|(_, account)| account.revision).collect();
         let inputs = Some((revisions, state.compromise().map(|compromise| compromise.at)));
-        if state.leases().is_empty()
-            || inputs == self.checked && uptime < self.checked_at + RECHECK_AFTER
-        {
+        if state.leases().is_empty() || inputs == self.checked && uptime < self.recheck_at {
             return Ok(Next::Idle);
         }
         let steps = control.blocking(move || Ok(withdrawals(version.view().state))).await?;
         log.commit(&steps).await;
-        end_postdated(&log).await?;
-        (self.checked, self.checked_at) = (inputs, uptime);
+        let next_end = self.postdated.end_overdue(&log).await?.unwrap_or(Duration::MAX);
+        (self.checked, self.recheck_at) = (inputs, next_end.min(uptime + RECHECK_AFTER));
         Ok(Next::Idle)
     }
-}
-
-/// Such leases would outlive their maximum TTL by as much as the clock was ahead.
-async fn end_postdated(log: &LeaseLog) -> Result<(), Failure> {
-    // By one slow clock, every lease would seem to be postdated.
-    let Ok(now) = log.control.clock().confirm_recently().await else { return Ok(()) };
-    let version = log.control.state().current();
-    let search = move || {
-        let (mut active, mut failed) = (Vec::new(), Vec::new());
-        for (id, lease) in version.view().state.leases().all() {
-            if lease.state == LeaseState::Active && lease.issued_at.is_postdated(now) {
-                active.push(id);
-            } else if matches!(lease.state, LeaseState::Failed { at, .. } if at.is_postdated(now)) {
-                failed.push((id, Step::Remove));
-            }
-        }
-        Ok((active, failed))
-    };
-    let (active, failed) = log.control.blocking(search).await?;
-    log.revoke(&active, |id, lease, at| records::of_withdrawal(id, lease, POSTDATED, at)).await;
-    log.commit(&failed).await;
-    Ok(())
 }
 
 fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {

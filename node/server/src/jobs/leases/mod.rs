@@ -12,6 +12,7 @@ mod entitlements;
 mod gauges;
 mod log;
 mod port;
+mod postdated;
 mod records;
 mod roles;
 mod survey;
