@@ -39,6 +39,8 @@ use crate::running_node::issuers::database_issuers;
 
 /// How long a change that no request waits for, such as a new issuer or a shorter TTL, may go unnoticed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
+/// A cluster without issuers does not pay for a round after each write.
+const PAUSE_WITHOUT_ISSUERS: Duration = Duration::from_millis(100);
 
 pub(super) struct Leases {
     node: Arc<RunningNode>,
@@ -46,6 +48,8 @@ pub(super) struct Leases {
     running: BTreeMap<IssuerKey, AbortHandle>,
     /// The entry at which all workers were last woken, and the uptime then.
     reviewed: Option<(u64, Duration)>,
+    /// The entry at the last round.
+    seen: u64,
 }
 
 impl Job for Leases {
@@ -62,7 +66,8 @@ impl Job for Leases {
 
     /// After each change of the state, wakes the workers for which a request may be waiting, and soon all others.
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let uptime = control.uptime();
+        let (uptime, applied) = (control.uptime(), control.state().applied_index());
+        let has_new_entries = std::mem::replace(&mut self.seen, applied) != applied;
         control.state().read(|view| match self.reviewed {
             Some((_, at)) if uptime < at + REVIEW_INTERVAL / 2 => {
                 self.wake_urgent(control, view.state);
@@ -78,6 +83,8 @@ impl Job for Leases {
             Next::Degraded(
                 "At least one issuer cannot manage the users in its database.".to_owned(),
             )
+        } else if self.running.is_empty() && has_new_entries {
+            Next::After(PAUSE_WITHOUT_ISSUERS)
         } else {
             Next::Idle
         })
@@ -92,7 +99,7 @@ impl Drop for Leases {
 
 impl Leases {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        Self { node, tasks: JoinSet::new(), running: BTreeMap::new(), reviewed: None }
+        Self { node, tasks: JoinSet::new(), running: BTreeMap::new(), reviewed: None, seen: 0 }
     }
 
     fn review(&mut self, control: &Control, state: &State) {
