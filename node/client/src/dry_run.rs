@@ -45,7 +45,8 @@ pub(super) fn with_access_changes(mut text: Text, access: &Value) -> Text {
         }
     }
     if access["is_truncated"] == true {
-        text = text.then("The list of privilege changes is truncated.");
+        text = text
+            .then("The list of privilege changes is truncated, so more secrets may be affected.");
     }
     text
 }

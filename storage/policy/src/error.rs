@@ -169,13 +169,22 @@ pub enum ParseRejection {
     )]
     MisplacedFolder,
     /// The text is too long.
-    #[error("Policy text is longer than {} bytes", limits::TEXT_BYTES_MAX)]
+    #[error(
+        "Policy text is longer than {} bytes; split it into smaller policies",
+        limits::TEXT_BYTES_MAX
+    )]
     TooLong,
     /// The text has too many nodes.
-    #[error("Policy has more than {} nodes", limits::NODES_MAX)]
+    #[error(
+        "Policy has more than {} YAML nodes; split it into smaller policies",
+        limits::NODES_MAX
+    )]
     TooManyNodes,
     /// The text becomes too large when its aliases are expanded.
-    #[error("Policy has more than {0} nodes when its aliases are expanded")]
+    #[error(
+        "Policy has more than {0} YAML nodes when its aliases are expanded; repeat long lists less often, \
+         for example by permitting a folder or a group, or split it into smaller policies"
+    )]
     AliasesMultiply(usize),
     /// The values or tags of the text are too long when its aliases and tag prefixes are expanded.
     #[error(
@@ -191,7 +200,10 @@ pub enum ParseRejection {
     #[error("Value is longer than {} bytes", limits::SCALAR_BYTES_MAX)]
     ScalarTooLong,
     /// The text declares too many rows.
-    #[error("Policy declares more than {} records, grants and permits", limits::ROWS_MAX)]
+    #[error(
+        "Policy declares more than {} records, grants and permits; split it into smaller policies",
+        limits::ROWS_MAX
+    )]
     TooManyRows,
     /// The rows that the text declares are too large.
     #[error(
