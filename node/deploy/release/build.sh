@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Builds PACKAGE (by default, conclave) for ARCHITECTURE, without paths or times of this machine in it, and prints its path.
+# With CONCLAVE_PROFILE_DATA, a file from profile.sh, it uses profile-guided optimization.
 set -euo pipefail
+profile_data=${CONCLAVE_PROFILE_DATA:+$(realpath -e "$CONCLAVE_PROFILE_DATA")}
 cd -P "$(dirname "$0")/../../.."
 
 case ${1:-} in
@@ -28,6 +30,14 @@ for prefix in "$PWD=/conclave" "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$directory=
   RUSTFLAGS+=" --remap-path-prefix=$prefix"
   CFLAGS+=" -ffile-prefix-map=$prefix"
 done
+if [ -v CONCLAVE_INSTRUMENTED ]; then
+  RUSTFLAGS+=' -Cprofile-generate'
+elif [ -n "$profile_data" ]; then
+  # A new name makes Cargo rebuild all dependencies with a new profile.
+  copy=$directory/$(sha256sum <"$profile_data" | cut -c1-16).profdata
+  install -D --compare --mode=644 "$profile_data" "$copy"
+  RUSTFLAGS+=" -Cprofile-use=$copy"
+fi
 CXXFLAGS=$CFLAGS cargo build --locked --profile $profile --manifest-path $manifest --target "$target" \
   --target-dir "$directory" --config "target.$target.linker='$machine-linux-gnu-gcc'"
 echo "$directory/$target/$profile/conclave"

@@ -27,9 +27,14 @@ if [ "${TRIAL_RELEASE:-}" != 1 ]; then
 fi
 if [ $# -eq 1 ]; then
   for architecture in amd64 arm64; do
-    for package in conclave conclave-cli; do
-      binaries+=("$("$deploy/release/build.sh" "$architecture" "$package")")
-    done
+    # Collecting a profile requires running the server.
+    profile=
+    if [ "$architecture" = "$(dpkg --print-architecture)" ]; then
+      profile=$out/conclave-$architecture.profdata
+      "$deploy/release/profile.sh" "$profile"
+    fi
+    binaries+=("$(CONCLAVE_PROFILE_DATA=$profile "$deploy/release/build.sh" "$architecture" conclave)")
+    binaries+=("$("$deploy/release/build.sh" "$architecture" conclave-cli)")
   done
 fi
 select_binary "${binaries[0]}"

@@ -10,5 +10,9 @@ use std::process::ExitCode;
 pub fn terminate(code: ExitCode) -> ! {
     // `ExitCode` does not reveal its number.
     let number = (0..=u8::MAX).find(|number| ExitCode::from(*number) == code).unwrap_or(1);
+    if option_env!("CONCLAVE_INSTRUMENTED").is_some() {
+        // This build collects data for profile-guided optimization, which only an ordinary exit writes.
+        std::process::exit(number.into());
+    }
     signal_hook::low_level::exit(number.into())
 }
