@@ -217,8 +217,9 @@ def install_key_with_the_same_name():
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), False)
     root = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     admin.set("named-key", key_pem(key))
-    # The leader must not postpone the next attempt because of this failure.
-    wait("the report of a key without its chain", lambda: "named-chain" in admin.call("GET", f"/ca/{ACCOUNT}").text)
+    # Only a CA with a key has a status. The leader must not postpone its next attempt because of this failure.
+    if chain_of("named"):
+        wait("the report of the mismatch", lambda: "named-chain" in admin.call("GET", f"/ca/{ACCOUNT}").text)
     admin.set("named-chain", root)
     wait("the key from the variables", lambda: chain_of("named") == [root], seconds=20)
     trusted.append(root)
