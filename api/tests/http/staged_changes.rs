@@ -218,16 +218,16 @@ async fn retry_does_not_grant_again_what_was_revoked_since_its_first_attempt() {
 async fn load_does_not_grant_again_what_was_revoked_during_its_upload() {
     let server = server().await;
     let token = server.auth_header("demo/admin").await;
-    let ((begin, begun), (send, sent)) = (oneshot::channel(), oneshot::channel());
+    let ((begin, is_reading), (upload, text)) = (oneshot::channel(), oneshot::channel());
     let body = Body::from_stream(futures::stream::once(async {
         begin.send(()).unwrap();
-        sent.await
+        text.await
     }));
     let headers = [("authorization", &*token)];
     let (reply, ()) = tokio::join!(server.send(&Method::POST, ROOT, &headers, body), async {
-        begun.await.unwrap();
+        is_reading.await.unwrap();
         revoke(&server);
-        send.send(GRANT).unwrap();
+        upload.send(GRANT).unwrap();
     });
     assert_eq!((reply.status, reply.header("retry-after")), (StatusCode::CONFLICT, ""));
 }
