@@ -34,6 +34,7 @@ use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
 use conclave_domain::records::RequestId;
+use conclave_domain::time::LogIndex;
 use conclave_policy::{LoadRequest, Plan};
 use tokio::time::Instant;
 
@@ -160,6 +161,8 @@ pub(crate) fn webservice(account: &AccountName, name: &str) -> Option<ResourceId
 pub(crate) struct FetchedDirectory {
     profile: Arc<SyncProfile>,
     snapshot: Arc<DirectorySnapshot>,
+    /// The applied index before the directory was read. The snapshot may be older than any later change.
+    began: LogIndex,
 }
 
 /// The first half of a run: reads the directory. It changes nothing and can be cancelled.
@@ -179,13 +182,13 @@ async fn fetch_by_profile(
     profile: SyncProfile,
     deadline: Instant,
 ) -> Result<FetchedDirectory, LdapSyncError> {
-    let profile = Arc::new(profile);
+    let (profile, began) = (Arc::new(profile), services.state.read(|view| view.applied));
     let fetched = tokio::time::timeout_at(deadline, fetch_snapshot(services, &profile)).await;
     let snapshot = Arc::new(fetched.unwrap_or_else(|_elapsed| {
         let reason = "the search timed out before all entries were returned".to_owned();
         Err(LdapSyncError::Directory(DirectoryError { reason, is_timeout: true }))
     })?);
-    Ok(FetchedDirectory { profile, snapshot })
+    Ok(FetchedDirectory { profile, snapshot, began })
 }
 
 /// Filters to try in place of those of a profile.
@@ -208,7 +211,7 @@ pub(crate) async fn preview(
     let mut profile = SyncProfile::read(services, webservice)?;
     profile.people.1 = trial.users.unwrap_or(profile.people.1);
     profile.groups.1 = trial.groups.unwrap_or(profile.groups.1);
-    let FetchedDirectory { profile, snapshot } =
+    let FetchedDirectory { profile, snapshot, .. } =
         fetch_by_profile(services, profile, deadline).await?;
     plan_sync(services, &profile, &snapshot).await
 }
@@ -368,13 +371,11 @@ async fn apply_changes(
     run: &mut SyncRun,
     pending_events: &mut Vec<AuditEvent>,
 ) -> Result<(), LdapSyncError> {
-    let FetchedDirectory { profile, snapshot } = found;
+    let FetchedDirectory { profile, snapshot, began } = found;
     let mut deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    let mut began = None;
     for conflicts in 0..ATTEMPTS_MAX {
         services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
         let cipher = services.cipher()?;
-        let began = *began.get_or_insert_with(|| services.state.read(|view| view.applied));
         let draft = plan_sync(services, profile, snapshot).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);
@@ -395,10 +396,7 @@ async fn apply_changes(
             run.outcome = SyncOutcome::Unchanged;
             return Ok(());
         };
-        if conflicts > 0 {
-            // The snapshot of the directory may be older than the other change.
-            off_runtime(|| check_overtaken(&services.state.current().view(), began, &plan))?;
-        }
+        off_runtime(|| check_overtaken(&services.state.current().view(), *began, &plan))?;
         let based_on = plan.based_on;
         let (changes, _keys) = complete_plan(services, &cipher, plan).await?;
         let newest = services.state.read(|view| {

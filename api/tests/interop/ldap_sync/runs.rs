@@ -207,6 +207,30 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_keeps_a_revocation_that_was_made_while_it_read_the_directory() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
+    fixture.run_sync("corp").await;
+    let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
+
+    fixture.slapd.signal("STOP");
+    let mut run = Box::pin(run_ldap_sync(&fixture.server.app, &webservice));
+    assert!(futures::poll!(&mut run).is_pending());
+    let revoke = "- !revoke {role: !group ops, member: !user dan}";
+    let reply =
+        fixture.send(&Method::PATCH, "/policies/demo/policy/ldap-sync%2Fcorp", revoke).await;
+    assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+    fixture.slapd.signal("CONT");
+    run.await;
+    assert_eq!(fixture.group_members("ldap-sync/corp/ops").await, ["user:ann@ldap-sync-corp"]);
+    assert_eq!(fixture.history("corp").await[0]["outcome"], "failed");
+
+    // The directory still has the membership when it is read after the revocation.
+    fixture.run_sync("corp").await;
+    assert_eq!(fixture.group_members("ldap-sync/corp/ops").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_is_recorded_even_if_its_node_loses_leadership() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
