@@ -77,6 +77,12 @@ fn granting_row(change: &Event) -> Option<(RowKey, &Id)> {
 
 fn reverts(planned: &Event, other: &RowChange) -> bool {
     match (planned, other.before.as_deref()) {
+        // Every annotation that the server interprets has a prefix, and any other value may be less strict.
+        (Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. }, _)
+            if name.contains('/') =>
+        {
+            other.is_significant()
+        }
         // A third value, such as the next build number, takes nothing back.
         (Event::AnnotationSet { annotation, .. }, Some(Row::Annotation(_, _, before))) => {
             annotation.value == before.value

@@ -233,7 +233,7 @@ async fn load_does_not_grant_again_what_was_revoked_during_its_upload() {
 }
 
 #[tokio::test]
-async fn overtaken_load_may_change_an_annotation_but_not_back() {
+async fn overtaken_load_may_only_give_a_plain_annotation_a_third_value() {
     let server = server().await;
     let token = server.auth_header("demo/admin").await;
     let replace = async |annotations: &str, since: u64| {
@@ -248,4 +248,10 @@ async fn overtaken_load_may_change_an_annotation_but_not_back() {
     assert_eq!(replace("build: b", began).await, StatusCode::CONFLICT);
     assert_eq!(replace("build: a, authn-jwt/ci/ref: main", began).await, StatusCode::CONFLICT);
     assert_eq!(replace("build: c, authn-jwt/ci/ref: main", began).await, StatusCode::CREATED);
+    assert_eq!(replace("build: c, authn-jwt/ci/ref: any", began).await, StatusCode::CONFLICT);
+
+    let began = server.state.applied_index();
+    assert_eq!(replace("build: c, authn-jwt/ci/ref: release", began).await, StatusCode::CREATED);
+    assert_eq!(replace("authn-jwt/ci/ref: any", began).await, StatusCode::CONFLICT);
+    assert_eq!(replace("build: d", began).await, StatusCode::CONFLICT);
 }
