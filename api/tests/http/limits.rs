@@ -42,6 +42,16 @@ async fn repeated_wrong_api_keys_get_429_for_that_client_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn oversized_policy_is_refused_with_the_limit_for_its_text() {
+    let server = TestServer::with_settings(|settings| settings.policy_bytes_max = 1000);
+    for uri in ["/policies/demo/policy/root", "/policies/demo/policy/root?dryRun=true"] {
+        let reply = server.send_as("demo/admin", &Method::POST, uri, "#".repeat(1001)).await;
+        assert_eq!(reply.status, StatusCode::PAYLOAD_TOO_LARGE);
+        assert_eq!(reply.text(), conclave_policy::ParseRejection::TooLong.to_string());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn body_over_the_limit_gets_413() {
     let server = TestServer::with_settings(|settings| settings.body_bytes_max = 1000);
     server.load_policy("demo", POLICY).await;

@@ -17,6 +17,14 @@ const INPUT_BYTES_MAX: u64 = 16 << 20;
 /// # Errors
 /// When it cannot be read, or is too long.
 pub(crate) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    read_within_limit(path)?.ok_or_else(|| {
+        let text = format!("{} exceeds the limit of {INPUT_BYTES_MAX} bytes", name(path));
+        Failure::new(Exit::Usage, text)
+    })
+}
+
+/// As [`read_bytes`], but returns `None` if the input is too long.
+pub(crate) fn read_within_limit(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, Failure> {
     let is_stdin = path == Path::new("-");
     let what = name(path);
     let mut bytes = Zeroizing::new(Vec::new());
@@ -27,13 +35,7 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
             .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
     };
     read.context(Exit::Configuration, &what)?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("{what} exceeds the limit of {INPUT_BYTES_MAX} bytes"),
-        ));
-    }
-    Ok(bytes)
+    Ok((bytes.len() as u64 <= INPUT_BYTES_MAX).then_some(bytes))
 }
 
 /// The name of an input file in messages.

@@ -161,7 +161,12 @@ pub async fn policy(command: PolicyCommand, output: OutputFormat) -> Result<(), 
 /// Reads a policy file and converts it to UTF-8. Invalid text is sent unchanged; the server then reports the
 /// position of the error.
 fn read_policy(file: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let bytes = input::read_bytes(file)?;
+    let bytes = input::read_within_limit(file)?.ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            format!("{}: {}", input::name(file), conclave_policy::ParseRejection::TooLong),
+        )
+    })?;
     Ok(match text::decode(&bytes) {
         Ok(text) => Zeroizing::new(text.into_owned().into_bytes()),
         Err(_not_text) => bytes,

@@ -24,7 +24,7 @@ use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 use conclave_domain::{rbac, text};
-use conclave_policy::{IgnoredChange, LoadRequest, PolicyError, PolicyErrorCode};
+use conclave_policy::{IgnoredChange, LoadRequest, ParseRejection, PolicyError, PolicyErrorCode};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -63,6 +63,11 @@ pub(crate) async fn replace(call: &mut RequestContext) -> Result<ApiResponse, Ap
     polled_off_runtime(load(call, LoadMode::Replace)).await
 }
 
+fn advise_splitting(error: ApiError) -> ApiError {
+    let ApiError::BodyTooLarge { .. } = error else { return error };
+    ApiError::Plain(StatusCode::PAYLOAD_TOO_LARGE, ParseRejection::TooLong.to_string())
+}
+
 async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, ApiError> {
     let target = call.id()?;
     let dry = call.boolean("dryRun")?;
@@ -88,7 +93,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     // Before the text is read, which can take seconds.
     let began = if dry { LogIndex(0) } else { beginning(call).await? };
     let bytes_max = call.services.settings().policy_bytes_max;
-    let bytes = call.take_body(bytes_max).await?;
+    let bytes = call.take_body(bytes_max).await.map_err(advise_splitting)?;
     let text: Arc<str> = text::decode(&bytes).map(Arc::from).map_err(|odd| {
         let error = PolicyError::Syntax { message: odd.message(&bytes), location: odd.location };
         if dry { dry_run::invalid_policy(&error, &target) } else { policy_error(&error) }
