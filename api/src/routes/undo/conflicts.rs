@@ -32,8 +32,9 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
     let has_values = plan.superseded.iter().any(|item| matches!(item, Attachment::Value(..)));
     if let Some(first) = conflicts.first_mut().filter(|_| has_values && plan.effects.is_empty()) {
         first.message.push_str(
-            " Its deleted values are still in the trash. To restore them, delete any variable that \
-             has their ID, declare it again without a value, and repeat the undo.",
+            " Its deleted values are still in the trash. Unless an earlier undo has restored them, \
+             delete any variable that has their ID, declare it again without a value, \
+             and repeat the undo.",
         );
     }
     let omitted = all
