@@ -34,7 +34,7 @@ use crate::engine::{
 use crate::error::StorageError;
 
 /// Block cache of the state database.
-const STATE_CACHE_BYTES: usize = 64 << 20;
+const STATE_CACHE_BYTES: usize = 32 << 20;
 /// Memtable size of the state database, in MiB: enough for the usual entries between two snapshots.
 const STATE_MEMTABLE_MIB: Range<usize> = 44..56;
 /// Memtable size of the log database, in MiB: entries purged before it is full never reach a table file.
