@@ -29,6 +29,7 @@ pub(super) struct Shared {
     /// Logins bypass the shared address, because only the primary shows whether a change has taken effect.
     pub(super) primary_port: Arc<AtomicU16>,
     pub(super) clocks: Clocks,
+    pub(super) pause_max_ms: u64,
     pub(super) issued: AtomicU64,
     pub(super) stop: AtomicBool,
 }
@@ -67,7 +68,7 @@ impl LeaseHolder {
             Self { shared, rng, held: Vec::new(), counts: BTreeMap::new(), violations: Vec::new() };
         while !holder.shared.stop.load(Ordering::Relaxed) {
             holder.step().await;
-            sleep(Duration::from_millis(holder.rng.below(20))).await;
+            sleep(Duration::from_millis(holder.rng.below(holder.shared.pause_max_ms))).await;
         }
         holder
     }

@@ -28,6 +28,7 @@ use crate::process::postgres_pair::PostgresPair;
 use crate::rng::Rng;
 
 const HOLDERS: usize = 8;
+const HOLDER_PAUSE_MAX_MS: u64 = 20;
 /// A fault follows only after this many new leases, so it always meets a working system.
 const LEASES_PER_TRIAL: u64 = 20;
 /// Two sweeps, or the longest backoff and one sweep.
@@ -59,7 +60,7 @@ pub(super) async fn run(
             .await?;
     set_up(&cluster, &database).await?;
     let mut rng = Rng::new(options.seed);
-    let holders = Holders::start(&cluster, &database, HOLDERS, &rng)?;
+    let holders = Holders::start(&cluster, &database, HOLDERS, HOLDER_PAUSE_MAX_MS, &rng)?;
 
     wait_for_leases(&holders.shared).await?;
     for (fault, kills_leader, database_fault) in
@@ -107,6 +108,7 @@ impl Holders {
         cluster: &Cluster,
         database: &PostgresPair,
         count: usize,
+        pause_max_ms: u64,
         rng: &Rng,
     ) -> Result<Self, HarnessError> {
         let voters = cluster.voters().into_iter().map(|voter| cluster.client(voter));
@@ -115,6 +117,7 @@ impl Holders {
             identity: Arc::clone(&cluster.admin),
             primary_port: Arc::clone(&database.primary_port),
             clocks: cluster.clocks.clone(),
+            pause_max_ms,
             issued: 0.into(),
             stop: false.into(),
         });

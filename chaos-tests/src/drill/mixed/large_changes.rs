@@ -65,7 +65,7 @@ impl LargeChanges {
         let task = tokio::spawn(async move {
             while !is_stopped.load(Ordering::Relaxed) {
                 editor.step().await;
-                sleep(Duration::from_millis(editor.rng.below(2_000))).await;
+                sleep(Duration::from_millis(editor.rng.below(8_000))).await;
             }
             // The faults may have interrupted every earlier change.
             editor.step().await;

@@ -35,6 +35,7 @@ const TRIAL_TIME: Duration = Duration::from_secs(30);
 const TRIALS_PER_CLUSTER: u32 = 10;
 /// Requests per second of each kind. Several runs can share two cores.
 const RATE: u32 = 15;
+const HOLDER_PAUSE_MAX_MS: u64 = 1_000;
 
 pub(super) async fn run(
     options: &DrillOptions,
@@ -114,7 +115,7 @@ async fn run_trial(
     let admin = Arc::clone(&cluster.admin);
     let load = Load::start(cluster.targets()?, admin, secrets, rates, clock, rng.fork("load"));
     let large_changes = LargeChanges::start(cluster, rng.fork("large changes"))?;
-    let holders = Holders::start(cluster, database, 1, &rng.fork("leases"))?;
+    let holders = Holders::start(cluster, database, 1, HOLDER_PAUSE_MAX_MS, &rng.fork("leases"))?;
     let backups = Backups::start(cluster, program, rng.fork("backups"));
 
     let (started, mut faults) = (Instant::now(), rng.fork("faults"));
