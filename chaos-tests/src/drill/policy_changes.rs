@@ -4,7 +4,7 @@
 //!
 //! A follower may lag behind. Its lag can be measured.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -193,10 +193,14 @@ impl ChangeWorker {
     }
 
     async fn change_membership(&self, at: usize, tag: &str) -> Result<(), String> {
+        static CHANGES: AtomicU64 = AtomicU64::new(0);
+        // Without a key, a delayed first attempt of a grant could take effect after the revocation.
+        let key = format!("{BRANCH}-change-{:016}", CHANGES.fetch_add(1, Ordering::Relaxed));
         let text =
             format!("- !{tag}\n  role: !group {BRANCH}/readers\n  member: !host {BRANCH}/h{at}\n");
         let path = format!("/policies/{}/policy/root", self.admin.account());
-        self.send_until_ok(self.admin.authorize(Asked::new(Method::PATCH, path, text))).await?;
+        let request = Asked::new(Method::PATCH, path, text).with_idempotency_key(key);
+        self.send_until_ok(self.admin.authorize(request)).await?;
         self.result().loads += 1;
         Ok(())
     }

@@ -90,8 +90,10 @@ impl Disk {
     /// # Errors
     /// When `umount` or `mount` refuses.
     pub fn restore_power(&mut self) -> Result<Canary, HarnessError> {
-        run_command(&["umount", &self.mount_point.to_string_lossy()])?;
-        self.mounted = false;
+        if self.mounted {
+            run_command(&["umount", &self.mount_point.to_string_lossy()])?;
+            self.mounted = false;
+        }
         self.mount()?;
         let synced = std::fs::read(self.mount_point.join("canary.synced")).unwrap_or_default();
         let unsynced = std::fs::read(self.mount_point.join("canary.unsynced")).unwrap_or_default();

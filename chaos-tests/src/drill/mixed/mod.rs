@@ -102,8 +102,10 @@ async fn run_trial(
 ) -> Result<(), HarnessError> {
     let (number, clock) = (report.trials, RunClock::start());
     let rng = Rng::new(options.seed).fork(&format!("trial {number}"));
-    let secrets =
-        secret_names(&format!("m{number}"), secrets_needed(RATE, 2 * TRIAL_TIME.as_secs()));
+    let secrets = secret_names(
+        &format!("m{number}"),
+        secrets_needed(RATE, (2 * TRIAL_TIME + HEALTH_TIMEOUT).as_secs()),
+    );
     cluster.declare_secrets(&secrets).await?;
     cluster.wait_healthy().await?;
     // Frequent revocations conflict with every preparation, so they run only in every other trial.
@@ -138,5 +140,6 @@ async fn run_trial(
     cluster.log_in().await?;
     holders.finish(cluster, database, report).await;
     backups.finish(report).await?;
+    nemesis::check_running(cluster, report);
     verify(cluster, &history, report).await
 }

@@ -60,11 +60,8 @@ pub(super) async fn strike(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let faults = draw(cluster, rng).await;
+    check_running(cluster, report);
     for &(at, fault) in &faults {
-        if let Some(status) = cluster.nodes[at].has_ended() {
-            let detail = format!("{} has exited by itself: {status}", cluster.nodes[at].spec.name);
-            report.add_violations([Violation { invariant: "I11 service", detail }]);
-        }
         inject(cluster, at, fault, rng).await?;
         *report.troubles.entry(fault.name().to_owned()).or_default() += 1;
     }
@@ -74,6 +71,15 @@ pub(super) async fn strike(
     }
     sleep(Duration::from_millis(rng.between(500, 5_000))).await;
     Ok(())
+}
+
+pub(super) fn check_running(cluster: &mut Cluster, report: &mut DrillReport) {
+    for node in &mut cluster.nodes {
+        if let Some(status) = node.has_ended() {
+            let detail = format!("{} has exited by itself: {status}", node.spec.name);
+            report.add_violations([Violation { invariant: "I11 service", detail }]);
+        }
+    }
 }
 
 async fn draw(cluster: &Cluster, rng: &mut Rng) -> Vec<(usize, Fault)> {
@@ -133,7 +139,12 @@ async fn heal(cluster: &mut Cluster, at: usize, fault: Fault) -> Result<(), Harn
             cluster.nodes[at].reap().await?;
             restore_disk(cluster, at).await
         }
-        Fault::WrongClock => cluster.clocks.set_offset(&cluster.nodes[at].spec, 0),
+        Fault::WrongClock => {
+            cluster.clocks.set_offset(&cluster.nodes[at].spec, 0)?;
+            // Until the node has read the file again, the drill could get a token with a wrong date.
+            sleep(Duration::from_secs(2)).await;
+            Ok(())
+        }
     }
 }
 
