@@ -85,6 +85,15 @@ impl PolicyChanges {
         with_follower: bool,
         rng: Rng,
     ) -> Result<Self, HarnessError> {
+        Self::start_with_pause(cluster, with_follower, PAUSE, rng).await
+    }
+
+    pub(super) async fn start_with_pause(
+        cluster: &Cluster,
+        with_follower: bool,
+        pause: Duration,
+        rng: Rng,
+    ) -> Result<Self, HarnessError> {
         let doors: Result<Vec<_>, _> =
             cluster.voters().into_iter().map(|position| cluster.client(position)).collect();
         // Use separate clients, because others may close their idle connections.
@@ -106,7 +115,7 @@ impl PolicyChanges {
             rng,
         };
         rounds.declare().await.map_err(|error| HarnessError(format!("turnover: {error}")))?;
-        let task = tokio::spawn(rounds.run());
+        let task = tokio::spawn(rounds.run(pause));
         Ok(Self { stop, result: turned, task })
     }
 
@@ -143,7 +152,7 @@ impl ChangeWorker {
         Ok(())
     }
 
-    async fn run(mut self) {
+    async fn run(mut self, pause: Duration) {
         while !self.stop.load(Ordering::SeqCst) {
             let at = self.rng.index(self.hosts.len());
             if let Err(error) = self.round(at).await {
@@ -154,7 +163,7 @@ impl ChangeWorker {
                     self.hosts[at].key = key;
                 }
             }
-            sleep(PAUSE).await;
+            sleep(pause).await;
         }
     }
 

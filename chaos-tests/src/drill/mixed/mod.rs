@@ -108,11 +108,10 @@ async fn run_trial(
     );
     cluster.declare_secrets(&secrets).await?;
     cluster.wait_healthy().await?;
-    // Frequent revocations conflict with every preparation, so they run only in every other trial.
-    let revocations = match number % 2 {
-        0 => None,
-        _ => Some(PolicyChanges::start(cluster, false, rng.fork("revocations")).await?),
-    };
+    // Frequent revocations conflict with every preparation, so most trials have few.
+    let pause = Duration::from_millis(if number % 5 == 1 { 150 } else { 3_000 });
+    let revocations =
+        PolicyChanges::start_with_pause(cluster, false, pause, rng.fork("revocations")).await?;
     let rates = Rates { writes: RATE, reads: RATE, ..Rates::default() };
     let admin = Arc::clone(&cluster.admin);
     let load = Load::start(cluster.targets()?, admin, secrets, rates, clock, rng.fork("load"));
@@ -133,9 +132,7 @@ async fn run_trial(
     }
     let (history, skipped) = load.stop().await;
     report.skipped += skipped;
-    if let Some(revocations) = revocations {
-        report.add_policy_changes(revocations.stop().await);
-    }
+    report.add_policy_changes(revocations.stop().await);
     large_changes.finish(report).await?;
     cluster.log_in().await?;
     holders.finish(cluster, database, report).await;
