@@ -51,7 +51,13 @@ pub(super) fn operations() -> Vec<Operation> {
                 Number,
                 "Load only if this is the current policy version (0 if there is none)",
             )
+            .header(
+                "X-Conclave-Retry-Since",
+                "In a retry, the `X-Conclave-Index` from before the first attempt. The load fails with 409 if it \
+                 would restore access that was removed since then",
+            )
             .responds(409, Text, "The current policy version does not match `expected_version`")
+            .responds(413, Text, "The policy is too large")
             .accepts(Yaml, "A policy document")
             .responds(201, json::<PolicyLoaded>(), "Loaded")
             .responds(200, Json("DryRun"), "The changes that the policy would apply (dry run)")
