@@ -212,6 +212,8 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
 async fn sync_keeps_a_revocation_that_was_made_while_it_read_the_directory() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     fixture.server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    // Admits the node, whose audit records travel with the load at this level.
+    fixture.server.append_audit_records(&[]);
     fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
     fixture.run_sync("corp").await;
     let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
