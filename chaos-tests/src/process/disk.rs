@@ -94,10 +94,18 @@ impl Disk {
             run_command(&["umount", &self.mount_point.to_string_lossy()])?;
             self.mounted = false;
         }
+        self.wait_detached()?;
         self.mount()?;
         let synced = std::fs::read(self.mount_point.join("canary.synced")).unwrap_or_default();
         let unsynced = std::fs::read(self.mount_point.join("canary.unsynced")).unwrap_or_default();
         Ok(Canary { synced_is_there: synced == b"synced", unsynced_is_gone: unsynced.is_empty() })
+    }
+
+    /// Another process, such as `ip netns exec`, may have a copy of the mount. Until it exits, `mount` would reuse the
+    /// file system that was shut down.
+    fn wait_detached(&self) -> Result<(), HarnessError> {
+        let wait = r#"while [ -n "$(losetup --associated "$0")" ]; do sleep 0.1; done"#;
+        run_command(&["timeout", "20", "sh", "-c", wait, &self.image.to_string_lossy()]).map(drop)
     }
 }
 
