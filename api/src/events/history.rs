@@ -14,7 +14,7 @@ use conclave_domain::event::Event;
 use conclave_domain::id::RoleId;
 use conclave_domain::journal::Archive as _;
 use conclave_domain::rbac::Subject;
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_operations::results::{HistoryEvent, HistoryItem, HistoryPage};
 use conclave_storage::{HistoryEntry, StorageError, View};
 use tokio::time::Instant;
@@ -33,19 +33,43 @@ const SEARCH_TIME: Duration = Duration::from_millis(250);
 const EVENTS_PER_CHECK: usize = 4_096;
 
 /// An entry within which a page has ended, with the removals that it cascaded to.
-struct Unfinished(HistoryEntry);
+struct Unfinished {
+    entry: HistoryEntry,
+    start: HistoryStart,
+}
+
+/// The oldest entry. A search for it decompresses the first history row of each table file, which can be a large change.
+#[derive(Clone, Copy)]
+struct HistoryStart {
+    oldest: Option<(LogIndex, Timestamp)>,
+    /// It advances when an entry after it is deleted.
+    history_after: Option<LogIndex>,
+}
+
+impl HistoryStart {
+    fn read(view: &View<'_>, unfinished: Option<&Unfinished>) -> Result<Self, StorageError> {
+        let history_after = view.state.retention().map(|kept| kept.history_after);
+        if let Some(Unfinished { entry, start }) = unfinished
+            && start.history_after == history_after
+            && history_after.is_some_and(|after| after.0 < entry.index)
+        {
+            return Ok(*start);
+        }
+        Ok(Self { oldest: view.journal().next_in_history(LogIndex(0))?, history_after })
+    }
+}
 
 impl Cacheable for Unfinished {
     fn records(&self) -> usize {
-        self.0.events.len()
+        self.entry.events.len()
     }
 
     fn bytes(&self) -> usize {
-        footprint::of_events(&self.0.events)
+        footprint::of_events(&self.entry.events)
     }
 
     fn replaces(&self, earlier: &Self) -> bool {
-        self.0.index == earlier.0.index
+        self.entry.index == earlier.entry.index
     }
 }
 
@@ -58,7 +82,9 @@ pub fn read_history(
     filter: &HistoryFilter,
     budget: Budget<'_>,
 ) -> Result<HistoryPage, StorageError> {
-    let (page, deadline) = (empty_page(view, filter)?, Instant::now() + SEARCH_TIME);
+    let unfinished = cache.find(view.state, |one: &Unfinished| one.entry.index == filter.from);
+    let start = HistoryStart::read(view, unfinished.as_deref())?;
+    let (page, deadline) = (empty_page(view, filter, start), Instant::now() + SEARCH_TIME);
     let mut search = Search { view, auditor, filter, budget, deadline, page, room: EVENTS_MAX };
     let mut after = LogIndex(filter.from.saturating_sub(1));
     let before = LogIndex(filter.to.map_or(u64::MAX, |to| to.saturating_add(1)));
@@ -66,10 +92,10 @@ pub fn read_history(
     if is_retained
         && filter.from < before.0
         && filter.from <= view.applied.0
-        && let Some(entry) = cache.find(view.state, |one: &Unfinished| one.0.index == filter.from)
+        && let Some(unfinished) = unfinished
     {
-        if search.selects(&entry.0) && search.add(&entry.0).is_break() {
-            cache.keep(view.state, &entry);
+        if search.selects(&unfinished.entry) && search.add(&unfinished.entry).is_break() {
+            cache.keep(view.state, &unfinished);
             return Ok(search.page);
         }
         after = LogIndex(filter.from);
@@ -78,7 +104,7 @@ pub fn read_history(
         if search.selects(&entry) {
             search.complete(&mut entry)?;
             if search.add(&entry).is_break() {
-                cache.keep(view.state, &Arc::new(Unfinished(entry)));
+                cache.keep(view.state, &Arc::new(Unfinished { entry, start }));
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -91,8 +117,8 @@ pub fn read_history(
     Ok(search.page)
 }
 
-fn empty_page(view: &View<'_>, filter: &HistoryFilter) -> Result<HistoryPage, StorageError> {
-    let oldest = view.journal().next_in_history(LogIndex(0))?;
+fn empty_page(view: &View<'_>, filter: &HistoryFilter, start: HistoryStart) -> HistoryPage {
+    let oldest = start.oldest;
     // Until the history is first trimmed, `history_after` is an entry that still exists.
     let has_expired = view.state.retention().is_some_and(|kept| {
         filter.from <= kept.history_after.0
@@ -100,14 +126,14 @@ fn empty_page(view: &View<'_>, filter: &HistoryFilter) -> Result<HistoryPage, St
                 index > kept.history_after && filter.since <= Some(milliseconds(at))
             })
     });
-    Ok(HistoryPage {
+    HistoryPage {
         oldest: oldest.map(|(index, _)| index.0),
         has_expired,
         entries: Vec::new(),
         next: None,
         next_event: 0,
         last: view.applied.0,
-    })
+    }
 }
 
 struct Search<'a> {

@@ -138,6 +138,10 @@ async fn history_continues_within_an_entry_until_that_is_forgotten() {
     }
     assert_eq!((resources.len(), BTreeSet::from_iter(&resources).len()), (9001, 9001));
 
+    server.propose(Actor::Node, Command::ForgetHistory { before: entry });
+    let page = get(&server, ADMIN, &format!("/history?from={entry}&from_event=10"), 200).await;
+    assert_eq!(page["oldest"], entry);
+
     server.propose(Actor::Node, Command::ForgetHistory { before: last });
     let page = get(&server, ADMIN, &format!("/history?from={entry}&from_event=10"), 200).await;
     assert_eq!(page["entries"][0]["index"], last);
