@@ -73,6 +73,12 @@ fn scrub_finishes_on_a_leader_that_was_deposed_while_it_postponed_the_purge() {
 }
 
 #[test]
+fn model_drops_the_oldest_version_of_a_secret_like_the_cluster() {
+    let report = sim::run(Staged, 4_002_738, 1, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+}
+
+#[test]
 fn every_seeded_bug_is_found() {
     // The bugs of sites, jobs and staged changes have stricter tests of their own.
     let others = || SITE_BUGS.iter().chain(&JOB_BUGS).map(|(name, ..)| name).chain(&STAGING_BUGS);

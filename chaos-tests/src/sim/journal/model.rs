@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use conclave_domain::command::{Command, Envelope};
-use conclave_domain::effect::{Effect, Row};
+use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::evolve;
 use conclave_domain::id::{AccountName, ResourceId};
@@ -197,7 +197,15 @@ impl Model {
             .map_err(|rejection| format!("the model rejects the command: {rejection}"))?;
         for effect in execution.effects {
             match effect {
-                Effect::Put(row) => rows.insert(row.as_ref().clone()),
+                Effect::Put(row) => {
+                    // The oldest version is overwritten without an effect of its own.
+                    if let Row::SecretVersion(id, version, _) = row.as_ref()
+                        && let Some(oldest) = version.evicted()
+                    {
+                        rows.remove(&RowKey::SecretVersion(id.clone(), oldest));
+                    }
+                    rows.insert(row.as_ref().clone());
+                }
                 Effect::Delete(key) => rows.remove(&key),
             }
         }
