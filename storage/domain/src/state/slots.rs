@@ -15,6 +15,8 @@ use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secr
 
 /// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
 const PAGE_SLOTS: usize = 8;
+// With its reference count, a larger page would take jemalloc's next size class of 1,280 bytes.
+const _: () = assert!(size_of::<(usize, [Slot; PAGE_SLOTS])>() <= 1024);
 
 /// All data about one id. The boxes keep slots of simple variables small.
 #[derive(Debug, Clone)]
@@ -30,7 +32,7 @@ pub(crate) struct Slot {
     /// Permission rows on this resource. Those of a folder are sorted by the handle of their role.
     pub(crate) permissions: Vec<PermissionEntry>,
     /// By name, sorted.
-    pub(crate) annotations: Vec<(Box<str>, Annotation)>,
+    pub(crate) annotations: Box<[(Box<str>, Annotation)]>,
     pub(crate) role_data: Option<Box<RoleData>>,
     pub(crate) policy_data: Option<Box<PolicyData>>,
 }
@@ -140,7 +142,7 @@ impl Slot {
             role: None,
             resource: None,
             permissions: Vec::new(),
-            annotations: Vec::new(),
+            annotations: Box::default(),
             role_data: None,
             policy_data: None,
         }

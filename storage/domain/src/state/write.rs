@@ -435,8 +435,10 @@ impl State {
         let record = Annotation { value: annotation.value.clone(), policy: self.id_of(policy) };
         let annotations = &mut self.slots[handle].annotations;
         if let Err(at) = annotation_position(annotations, name) {
-            annotations.reserve_exact(1);
-            annotations.insert(at, (name.into(), record));
+            let mut longer = std::mem::take(annotations).into_vec();
+            longer.reserve_exact(1);
+            longer.insert(at, (name.into(), record));
+            *annotations = longer.into();
         }
         if let Some(policy) = policy {
             self.slots[policy].policy_data_mut().annotations.insert((handle, name.into()));
@@ -447,7 +449,9 @@ impl State {
         let Some(handle) = self.slots.find(id) else { return };
         let annotations = &mut self.slots[handle].annotations;
         let Ok(at) = annotation_position(annotations, name) else { return };
-        let (name, record) = annotations.remove(at);
+        let mut shorter = std::mem::take(annotations).into_vec();
+        let (name, record) = shorter.remove(at);
+        *annotations = shorter.into();
         if &*name == ROTATOR_ANNOTATION {
             self.with_rotator.remove(id);
         }
