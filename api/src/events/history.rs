@@ -34,12 +34,12 @@ const EVENTS_PER_CHECK: usize = 4_096;
 
 /// An entry within which a page has ended, with the removals that it cascaded to.
 struct Unfinished {
-    entry: HistoryEntry,
+    entry: Arc<HistoryEntry>,
     start: HistoryStart,
 }
 
 /// The oldest entry. A search for it decompresses the first history row of each table file, which can be a large change.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct HistoryStart {
     oldest: Option<(LogIndex, Timestamp)>,
     /// It advances when an entry after it is deleted.
@@ -92,9 +92,12 @@ pub fn read_history(
     if is_retained
         && filter.from < before.0
         && filter.from <= view.applied.0
-        && let Some(unfinished) = unfinished
+        && let Some(mut unfinished) = unfinished
     {
         if search.selects(&unfinished.entry) && search.add(&unfinished.entry).is_break() {
+            if unfinished.start != start {
+                unfinished = Arc::new(Unfinished { entry: Arc::clone(&unfinished.entry), start });
+            }
             cache.keep(view.state, &unfinished);
             return Ok(search.page);
         }
@@ -104,7 +107,7 @@ pub fn read_history(
         if search.selects(&entry) {
             search.complete(&mut entry)?;
             if search.add(&entry).is_break() {
-                cache.keep(view.state, &Arc::new(Unfinished { entry, start }));
+                cache.keep(view.state, &Arc::new(Unfinished { entry: Arc::new(entry), start }));
                 return Ok(ControlFlow::Break(()));
             }
         }

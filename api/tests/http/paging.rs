@@ -139,8 +139,11 @@ async fn history_continues_within_an_entry_until_that_is_forgotten() {
     assert_eq!((resources.len(), BTreeSet::from_iter(&resources).len()), (9001, 9001));
 
     server.propose(Actor::Node, Command::ForgetHistory { before: entry });
-    let page = get(&server, ADMIN, &format!("/history?from={entry}&from_event=10"), 200).await;
-    assert_eq!(page["oldest"], entry);
+    for _ in 0..2 {
+        let page = get(&server, ADMIN, &format!("/history?from={entry}&from_event=10"), 200).await;
+        assert_eq!(page["oldest"], entry);
+        assert_eq!(cache_additions(&server), 2);
+    }
 
     server.propose(Actor::Node, Command::ForgetHistory { before: last });
     let page = get(&server, ADMIN, &format!("/history?from={entry}&from_event=10"), 200).await;
