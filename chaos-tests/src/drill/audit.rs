@@ -193,7 +193,7 @@ async fn restart_random_nodes(
     for at in struck {
         if cut {
             found.power_cuts += 1;
-            let canary = cluster.disks[at].restore_power()?;
+            let canary = cluster.disks[at].restore_power().await?;
             if !canary.synced_is_there || !canary.unsynced_is_gone {
                 report.add_inconclusive(format!(
                     "{}: the power cut had no effect: {canary:?}",

@@ -182,7 +182,7 @@ impl FaultInjector<'_> {
             }
             Fault::PowerCut => {
                 for position in &injected.affected {
-                    let canary = self.cluster.disks[*position].restore_power()?;
+                    let canary = self.cluster.disks[*position].restore_power().await?;
                     if !canary.synced_is_there || !canary.unsynced_is_gone {
                         effect.problems.push(format!("the power cut had no effect: {canary:?}"));
                     }

@@ -9,9 +9,12 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::command::{HarnessError, run_command};
+use super::poll::poll_until;
 
+const DETACH_TIMEOUT: Duration = Duration::from_secs(20);
 /// Size of an image. It is sparse and uses less space on disk.
 const IMAGE_BYTES: u64 = 2 << 30;
 
@@ -89,12 +92,12 @@ impl Disk {
     ///
     /// # Errors
     /// When `umount` or `mount` refuses.
-    pub fn restore_power(&mut self) -> Result<Canary, HarnessError> {
+    pub async fn restore_power(&mut self) -> Result<Canary, HarnessError> {
         if self.mounted {
             run_command(&["umount", &self.mount_point.to_string_lossy()])?;
             self.mounted = false;
         }
-        self.wait_detached()?;
+        poll_until(DETACH_TIMEOUT, async || self.check_detached()).await?;
         self.mount()?;
         let synced = std::fs::read(self.mount_point.join("canary.synced")).unwrap_or_default();
         let unsynced = std::fs::read(self.mount_point.join("canary.unsynced")).unwrap_or_default();
@@ -103,9 +106,11 @@ impl Disk {
 
     /// Another process, such as `ip netns exec`, may have a copy of the mount. Until it exits, `mount` would reuse the
     /// file system that was shut down.
-    fn wait_detached(&self) -> Result<(), HarnessError> {
-        let wait = r#"while [ -n "$(losetup --associated "$0")" ]; do sleep 0.1; done"#;
-        run_command(&["timeout", "20", "sh", "-c", wait, &self.image.to_string_lossy()]).map(drop)
+    fn check_detached(&self) -> Result<(), HarnessError> {
+        match run_command(&["losetup", "--associated", &self.image.to_string_lossy()])?.trim() {
+            "" => Ok(()),
+            device => Err(HarnessError(format!("the disk is still attached: {device}"))),
+        }
     }
 }
 

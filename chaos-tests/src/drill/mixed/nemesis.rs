@@ -154,7 +154,8 @@ fn packet_loss(node: u8) -> Impairment {
 
 async fn restore_disk(cluster: &mut Cluster, at: usize) -> Result<(), HarnessError> {
     // A backup command may still have a file open.
-    let restored = poll_until(Duration::from_secs(20), async || cluster.disks[at].restore_power());
+    let restored =
+        poll_until(Duration::from_secs(20), async || cluster.disks[at].restore_power().await);
     if !restored.await?.synced_is_there {
         return Err(HarnessError::new("the disk has lost a file that was synced"));
     }
