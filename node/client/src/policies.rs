@@ -308,6 +308,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn oversized_policy_is_refused_with_the_limit_for_its_text() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(17 << 20).unwrap();
+        let failure = read_policy(file.path()).err().unwrap();
+        assert_eq!(failure.exit, Exit::Usage);
+        assert!(failure.message.ends_with(&conclave_policy::ParseRejection::TooLong.to_string()));
+    }
+
+    #[test]
     fn text_that_declares_its_own_branch_belongs_into_parent_branch() {
         let above = |branch, text: &str| parent_branch(branch, text.as_bytes());
         let shown = "# a comment\n---\n- !policy\n  id: trap\n  body:\n  - !variable v\n";
