@@ -451,7 +451,7 @@ mod tests {
         };
         let result = suite.run(measure).await;
         assert!(matches!(result, Err(BenchError::ReportsFailed(names)) if names == ["idle"]));
-        assert!(!out.path().join("idle.json").exists() && out.path().join("audit.json").exists());
+        assert!(!out.path().join("idle.json").exists() && out.path().join("scale.json").exists());
     }
 
     #[test]

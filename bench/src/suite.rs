@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 17] = [
+const REPORTS: [(&str, &str); 26] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
@@ -22,11 +22,21 @@ const REPORTS: [(&str, &str); 17] = [
     ("cost", "cost"),
     ("sign-openbao", "sign --peer openbao --seconds 3 --warm-up 1 --rounds 3"),
     ("authn", "authn --hosts 16384 --seconds 3 --warm-up 1 --rounds 3"),
+    ("jwt", "jwt --hosts 16384 --seconds 3 --warm-up 1 --rounds 3"),
+    ("ldap-argon2", "ldap --hash argon2 --seconds 3 --warm-up 1 --rounds 3"),
+    ("ldap-ssha", "ldap --hash ssha --seconds 3 --warm-up 1 --rounds 3"),
     ("stalls", "stalls"),
+    ("events", "events"),
+    ("revocation", "revocation"),
+    ("followers", "followers"),
     ("followers-15", "followers --followers 15 --reads 100000"),
     ("idle", "idle"),
+    ("delivery", "delivery"),
     ("certificates", "certificates"),
-    ("audit", "audit --records 1000000"),
+    ("folders", "folders"),
+    ("audit", "audit"),
+    // Last, because it leaves this process with the memory of a million secrets.
+    ("scale", "scale"),
 ];
 
 /// What to measure.
