@@ -18,5 +18,5 @@ sed 's#](node/docs/#](#g; s#](node/deploy/#](deploy/#g' "$node/../CHANGELOG.md" 
 find "$work/src" -name '*.md' -exec sed -i 's#\.\./deploy/#deploy/#g; s#\.\./\.\./CHANGELOG#CHANGELOG#g' {} +
 mdbook build "$work" --dest-dir "$out"
 # Replace mdBook's copy of the first page with a redirect, so that the page has one URL.
-echo '<!DOCTYPE html><meta http-equiv="refresh" content="0; url=introduction.html"><title>Conclave</title>' >"$out/index.html"
+echo '<!DOCTYPE html><meta http-equiv="refresh" content="0; url=start/introduction.html"><title>Conclave</title>' >"$out/index.html"
 lychee --offline --include-fragments --no-progress --root-dir "$out" "$out/**/*.html"

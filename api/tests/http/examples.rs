@@ -1,4 +1,4 @@
-//! The examples in `node/docs/authentication/`: their policies load, their commands work, and what
+//! The examples in `node/docs/login/`: their policies load, their commands work, and what
 //! each platform sends logs in the intended role and no other.
 
 use std::collections::BTreeSet;
@@ -71,7 +71,11 @@ fn every_authentication_page_has_a_tested_example() {
         tests.split("::read(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     for entry in fs::read_dir(pages_dir()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(tested.contains(name.as_str()), "no test reads the example of {name}");
+        let has_example = name != "overview.md";
+        assert!(
+            !has_example || tested.contains(name.as_str()),
+            "no test reads the example of {name}"
+        );
     }
 }
 

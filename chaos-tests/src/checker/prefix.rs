@@ -1,7 +1,7 @@
 //! G7: a follower returns a prefix of history: possibly stale, but never out of order, never from
 //! the future, and never rolled back.
 //!
-//! See G7 in `node/docs/security.md`. Real time binds such reads in one direction only: a value
+//! See G7 in `node/docs/reference/security.md`. Real time binds such reads in one direction only: a value
 //! cannot be read before its write was sent, and what one node has shown it shows to later readers.
 
 use std::collections::HashMap;

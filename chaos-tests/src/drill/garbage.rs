@@ -2,7 +2,7 @@
 //! Nodes must return a client error or close the connection, must not panic or exit, and must keep
 //! serving.
 //!
-//! See "Threat model" and I13 in `node/docs/security.md`.
+//! See "Threat model" and I13 in `node/docs/reference/security.md`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Runs the operator jobs of `node/docs/operations.md` one after the other under load, with HAProxy in front of the
+//! Runs the operator jobs of `node/docs/operate/operations.md` one after the other under load, with HAProxy in front of the
 //! voters, and counts the requests that fail.
 //!
 //! A request counts for a job if it was planned during the job or just after it. None may fail after retries. Jobs

@@ -1,6 +1,6 @@
 //! Known bugs that can be enabled, to check that the simulation finds them.
 //!
-//! Each one breaks a guarantee in `node/docs/security.md`.
+//! Each one breaks a guarantee in `node/docs/reference/security.md`.
 
 use conclave_raft::sim::SiteBug;
 use conclave_storage::failpoint::SeededBug;

@@ -37,9 +37,9 @@ def leaf_in(folder, directory):
 
 
 def chain_of_a_declared_ca_is_public_and_a_host_gets_certificates():
-    shop = admin.load(blocks("issuing.md", "yaml")[0])["shop"]
-    admin.load(blocks("issuing.md", "yaml")[1])
-    issue, show_chain, issue_for_csr, list_issued, revoke, sign = blocks("issuing.md", "sh")
+    shop = admin.load(blocks("certificates/issuing.md", "yaml")[0])["shop"]
+    admin.load(blocks("certificates/issuing.md", "yaml")[1])
+    issue, show_chain, issue_for_csr, list_issued, revoke, sign = blocks("certificates/issuing.md", "sh")
     with tempfile.TemporaryDirectory() as folder:
         wait("the CA", lambda: run(show_chain, folder).count("BEGIN CERTIFICATE") == 2)
         leaf = certificates(run(sign, folder, shop))[0]
@@ -52,12 +52,12 @@ def chain_of_a_declared_ca_is_public_and_a_host_gets_certificates():
         assert sans(leaf_in(folder, "api-tls")) == ["api.corp.example"]
         run(revoke.replace("0a:1b:2c", f"{issued.serial_number:032x}"), folder, shop)
         assert "shop.corp.example" in run("conclave cert issued --state Revoked", folder)
-        list_cas, rotate, _, _, _ = blocks("issuing/cas.md", "sh")
+        list_cas, rotate, _, _, _ = blocks("certificates/cas.md", "sh")
         assert "internal:root" in run(rotate + list_cas, folder)
 
 
 def certbot_registers_with_a_binding():
-    create, order = blocks("issuing/acme.md", "sh")
+    create, order = blocks("certificates/acme.md", "sh")
     with tempfile.TemporaryDirectory() as folder:
         os.mkdir(os.path.join(folder, "letsencrypt"))
         with open(os.path.join(folder, "letsencrypt/cli.ini"), "w", encoding="ascii") as file:
@@ -70,8 +70,8 @@ def certbot_registers_with_a_binding():
 
 
 def declared_certificate_is_written_to_files():
-    admin.load(blocks("issuing/declared.md", "yaml")[0])
-    follow, reissue = blocks("issuing/declared.md", "sh")
+    admin.load(blocks("certificates/declared.md", "yaml")[0])
+    follow, reissue = blocks("certificates/declared.md", "sh")
     with tempfile.TemporaryDirectory() as folder:
         follow = follow.replace("/etc/nginx/tls", folder + "/tls").replace("nginx -s reload", "touch reloaded").strip()
         wait("the certificate", lambda: admin.call(
@@ -84,8 +84,8 @@ def declared_certificate_is_written_to_files():
 
 
 def workload_gets_svids():
-    web = admin.load("- !policy {id: app, body: [!host web]}\n" + blocks("issuing/spiffe.md", "yaml")[0])["app/web"]
-    certificate, token = blocks("issuing/spiffe.md", "sh")
+    web = admin.load("- !policy {id: app, body: [!host web]}\n" + blocks("certificates/spiffe.md", "yaml")[0])["app/web"]
+    certificate, token = blocks("certificates/spiffe.md", "sh")
     with tempfile.TemporaryDirectory() as work:
         assert '"spiffe_id":"spiffe://corp.example/app/web"' in run(token, work, web)
         run(certificate, work, web)
@@ -94,7 +94,7 @@ def workload_gets_svids():
 
 def external_ca_signs_a_declared_one():
     admin.load("- !webservice {id: conjur/company/ca, annotations: {ca/signed-by: outside}}")
-    list_cas, _, _, request, import_chain = blocks("issuing/cas.md", "sh")
+    list_cas, _, _, request, import_chain = blocks("certificates/cas.md", "sh")
     sign = """
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=Outer -keyout key -out root.pem
         openssl req -x509 -in company.csr -CA root.pem -CAkey key | cat - root.pem > company-chain.pem
@@ -104,10 +104,10 @@ def external_ca_signs_a_declared_one():
 
 
 def each_kind_of_certificate_has_its_own_commands():
-    cluster, services, mesh = blocks("certificates.md", "sh")
+    cluster, services, mesh = blocks("certificates/overview.md", "sh")
     config = os.path.join(os.environ["CONCLAVE_DEV_DIR"], "n1/conclave.toml")
     with tempfile.TemporaryDirectory() as folder:
-        assert "cluster-ca" in run(cluster + blocks("cluster-certificates.md", "sh")[0], folder, CONCLAVE_CONFIG=config)
+        assert "cluster-ca" in run(cluster + blocks("operate/cluster-certificates.md", "sh")[0], folder, CONCLAVE_CONFIG=config)
         assert "internal/web" in run(services, folder)
         run(mesh, folder)
         assert len(set(certificates(run("cat ca.pem mesh-roots.pem", folder)))) == 2

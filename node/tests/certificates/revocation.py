@@ -38,7 +38,7 @@ from nodes import nodes, wait_back
 
 CRL_PORT = free_port()
 CRL_URL = f"http://127.0.0.1:{CRL_PORT}"
-PAGE = Path(sys.argv[1], "issuing/revocation.md").read_text(encoding="utf-8")
+PAGE = Path(sys.argv[1], "certificates/revocation.md").read_text(encoding="utf-8")
 PAGE = PAGE.replace("http://crl.corp.example:8080", CRL_URL).replace("/ca/acme/", f"/ca/{ACCOUNT}/")
 NGINX = """
 daemon off; master_process off; pid {work}/pid; error_log {work}/error.log;

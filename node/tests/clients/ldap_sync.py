@@ -1,5 +1,5 @@
 """Tests LDAP Sync with a real OpenLDAP: the commands and their exit codes, the guard, and a schedule that survives a
-leader change. The profile is the example of `node/docs/ldap-sync.md`. Runs inside `conclave dev --run`, with the
+leader change. The profile is the example of `node/docs/access/ldap-sync.md`. Runs inside `conclave dev --run`, with the
 program's path."""
 
 import base64
@@ -28,7 +28,7 @@ from around import (  # noqa: E402
     ACCOUNT, FOLDER, KEY, WITHIN_S, Case, by_name, free_port, header, nodes, program, request, run_all)
 
 CONCLAVE = sys.argv[1]
-DOCUMENT = pathlib.Path(__file__).parents[2] / "docs" / "ldap-sync.md"
+DOCUMENT = pathlib.Path(__file__).parents[2] / "docs" / "access/ldap-sync.md"
 WORK = pathlib.Path(tempfile.mkdtemp())
 BASE = "dc=example,dc=org"
 SEARCHER = "searcher-4711"

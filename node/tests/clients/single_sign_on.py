@@ -11,7 +11,7 @@ import sys
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 from around import free_port, program
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/authentication/oidc.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/login/oidc.md"
 CLIENT_ID = "documented"
 VAULT_PORT = free_port()
 REPLACEMENTS = {

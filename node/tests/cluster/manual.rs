@@ -16,7 +16,7 @@ async fn tutorial_works_through_a_failover() {
     let cluster = DevCluster::builder().voters(3).followers(1).start().await;
     let leader = cluster.leader().await.name();
     let standby = cluster.voters().find(|node| node.name() != leader).unwrap();
-    let page = include_str!("../../docs/tutorial.md");
+    let page = include_str!("../../docs/start/tutorial.md");
     assert!(page.contains("kill -9 LEADER_PID"));
     let page = page.replace("LEADER_PID", &listed_node(&cluster, leader)["pid"].to_string());
 
@@ -37,16 +37,16 @@ async fn readme_concepts_policy_and_team_examples_have_the_stated_effects() {
     let cluster = DevCluster::start().await;
     let (_, first_secret) =
         include_str!("../../../README.md").split_once("## Store your first secret").unwrap();
-    let concepts = include_str!("../../docs/concepts.md");
-    let team = include_str!("../../docs/team-setup.md");
-    for page in [first_secret, concepts, include_str!("../../docs/policy.md"), team] {
+    let concepts = include_str!("../../docs/start/concepts.md");
+    let team = include_str!("../../docs/start/team-setup.md");
+    for page in [first_secret, concepts, include_str!("../../docs/access/policy.md"), team] {
         run_examples(&cluster, cluster.nodes()[0].name(), page).await;
     }
 }
 
 #[test]
 fn overview_of_commands_agrees_with_the_help() {
-    let page = include_str!("../../docs/command-line.md");
+    let page = include_str!("../../docs/reference/command-line.md");
     let (_, overview) = page.split_once("\n## Commands\n").unwrap();
     let cells = overview.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
     let mut listed = BTreeSet::new();

@@ -127,7 +127,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
         admin.error(&format!("secret {line}"), Exit::NotFound).await;
     }
 
-    let page = include_str!("../../docs/folders.md").replace("shop/", "manual/");
+    let page = include_str!("../../docs/secrets/folders.md").replace("shop/", "manual/");
     run_examples(&cluster, cluster.nodes()[0].name(), &page).await;
 }
 

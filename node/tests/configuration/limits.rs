@@ -7,7 +7,7 @@ use std::path::Path;
 use conclave_api_core::settings::Settings;
 use conclave_domain::site_types::SITE_LEASE_S;
 
-const PAGE: &str = include_str!("../../docs/limits.md");
+const PAGE: &str = include_str!("../../docs/reference/limits.md");
 
 /// The value of a constant in a module. A duration is returned in seconds.
 fn constant(module: &str, name: &str) -> u64 {

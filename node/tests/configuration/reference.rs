@@ -106,7 +106,7 @@ fn check_generated(file: &str, end_of_introduction: &str, render: fn(&Section) -
 
 #[test]
 fn reference_page_is_up_to_date() {
-    check_generated("docs/configuration.md", MARKER, reference_of);
+    check_generated("docs/reference/configuration.md", MARKER, reference_of);
 }
 
 #[test]

@@ -17,7 +17,7 @@ from server import URL, Client, call
 
 assert os.environ["CONCLAVE_STS_URI"].startswith("https://localhost:"), "run aws.py instead"
 REQUESTS = Path(sys.argv[1])
-PAGE = (HERE / "../../docs/aws-credentials.md").read_text()
+PAGE = (HERE / "../../docs/credentials/aws.md").read_text()
 ROLE = "arn:aws:iam::123456789012:role"
 POLICY = '{"Statement": [{"Effect": "Allow", "Action": "s3:Get*", "Resource": "arn:aws:s3:::a+b&c=é/*"}]}'
 # For each variable: the prefix of its fields, and the request that STS must receive.

@@ -1,4 +1,4 @@
-"""Follows `node/docs/dynamic-secrets.md` with PostgreSQL, and then takes and manages leases with real clients."""
+"""Follows `node/docs/credentials/dynamic-secrets.md` with PostgreSQL, and then takes and manages leases with real clients."""
 
 import contextlib
 import json
@@ -15,7 +15,7 @@ from machines import CONCLAVE, WORK
 from toolbox import TOOLS, installed
 
 HERE = Path(__file__).resolve().parent
-PAGE = (HERE / "../../docs/dynamic-secrets.md").read_text()
+PAGE = (HERE / "../../docs/credentials/dynamic-secrets.md").read_text()
 VARIABLE = "data/dynamic/database/shop-rw"
 NOT_FOUND, REFUSED = 6, 7
 

@@ -13,7 +13,7 @@ from lease_cluster import ACCOUNT, PATIENCE_S, Proxy, until
 from machines import WORK
 from toolbox import program
 
-PAGE = (Path(__file__).resolve().parent / "../../docs/rotation.md").read_text()
+PAGE = (Path(__file__).resolve().parent / "../../docs/credentials/rotation.md").read_text()
 FIRST, SPARE = "1st Päss\"word", "2nd Password!"
 PASSWORD_CHANGE = rb"WITH PASSWORD|SET PASSWORD"
 

@@ -1,4 +1,4 @@
-"""`conclave run` with Summon, nginx and psql, and the examples in `node/docs/run.md`. It needs three voters."""
+"""`conclave run` with Summon, nginx and psql, and the examples in `node/docs/secrets/run.md`. It needs three voters."""
 
 import base64
 import os
@@ -23,7 +23,7 @@ from cases import Case, run_all
 from server import Client
 from toolbox import program
 
-PAGE = (HERE / "../../docs/run.md").read_text()
+PAGE = (HERE / "../../docs/secrets/run.md").read_text()
 TTL_S, MAX_TTL_S = 16, 18
 NGINX = """pid pid; error_log stderr; events {}
 http {

@@ -1,4 +1,4 @@
-"""Follows `node/docs/vault-kubernetes.md` with a replay of the Vault Secrets Operator 1.4.1. Neither the operator nor
+"""Follows `node/docs/migrate/vault-kubernetes.md` with a replay of the Vault Secrets Operator 1.4.1. Neither the operator nor
 Kubernetes runs; see `operator_replay.py`. `vault_token_extension.py` runs these cases."""
 
 import functools
@@ -21,7 +21,7 @@ from operator_replay import DynamicSecret, PkiSecret, Refused, Session, StaticSe
 from server import ACCOUNT, URL, call, certificates, sans, verify
 
 # The other clients of the cluster use the variable `shop-rw`, with other TTLs.
-PAGE = (HERE / "../../docs/vault-kubernetes.md").read_text().replace("shop-rw", "operator")
+PAGE = (HERE / "../../docs/migrate/vault-kubernetes.md").read_text().replace("shop-rw", "operator")
 LEASE_TTL_S = 300
 # For this long, a renewal is not capped by the maximum TTL.
 RENEWABLE_S = 8

@@ -1,4 +1,4 @@
-"""Runs Vault's clients with the configurations in `node/docs/vault-clients.md`, inside `conclave dev --run`. Importing
+"""Runs Vault's clients with the configurations in `node/docs/migrate/vault-clients.md`, inside `conclave dev --run`. Importing
 this module loads the policy of that page."""
 
 import contextlib
@@ -18,7 +18,7 @@ from around import CERT, until
 from server import URL, Client
 from toolbox import TOOLS, installed, program
 
-PAGE = (HERE / "../../docs/vault-clients.md").read_text()
+PAGE = (HERE / "../../docs/migrate/vault-clients.md").read_text()
 DEADLINE_S = 180
 
 

@@ -87,6 +87,6 @@ fn calls_of_the_rust_crate_work() {
 
 #[test]
 fn commands_of_the_page_about_certificates_for_services_work() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/service-mesh.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/certificates/service-mesh.md");
     run_script(1, 0, "page.py", &[&page, Path::new(env!("CARGO_BIN_EXE_conclave"))]);
 }

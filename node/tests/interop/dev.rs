@@ -201,7 +201,7 @@ fn run_dev_script(size: [&str; 2], name: &str, arguments: &[&str]) {
 
 #[test]
 fn every_documented_metric_is_exported_by_every_member() {
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/metrics.md");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/metrics.md");
     run_dev_script(["3", "1"], "metrics.py", &[&manual.to_string_lossy()]);
 }
 

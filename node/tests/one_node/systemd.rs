@@ -9,6 +9,19 @@ fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
+fn pages_below(directory: &Path) -> Vec<String> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            pages.extend(pages_below(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push(path.display().to_string());
+        }
+    }
+    pages
+}
+
 /// The values of a key in the unit, in order.
 fn unit_values<'a>(unit: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
     unit.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
@@ -36,12 +49,7 @@ fn systemd_unit_allows_writes_to_every_documented_path() {
         .flat_map(|(key, above)| unit_values(&unit, key).map(move |name| (above, name)))
         .map(|(above, name)| format!("{above}{}/", name.trim_start_matches('-')))
         .collect();
-    let mut pages: Vec<String> = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"))
-        .unwrap()
-        .map(|page| page.unwrap().path())
-        .filter(|page| page.extension().is_some_and(|extension| extension == "md"))
-        .map(|page| page.display().to_string())
-        .collect();
+    let mut pages = pages_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
     pages.push("deploy/conclave.toml".to_owned());
     let mut named = 0;
     for page in pages {

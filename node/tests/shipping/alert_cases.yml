@@ -22,15 +22,15 @@ tests:
     - exp_labels: {severity: critical, job: conclave-down}
       exp_annotations:
         summary: "conclave-down has no leader or has lost quorum"
-        runbook: monitoring.md#no-leader
+        runbook: operate/monitoring.md#no-leader
     - exp_labels: {severity: critical, job: conclave-electing}
       exp_annotations:
         summary: "conclave-electing has no leader or has lost quorum"
-        runbook: monitoring.md#no-leader
+        runbook: operate/monitoring.md#no-leader
     - exp_labels: {severity: critical, job: conclave-cut-off}
       exp_annotations:
         summary: "conclave-cut-off has no leader or has lost quorum"
-        runbook: monitoring.md#no-leader
+        runbook: operate/monitoring.md#no-leader
 - interval: 1m
   input_series:
   - {series: 'conclave_raft_member_silence_seconds{instance="n1", member="7"}', values: 11+60x5}
@@ -44,7 +44,7 @@ tests:
     - exp_labels: {severity: warning, member: "7"}
       exp_annotations:
         summary: "Member 7 is unreachable from the leader"
-        runbook: monitoring.md#unreachable-member
+        runbook: operate/monitoring.md#unreachable-member
 - interval: 1m
   input_series:
   - {series: 'conclave_site_staleness_seconds{job="conclave"}', values: 11x2}
@@ -57,7 +57,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave}
       exp_annotations:
         summary: "The passive site of conclave is unreachable or more than 10 seconds behind"
-        runbook: monitoring.md#passive-site-behind
+        runbook: operate/monitoring.md#passive-site-behind
 - interval: 1m
   input_series:
   - {series: 'conclave_site_switch_seconds{job="conclave"}', values: 31x1}
@@ -73,7 +73,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave}
       exp_annotations:
         summary: "A site switch in conclave has not finished"
-        runbook: monitoring.md#stuck-site-switch
+        runbook: operate/monitoring.md#stuck-site-switch
 - interval: 1m
   input_series:
   - {series: 'conclave_site_writes_suspended{job="conclave"}', values: 1x1}
@@ -86,7 +86,7 @@ tests:
     - exp_labels: {severity: critical, job: conclave}
       exp_annotations:
         summary: "conclave has suspended writes because the other site may have been promoted"
-        runbook: monitoring.md#suspended-writes
+        runbook: operate/monitoring.md#suspended-writes
 - interval: 1m
   input_series:
   - {series: 'conclave_site_fenced{instance="a1"}', values: 1x15}
@@ -99,7 +99,7 @@ tests:
     - exp_labels: {severity: warning, instance: a1}
       exp_annotations:
         summary: "a1 is fenced or waiting for a promotion to finish"
-        runbook: monitoring.md#fenced-node
+        runbook: operate/monitoring.md#fenced-node
 - interval: 1m
   input_series:
   - {series: 'conclave_site_conflict{job="conclave"}', values: 1x2}
@@ -120,11 +120,11 @@ tests:
     - exp_labels: {severity: critical, job: conclave}
       exp_annotations:
         summary: "conclave has two leaders or conflicting promotions"
-        runbook: monitoring.md#site-conflict
+        runbook: operate/monitoring.md#site-conflict
     - exp_labels: {severity: critical, job: conclave-split}
       exp_annotations:
         summary: "conclave-split has two leaders or conflicting promotions"
-        runbook: monitoring.md#site-conflict
+        runbook: operate/monitoring.md#site-conflict
 - interval: 1m
   input_series:
   - {series: 'conclave_audit_spool_lag_records{instance="n1"}', values: 10001x5}
@@ -138,11 +138,11 @@ tests:
     - exp_labels: {severity: warning, instance: n1}
       exp_annotations:
         summary: "Audit records from n1 are queued for the audit chain"
-        runbook: monitoring.md#audit-lag
+        runbook: operate/monitoring.md#audit-lag
     - exp_labels: {severity: warning, instance: n1, output: stdout}
       exp_annotations:
         summary: "Audit records from n1 are queued for stdout"
-        runbook: monitoring.md#audit-lag
+        runbook: operate/monitoring.md#audit-lag
 - interval: 1m
   input_series:
   - {series: 'conclave_certificate_seconds_left{name="edge/web"}', values: 431999-60x10}
@@ -155,7 +155,7 @@ tests:
     - exp_labels: {severity: warning, name: edge/web}
       exp_annotations:
         summary: "Certificate edge/web expires in less than five days"
-        runbook: monitoring.md#expiring-certificate
+        runbook: operate/monitoring.md#expiring-certificate
 - interval: 1m
   input_series:
   - {series: 'conclave_rotation_failing{job="conclave"}', values: 2x15}
@@ -168,7 +168,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave}
       exp_annotations:
         summary: "Failing password rotations: 2"
-        runbook: monitoring.md#failing-rotation
+        runbook: operate/monitoring.md#failing-rotation
 - interval: 1m
   input_series:
   - {series: 'conclave_issuer_failing{job="conclave",account="acme",issuer="shop"}', values: 1x5}
@@ -181,7 +181,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
       exp_annotations:
         summary: "Database operations are failing for issuer shop"
-        runbook: monitoring.md#failing-issuer
+        runbook: operate/monitoring.md#failing-issuer
 - interval: 1m
   input_series:
   - {series: 'conclave_lease_revocation_age_seconds{job="conclave",account="acme",issuer="shop"}', values: 0+60x6}
@@ -194,7 +194,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
       exp_annotations:
         summary: "A revocation for issuer shop has been pending for over five minutes"
-        runbook: monitoring.md#delayed-revocation
+        runbook: operate/monitoring.md#delayed-revocation
 - interval: 1m
   input_series:
   - {series: 'conclave_issuer_leftover_users{job="conclave",account="acme",issuer="shop"}', values: 1x60}
@@ -207,7 +207,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
       exp_annotations:
         summary: "Issuer shop cannot drop some database users"
-        runbook: monitoring.md#leftover-users
+        runbook: operate/monitoring.md#leftover-users
 - interval: 1m
   input_series:
   - {series: 'conclave_exposed_secrets{job="conclave"}', values: 3x60 0}
@@ -219,7 +219,7 @@ tests:
     - exp_labels: {severity: warning, job: conclave}
       exp_annotations:
         summary: "Exposed secrets that have not been rotated: 3"
-        runbook: monitoring.md#exposed-secrets
+        runbook: operate/monitoring.md#exposed-secrets
   - {alertname: ConclaveExposedSecrets, eval_time: 61m}
 - interval: 1m
   input_series:
@@ -240,7 +240,7 @@ tests:
     - exp_labels: {severity: warning, instance: n1}
       exp_annotations:
         summary: "Scheduled backups are failing on n1"
-        runbook: monitoring.md#failing-backup
+        runbook: operate/monitoring.md#failing-backup
   - {alertname: ConclaveBackupFailing, eval_time: 16m}
   - {alertname: ConclaveBackupOverdue, eval_time: 14m}
   - alertname: ConclaveBackupOverdue
@@ -249,7 +249,7 @@ tests:
     - exp_labels: {severity: warning, instance: n1}
       exp_annotations:
         summary: "n1 has found no new backup for more than two backup intervals"
-        runbook: monitoring.md#overdue-backup
+        runbook: operate/monitoring.md#overdue-backup
   - {alertname: ConclaveBackupOverdue, eval_time: 16m}
 - interval: 1m
   input_series:
@@ -262,7 +262,7 @@ tests:
     - exp_labels: {severity: warning, instance: n1}
       exp_annotations:
         summary: "n1 cannot archive or delete expired audit records"
-        runbook: monitoring.md#failing-audit-retention
+        runbook: operate/monitoring.md#failing-audit-retention
   - {alertname: ConclaveAuditRetentionFailing, eval_time: 16m}
 - interval: 1m
   input_series:
@@ -280,11 +280,11 @@ tests:
     - exp_labels: {severity: warning, instance: n1}
       exp_annotations:
         summary: "The disk of n1 is nearly full or will be within seven days"
-        runbook: monitoring.md#low-disk-space
+        runbook: operate/monitoring.md#low-disk-space
     - exp_labels: {severity: warning, instance: n3}
       exp_annotations:
         summary: "The disk of n3 is nearly full or will be within seven days"
-        runbook: monitoring.md#low-disk-space
+        runbook: operate/monitoring.md#low-disk-space
 - interval: 1m
   input_series:
   - {series: 'conclave_clock_ahead_seconds{member="7"}', values: -31x5}
@@ -297,7 +297,7 @@ tests:
     - exp_labels: {severity: warning, member: "7"}
       exp_annotations:
         summary: "The clock of member 7 differs from the leader's by more than 30 seconds"
-        runbook: monitoring.md#clock-offset
+        runbook: operate/monitoring.md#clock-offset
 - interval: 1m
   input_series:
   - {series: 'conclave_job_failing{instance="n1", name="ldap-sync"}', values: 1x15}
@@ -316,18 +316,18 @@ tests:
     - exp_labels: {severity: warning, instance: n1, name: ldap-sync}
       exp_annotations:
         summary: "The job ldap-sync is failing or has stopped on n1"
-        runbook: monitoring.md#failing-job
+        runbook: operate/monitoring.md#failing-job
   - alertname: ConclaveRetentionLagging
     eval_time: 15m
     exp_alerts:
     - exp_labels: {severity: warning, job: conclave}
       exp_annotations:
         summary: "The retention time of conclave is more than a day behind its clocks"
-        runbook: monitoring.md#lagging-retention
+        runbook: operate/monitoring.md#lagging-retention
   - alertname: ConclaveManualRenewalDue
     eval_time: 15m
     exp_alerts:
     - exp_labels: {severity: warning, job: conclave, kind: service-ca}
       exp_annotations:
         summary: "A certificate of the kind service-ca expires within 30 days, and must be replaced manually"
-        runbook: monitoring.md#manual-renewal
+        runbook: operate/monitoring.md#manual-renewal

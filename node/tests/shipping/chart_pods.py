@@ -45,7 +45,7 @@ def complete_status(api_key: str) -> Any:
 
 def install() -> str:
     (SCRATCH / "node").symlink_to(NODE)
-    commands = code_blocks("install/kubernetes.md")[0].replace("--wait", "--wait --set config.node.disk_reserve_mb=64")
+    commands = code_blocks("operate/install/kubernetes.md")[0].replace("--wait", "--wait --set config.node.disk_reserve_mb=64")
     output = run("sh", "-ec", commands, cwd=SCRATCH, env={"REGISTRY": "images.test"})
     api_key: str = re.findall(r"\b\w{40,}\b", output)[-1]
     request("conclave", api_key, "/policies/acme/policy/root", "-d", "- !variable password")

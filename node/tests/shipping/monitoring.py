@@ -84,7 +84,7 @@ def main() -> None:
     (SCRATCH / "issuer.yml").write_text(issuer)
     run(CONCLAVE, "policy", "load", "root", SCRATCH / "issuer.yml")
 
-    config = yaml.safe_load(code_blocks("monitoring.md")[0])
+    config = yaml.safe_load(code_blocks("operate/monitoring.md")[0])
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
     config["scrape_configs"][0]["static_configs"] = [{"targets": [node["url"].removeprefix("https://") for node in nodes]}]
     (SCRATCH / "prometheus.yml").write_text(yaml.safe_dump(config))

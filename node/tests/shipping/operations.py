@@ -24,8 +24,8 @@ SITE = "secrets.example.com"
 SECRET = "/secrets/acme/variable/password"
 # The working directory of all machines, so that no step has to copy files.
 SHARED = PACKAGES / "1"
-INSTALL, CREATE, JOIN, USE = code_blocks("install/packages.md")
-CERTIFICATES = "cluster-certificates.md"
+INSTALL, CREATE, JOIN, USE = code_blocks("operate/install/packages.md")
+CERTIFICATES = "operate/cluster-certificates.md"
 
 
 def example(page: str, fragment: str) -> str:
@@ -82,7 +82,7 @@ class Site:
 
     def install(self, name: str) -> Container:
         machine = self.boot(name)
-        api, tls = example("load-balancer.md", "[tls]").split("\n\n")
+        api, tls = example("operate/load-balancer.md", "[tls]").split("\n\n")
         paste(machine, INSTALL.replace("[node]", tls + TEST_SETTINGS).replace("[api]", api))
         self.voters.append(machine)
         return machine
@@ -111,14 +111,14 @@ class Site:
 
     def reload_balancer(self, result: str = "L7OK") -> None:
         previous = self.worker()
-        paste(self.balancer, example("load-balancer.md", "haproxy -c"))
+        paste(self.balancer, example("operate/load-balancer.md", "haproxy -c"))
         until("HAProxy has reloaded", lambda: self.worker() not in ("", previous), 60)
         self.wait_for_checks(result)
 
     def update_balancer(self) -> None:
         votes = {voter.name: True for voter in self.voters}
         until("all members vote", lambda: {one["name"]: one["votes"] for one in status(self.voters[0])["members"]} == votes)
-        self.follow("load-balancer.md", "cluster haproxy")
+        self.follow("operate/load-balancer.md", "cluster haproxy")
         self.reload_balancer()
 
     def finish_root_change(self) -> None:
@@ -179,8 +179,8 @@ def change_to_the_company_root(site: Site) -> None:
 
 def replace_a_voter(site: Site) -> None:
     with site.under_load():
-        paste(site.voters.pop(), example("operations.md", "drain --wait") + "systemctl stop conclave")
-        seed = example("operations.md", "--replace n3")
+        paste(site.voters.pop(), example("operate/operations.md", "drain --wait") + "systemctl stop conclave")
+        seed = example("operate/operations.md", "--replace n3")
         paste(site.voters[0], seed.replace("--name n3", "--name n4").replace("n3.seed", "n4.seed"))
         paste(site.install("n4"), JOIN)
         site.update_balancer()
@@ -189,37 +189,37 @@ def replace_a_voter(site: Site) -> None:
 def rolling_restart(site: Site) -> None:
     with site.under_load():
         for voter in sorted(site.voters, key=lambda voter: status(voter)["part"] == "leader"):
-            paste(voter, example("upgrading.md", "systemctl restart"))
+            paste(voter, example("operate/upgrading.md", "systemctl restart"))
             site.wait_for_checks()
 
 
 def remove_a_voter(site: Site) -> None:
     with site.under_load():
         leaving = site.voters.pop()
-        paste(leaving, example("operations.md", "drain --wait"))
-        paste(site.voters[0], example("operations.md", "cluster remove").replace("n3", leaving.name))
+        paste(leaving, example("operate/operations.md", "drain --wait"))
+        paste(site.voters[0], example("operate/operations.md", "cluster remove").replace("n3", leaving.name))
         leaving.shell("systemctl stop conclave")
         site.update_balancer()
 
 
 def configure_backups(machine: Container) -> None:
-    paste(machine, example("backup.md", "-o conclave backup.key"))
-    machine.shell("cat >> /etc/conclave/conclave.toml", example("backup.md", "[backup]"))
+    paste(machine, example("recover/backup.md", "-o conclave backup.key"))
+    machine.shell("cat >> /etc/conclave/conclave.toml", example("recover/backup.md", "[backup]"))
 
 
 def restore_onto_new_machines(site: Site) -> None:
     Client("ca.pem", site.api_key).expect(201, "POST", SECRET, b"backed up")
-    site.follow("backup.md", "backup key")
+    site.follow("recover/backup.md", "backup key")
     configure_backups(site.voters[0])
-    site.follow("backup.md", "create --store")
+    site.follow("recover/backup.md", "create --store")
     paste(site.voters[0], "mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store")
     site.voters.clear()
     first = site.install("n5")
     configure_backups(first)
     paste(first, "install -m 0600 -o conclave store/* /var/backups/conclave")
     for step in ("restore --from", "systemctl enable"):
-        site.follow("backup.md", step)
-    paste(first, example("operations.md", "seed --name n2").replace("n2", "n6"))
+        site.follow("recover/backup.md", step)
+    paste(first, example("operate/operations.md", "seed --name n2").replace("n2", "n6"))
     paste(site.install("n6"), JOIN)
     site.update_balancer()
     assert Client("ca.pem", site.api_key).expect(200, "GET", SECRET) == b"backed up"

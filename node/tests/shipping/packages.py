@@ -31,7 +31,7 @@ def wait_for_three_voters(machine: Container) -> None:
 
 
 def set_up(machines: list[Container]) -> None:
-    install, create, join, use = code_blocks("install/packages.md")
+    install, create, join, use = code_blocks("operate/install/packages.md")
     for machine in machines:
         paste(machine, install)
         assert (unit(machine, "ActiveState"), unit(machine, "UnitFileState")) == ("inactive", "disabled")
@@ -49,7 +49,7 @@ def set_up(machines: list[Container]) -> None:
 def manual_is_installed_with_working_links(machine: Container) -> None:
     doc = machine.root / "usr/share/doc/conclave"
     pages = [doc / "manual" / page.relative_to(NODE / "docs") for page in (NODE / "docs").rglob("*.md")]
-    assert doc / "manual/introduction.md" in pages
+    assert doc / "manual/start/introduction.md" in pages
     for page in [doc / "CHANGELOG.md", *pages]:
         for target in re.findall(r"]\(([^)#:]+)[)#]", page.read_text()):
             assert (page.parent / target).exists(), f"{page} links to {target}, which is not installed"
@@ -70,7 +70,7 @@ def unit_confines_reloads_and_restarts(machine: Container) -> None:
 
 
 def upgrade_restarts_nothing(machine: Container) -> None:
-    install, restart = code_blocks("upgrading.md")
+    install, restart = code_blocks("operate/upgrading.md")
     pid = unit(machine, "MainPID")
     assert "is valid" in paste(machine, install, revision=2)
     assert machine.run("readlink", f"/proc/{pid}/exe").endswith("(deleted)")

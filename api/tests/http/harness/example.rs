@@ -1,4 +1,4 @@
-//! Reads and runs the examples of the pages in `node/docs/authentication/`.
+//! Reads and runs the examples of the pages in `node/docs/login/`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::TestServer;
 const SERVER: &str = "https://secrets.example.com";
 
 pub(crate) fn pages_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("node/docs/authentication")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("node/docs/login")
 }
 
 /// An example of a page: its first policy, and the commands after it.

@@ -1,4 +1,4 @@
-//! The example in `node/docs/authentication/ldap.md`.
+//! The example in `node/docs/login/ldap.md`.
 
 use http::StatusCode;
 

@@ -38,8 +38,10 @@ pub(super) fn differences(
     let mut found = Vec::new();
     for (path, kind) in engines.iter().filter(|(path, _)| is_inside(path)) {
         let remedy = match kind.as_str() {
-            "database" => "declare dynamic secrets and permit them (see dynamic-secrets.md)",
-            "pki" => "declare a CA and permit its profiles (see issuing/vault.md)",
+            "database" => {
+                "declare dynamic secrets and permit them (see credentials/dynamic-secrets.md)"
+            }
+            "pki" => "declare a CA and permit its profiles (see certificates/vault.md)",
             _ => continue,
         };
         found.push(format!("access to the {kind} engine {path} is left out; {remedy}"));
@@ -130,7 +132,7 @@ fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> V
         if !lost.is_empty() {
             found.push(format!(
                 "not imported for all paths, because the privilege for it would allow more than \
-                 this policy does: {} (see vault-policies.md)",
+                 this policy does: {} (see migrate/vault-policies.md)",
                 lost.join(", ")
             ));
         }
