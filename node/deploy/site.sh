@@ -17,6 +17,6 @@ cp -r "$node/deploy" "$work/src/deploy"
 sed 's#](node/docs/#](#g; s#](node/deploy/#](deploy/#g' "$node/../CHANGELOG.md" >"$work/src/CHANGELOG.md"
 find "$work/src" -name '*.md' -exec sed -i 's#\.\./deploy/#deploy/#g; s#\.\./\.\./CHANGELOG#CHANGELOG#g' {} +
 mdbook build "$work" --dest-dir "$out"
-# Replace mdBook's copy of the first page with a redirect, so that the page has one URL.
-echo '<!DOCTYPE html><meta http-equiv="refresh" content="0; url=start/introduction.html"><title>Conclave</title>' >"$out/index.html"
+# Replace mdBook's copy of the first page with the redirect to it, so that the page has one URL.
+cp "$out/introduction.html" "$out/index.html"
 lychee --offline --include-fragments --no-progress --root-dir "$out" "$out/**/*.html"

@@ -1,4 +1,5 @@
-"""Follows `node/docs/credentials/dynamic-secrets.md` with PostgreSQL, and then takes and manages leases with real clients."""
+"""Follows `node/docs/credentials/dynamic-secrets.md` with PostgreSQL, and then takes and manages leases with
+real clients."""
 
 import contextlib
 import json

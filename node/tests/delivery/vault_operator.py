@@ -1,5 +1,5 @@
-"""Follows `node/docs/migrate/vault-kubernetes.md` with a replay of the Vault Secrets Operator 1.4.1. Neither the operator nor
-Kubernetes runs; see `operator_replay.py`. `vault_token_extension.py` runs these cases."""
+"""Follows `node/docs/migrate/vault-kubernetes.md` with a replay of the Vault Secrets Operator 1.4.1. Neither the
+operator nor Kubernetes runs; see `operator_replay.py`. `vault_token_extension.py` runs these cases."""
 
 import functools
 import json

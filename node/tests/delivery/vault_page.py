@@ -1,5 +1,5 @@
-"""Runs Vault's clients with the configurations in `node/docs/migrate/vault-clients.md`, inside `conclave dev --run`. Importing
-this module loads the policy of that page."""
+"""Runs Vault's clients with the configurations in `node/docs/migrate/vault-clients.md`, inside `conclave dev --run`.
+Importing this module loads the policy of that page."""
 
 import contextlib
 import os
