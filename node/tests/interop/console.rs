@@ -116,7 +116,7 @@ fn leases_are_listed_and_revoked() {
     run_script(1, 0, &python_environment("delivery"), "tasks/leases.py");
 }
 
-/// With `BLESS=1` it replaces those in the README.
+/// With `BLESS=1` it replaces those in the manual.
 #[test]
 fn screenshots_show_an_api_platform_after_an_election() {
     run_script(3, 1, Path::new("node"), "screenshots.mjs");
