@@ -73,6 +73,14 @@ impl openraft::Instant for EngineInstant {
         let now = Instant::now();
         Self(rate().map_or(now, |rate| rate.to_engine_time(now)))
     }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        self.0.checked_add(time).map(Self)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        self.0.checked_sub(time).map(Self)
+    }
 }
 
 impl EngineInstant {

@@ -42,9 +42,6 @@ pub struct Config {
     pub entries_kept: u64,
     /// Maximum size of these entries in bytes, plus one entry.
     pub bytes_kept: u64,
-    /// A member that is further behind than this gets a snapshot instead of entries. Must be above
-    /// `snapshot_every`.
-    pub lag_for_snapshot: u64,
     /// Maximum number of entries in one append.
     pub entries_per_append: u64,
     /// Maximum number of bytes of proposals in flight on this node.
@@ -133,14 +130,6 @@ pub enum ConfigError {
     /// The heartbeat interval is too short for timers and networks.
     #[error("heartbeat ({0:?}) must be at least 5 ms")]
     HeartbeatTooShort(Duration),
-    /// After a snapshot a member could still be too far behind.
-    #[error("lag_for_snapshot ({lag}) must be greater than snapshot_every ({every})")]
-    LagTooShort {
-        /// The lag configured.
-        lag: u64,
-        /// The snapshot interval configured.
-        every: u64,
-    },
     /// A limit is zero, or too small for a single command.
     #[error("{what} is {found}, must be at least {least}")]
     TooSmall {
@@ -168,7 +157,6 @@ impl Config {
             snapshot_bytes: 1 << 30,
             entries_kept: 25_000,
             bytes_kept: 1 << 29,
-            lag_for_snapshot: 75_000,
             entries_per_append: 512,
             bytes_in_flight: 64 * 1024 * 1024,
             propose_timeout: Duration::from_secs(10),
@@ -195,10 +183,6 @@ impl Config {
         }
         if election_max < election_min * 3 / 2 {
             return Err(ConfigError::ElectionTooNarrow { election_min, election_max });
-        }
-        if self.lag_for_snapshot <= self.snapshot_every {
-            let (lag, every) = (self.lag_for_snapshot, self.snapshot_every);
-            return Err(ConfigError::LagTooShort { lag, every });
         }
         let least = |what, found, least| {
             if found < least { Err(ConfigError::TooSmall { what, found, least }) } else { Ok(()) }
@@ -227,7 +211,6 @@ impl Config {
             election_timeout_min: millis(self.election_min),
             election_timeout_max: election_max,
             max_payload_entries: self.entries_per_append,
-            replication_lag_threshold: self.lag_for_snapshot,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.own_snapshot_every()),
             // `crate::retention` purges the log.
             max_in_snapshot_log_to_keep: u64::MAX,
@@ -243,7 +226,9 @@ impl Config {
             quorum_loss_probe_interval: Some(election_max * 2),
             removed_leader_step_down: StepDownPolicy::After(150),
             // A restarted peer is back within tens of milliseconds, so retry soon.
-            backoff: "10ms 20ms 50ms ...250ms".to_owned(),
+            backoff: Some("10ms 20ms 50ms ...250ms".to_owned()),
+            // `crate::heartbeats` triggers them.
+            enable_tick: false,
             ..openraft::Config::default()
         }
         .validate()
@@ -285,10 +270,6 @@ mod tests {
         let mut config = Config::new(1);
         config.election_max = Duration::from_millis(210);
         assert!(matches!(config.validate(), Err(ConfigError::ElectionTooNarrow { .. })));
-
-        let mut config = Config::new(1);
-        config.lag_for_snapshot = config.snapshot_every;
-        assert!(matches!(config.validate(), Err(ConfigError::LagTooShort { .. })));
 
         let mut config = Config::new(1);
         config.bytes_in_flight = 10;

@@ -39,9 +39,7 @@ impl RaftHandle {
         let raft = self.0.raft().ok_or(ChangeError::Closed)?;
         match raft.initialize(BTreeMap::from([(self.0.config.node_id, me)])).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(ChangeError::Refused(error.to_string()))
-            }
+            Err(RaftError::APIError(error)) => Err(ChangeError::Refused(error.to_string())),
             Err(RaftError::Fatal(_)) => Err(ChangeError::Closed),
         }
     }

@@ -20,7 +20,7 @@
 //! - [`resume`]: lets a follower serve after a restart without a leader.
 //! - [`sites`]: switches and promotes sites, with `site_state`. [`timeline`]: keeps a promoted site and the old one apart.
 //! - `crash_detection`: starts an election early when the leader's process has ended.
-//! - `ticks`: triggers a leader's heartbeats, and runs the engine's timer only while an election can be due.
+//! - `heartbeats`: triggers a leader's heartbeats.
 //! - `slow_disk`: throttles entries while flushes are behind, and gives up leadership when a sync hangs.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
 //! - `adapter`, `types`, `runtime`: openraft's traits over our storage and transport. `clock`: the engine's
@@ -43,6 +43,7 @@ mod discovery;
 mod disk_state;
 pub mod error;
 pub mod handle;
+mod heartbeats;
 mod isolation;
 mod member_changes;
 pub mod members;
@@ -74,7 +75,6 @@ mod staleness;
 mod start;
 pub mod status;
 mod step_down;
-mod ticks;
 pub mod timeline;
 pub mod transport;
 mod types;

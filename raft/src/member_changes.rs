@@ -166,14 +166,9 @@ impl RaftHandle {
             ));
         };
         self.wait_caught_up(target, TRANSFER_CATCH_UP_MAX).await?;
-        let before = node.saved_vote();
         raft.trigger().transfer_leader(target).await.map_err(|_| ChangeError::Closed)?;
         let wait = to_real_time(node.config.election_max * 5);
         let successor = self.wait_leader(wait, |leader| leader.is_some_and(|id| id != me)).await;
-        // The engine never gives up a transfer: it would neither accept writes nor stand for election again.
-        if successor.is_err() && node.is_leader() && node.saved_vote() == before {
-            node.step_down().await.map_err(|_| ChangeError::Closed)?;
-        }
         successor.ok().flatten().ok_or(ChangeError::Unknown)
     }
 }
@@ -220,6 +215,9 @@ impl RaftNode {
                     Error::LearnerNotFound(missing) => ChangeError::NotAMember(missing.node_id),
                     Error::EmptyMembership(_)
                     | Error::UnsupportedMembershipTransition(_)
+                    | Error::UnprovenReadWriteIntersection(_)
+                    | Error::WriteVoterWithoutReceiveLogs(_)
+                    | Error::UserDefined(_)
                     | Error::NodeMetadataChanged(_) => ChangeError::Refused(error.to_string()),
                 })
             }

@@ -8,6 +8,8 @@ use arc_swap::ArcSwapOption;
 use conclave_storage::{LogStore, StateStore};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::RaftError;
+use openraft::raft::VoteResponse;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
@@ -27,7 +29,7 @@ use crate::timeline::fence::Fence;
 use crate::transport::{Peer, PeerIdentity, Priority, RefusedPeer, Transport};
 use crate::types::{EngineVote, TypeConfig};
 use crate::waiting::{PendingProposal, PendingRead, WaitingList};
-use crate::wire::latest::{Request, Response};
+use crate::wire::latest::{Request, Response, VoteRequest};
 
 /// Decodes a command to check that every member can apply it. Returns why it cannot be decoded.
 pub type CommandCheck = Arc<dyn Fn(&[u8]) -> Result<(), String> + Send + Sync>;
@@ -145,6 +147,14 @@ impl RaftNode {
     /// The vote on the disk; `None` while it is being replaced.
     pub(crate) fn saved_vote(&self) -> Option<EngineVote> {
         convert::decode_vote(&self.log.try_vote()?).ok()
+    }
+
+    pub(crate) async fn vote(
+        &self,
+        ballot: VoteRequest,
+    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+        let own = self.engine.with_raft_state(|state| *state.vote_ref()).await?;
+        self.engine.vote(convert::engine_vote_request(ballot, Some(own))).await
     }
 
     pub(crate) fn is_leader(&self) -> bool {

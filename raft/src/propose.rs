@@ -14,7 +14,7 @@ use futures::stream::BoxStream;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::adapter::Engine;
@@ -68,7 +68,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<Pending
         }
         node.throttle(commands.iter().map(|command| command.0.len()).sum()).await;
         // If the engine has stopped, dropping `waiting` reports the results as unknown.
-        if let Ok(outcomes) = raft.client_write_many(commands).await {
+        if let Ok(outcomes) = raft.client_write_many(commands, WriteOption::default()).await {
             tokio::spawn(deliver_outcomes(raft.clone(), outcomes, waiting, slot));
         }
     }

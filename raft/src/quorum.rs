@@ -1,11 +1,8 @@
 //! Tracks when a majority last acknowledged this node as leader. The reply to an append proves it
 //! for the time at which the append was sent.
 //!
-//! The engine tracks this too, but it cannot distinguish two appends on one stream that end at the
-//! same entry: a late reply to the first counts for the second (openraft 0.10.0-alpha.37,
-//! `InflightAppendQueue::drain_acked`). An isolated former leader would then believe that it still
-//! has a majority, and serve stale reads. Here replies are matched with their appends by their
-//! order on the stream.
+//! The engine tracks this too, but it does not see the confirmations of [`crate::confirmation`], and it takes the
+//! local responses of `adapter/common_prefix.rs` for contact with the peer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, OnceLock, PoisonError};

@@ -170,9 +170,7 @@ impl RaftNode {
         match request {
             Request::Vote(ballot) => {
                 match self.check_voter(from, &ballot.vote, RefusedOperation::Vote) {
-                    Ok(()) => {
-                        to_vote_response(raft.vote(convert::engine_vote_request(ballot)).await)
-                    }
+                    Ok(()) => to_vote_response(self.vote(ballot).await),
                     Err(refusal) => refusal,
                 }
             }
@@ -222,7 +220,9 @@ impl RaftNode {
     /// A pre-vote is for a future term, so only the sender can be checked.
     async fn pre_vote(&self, from: PeerIdentity, raft: &Engine, ballot: VoteRequest) -> Response {
         match self.check_voter(from, &ballot.vote, RefusedOperation::Vote) {
-            Ok(()) => to_vote_response(raft.pre_vote(convert::engine_vote_request(ballot)).await),
+            Ok(()) => {
+                to_vote_response(raft.pre_vote(convert::engine_vote_request(ballot, None)).await)
+            }
             Err(refusal) => refusal,
         }
     }

@@ -31,8 +31,8 @@ use crate::timeline::record::Record;
 use crate::transport::Transport;
 use crate::types::EngineLogId;
 use crate::{
-    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips, sites,
-    slow_disk, ticks, watchers,
+    crash_detection, discovery, disk_state, heartbeats, propose, read_barrier, retention,
+    round_trips, sites, slow_disk, watchers,
 };
 
 /// The components and settings of a member.
@@ -194,7 +194,7 @@ impl RaftHandle {
         node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak(), cadence));
         node.spawn(round_trips::run(weak(), cadence));
-        node.spawn(ticks::run(weak(), engine.clone(), cadence));
+        node.spawn(heartbeats::run(engine.clone(), node.config.heartbeat, cadence));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(sites::exchange_reports(weak(), cadence));
         node.spawn(sites::send_inquiries(weak(), cadence));

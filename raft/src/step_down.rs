@@ -15,7 +15,7 @@ impl RaftNode {
             let vote = Vote { committed: false, ..self.next_vote(0).await? };
             let last = Some(LogId { term: u64::MAX, index: 0 });
             let ballot = VoteRequest { vote, last, transfer: true };
-            let response = self.engine.vote(convert::engine_vote_request(ballot)).await?;
+            let response = self.vote(ballot).await?;
             if response.vote_granted {
                 return Ok(response.last_log_id);
             }

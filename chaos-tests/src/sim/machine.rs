@@ -261,7 +261,6 @@ fn config(node: u64) -> Config {
     Config {
         snapshot_every: 60,
         entries_kept: 20,
-        lag_for_snapshot: 90,
         propose_timeout: Duration::from_secs(3),
         read_timeout: Duration::from_secs(1),
         ..Config::new(node)

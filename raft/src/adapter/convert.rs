@@ -7,8 +7,8 @@ use bytes::Bytes;
 use conclave_storage::{AppliedMark, CommittedEntry, EntryKind};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, Vote};
@@ -89,7 +89,7 @@ pub(crate) fn append(
 pub(crate) fn engine_append(
     append: wire::Append,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
-    // Before openraft 0.10.2, a replication task that outlives its leadership can pair its old vote
+    // In a leader of release 0.2.0, a replication task that outlives its leadership can pair its old vote
     // with a later term's commit, and the receiver would apply entries that have been overwritten.
     if append.commit.is_some_and(|commit| commit.term > append.vote.term) {
         return Err(DecodeError::Inconsistent { what: "terms of the vote and the commit" });
@@ -102,21 +102,23 @@ pub(crate) fn engine_append(
     })
 }
 
-pub(crate) fn append_reply(result: &StreamAppendResult<TypeConfig>) -> wire::AppendReply {
+pub(crate) fn append_reply(result: &AppendResult<TypeConfig>) -> wire::AppendReply {
     match result {
         Ok(matched) => wire::AppendReply::Matched(matched.as_ref().map(log_id)),
-        Err(StreamAppendError::Conflict(id)) => wire::AppendReply::Conflict(log_id(id)),
-        Err(StreamAppendError::HigherVote(higher)) => wire::AppendReply::HigherVote(vote(higher)),
+        Err(AppendError::Conflict { log_id: id, hint: _ }) => {
+            wire::AppendReply::Conflict(log_id(id))
+        }
+        Err(AppendError::HigherVote(higher)) => wire::AppendReply::HigherVote(vote(higher)),
     }
 }
 
-pub(crate) fn engine_append_reply(reply: wire::AppendReply) -> StreamAppendResult<TypeConfig> {
+pub(crate) fn engine_append_reply(reply: wire::AppendReply) -> AppendResult<TypeConfig> {
     match reply {
         wire::AppendReply::Matched(matched) => Ok(matched.map(engine_log_id)),
-        wire::AppendReply::Conflict(id) => Err(StreamAppendError::Conflict(engine_log_id(id))),
-        wire::AppendReply::HigherVote(vote) => {
-            Err(StreamAppendError::HigherVote(engine_vote(vote)))
+        wire::AppendReply::Conflict(id) => {
+            Err(AppendError::Conflict { log_id: engine_log_id(id), hint: None })
         }
+        wire::AppendReply::HigherVote(vote) => Err(AppendError::HigherVote(engine_vote(vote))),
     }
 }
 
@@ -124,13 +126,19 @@ pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>) -> wire::VoteReque
     wire::VoteRequest {
         vote: vote(&request.vote),
         last: request.last_log_id.as_ref().map(log_id),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn engine_vote_request(ballot: wire::VoteRequest) -> VoteRequest<TypeConfig> {
+/// `own` is the receiver's vote. A transfer overrides only the lease of the leader that has ordered it. The ballot
+/// does not name that leader, but it is the one of the preceding term.
+pub(crate) fn engine_vote_request(
+    ballot: wire::VoteRequest,
+    own: Option<EngineVote>,
+) -> VoteRequest<TypeConfig> {
     let mut request = VoteRequest::new(engine_vote(ballot.vote), ballot.last.map(engine_log_id));
-    request.leadership_transfer = ballot.transfer;
+    request.leadership_transfer_from =
+        own.filter(|own| ballot.transfer && term(own) + 1 == ballot.vote.term);
     request
 }
 

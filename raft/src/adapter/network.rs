@@ -15,8 +15,8 @@ use openraft::errors::{
 };
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
@@ -244,7 +244,7 @@ impl<S> AppendSession<'_, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         loop {
             if self.input.is_none() && self.in_flight.is_empty() && self.held.is_none() {
                 return None;
@@ -348,7 +348,7 @@ where
     async fn send(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    ) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         // Take the time before sending: the reply proves the leadership for this moment.
         let sent_at = Instant::now();
         if self.in_flight.is_empty() {
@@ -377,7 +377,7 @@ where
         None
     }
 
-    fn reply(&mut self, frame: Bytes) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    fn reply(&mut self, frame: Bytes) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         let reply = match wire::AppendReply::decode(frame) {
             Ok(reply) => reply,
             Err(error) => {
@@ -432,11 +432,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let input = stream::iter([rpc]);
         let mut replies = self.stream_append(input, option).await?;
         match replies.next().await {
-            Some(result) => result.map(AppendEntriesResponse::from),
+            Some(result) => result,
             None => Err(RPCError::Network(NetworkError::from_string("no reply"))),
         }
     }
@@ -445,10 +445,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        '_,
-        Result<BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
-    >
+    ) -> BoxFuture<'_, Result<BoxStream<'_, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {

@@ -90,9 +90,10 @@ impl RaftNode {
             quorum_age_ms: 0,
             entries: vec![WireEntry { id, payload: Payload::Command(command.to_vec().into()) }],
         };
-        self.engine.append_entries(convert::engine_append(append).map_err(|_| Stopped)?).await?;
+        let append = convert::engine_append(append).map_err(|_| Stopped)?;
+        let is_refused = self.engine.append_entries(append).await?.is_err();
         self.halt().await?;
-        if self.state.applied_index() <= last.index {
+        if is_refused || self.state.applied_index() <= last.index {
             self.fail("cannot start the new timeline: the log has changed since the promotion");
             return Err(Stopped);
         }

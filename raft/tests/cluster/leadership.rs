@@ -50,15 +50,25 @@ async fn standby_confirms_only_the_term_of_its_saved_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_steps_down_after_a_failed_transfer() {
-    let mut cluster = TestCluster::start(2).await;
-    cluster.wait_converged().await;
-    let id = cluster.leader().await;
-    cluster.node_mut(3 - id).stop().await;
-    let leader = cluster.node(id).handle();
-    assert_eq!(leader.transfer_leader(Some(3 - id)).await, Err(ChangeError::Unknown));
-    leader.wait_leader(Duration::from_secs(20), |leader| leader.is_none()).await.unwrap();
-    cluster.stop().await;
+async fn cluster_accepts_writes_after_a_failed_transfer() {
+    for voters in [2, 3] {
+        let mut cluster = TestCluster::start(voters).await;
+        let id = cluster.leader().await;
+        let (leader, target) = (cluster.node(id).handle().clone(), id % voters + 1);
+        leader.wait_caught_up(target, Duration::from_secs(20)).await.unwrap();
+        cluster.node_mut(target).stop().await;
+        let result = leader.transfer_leader(Some(target)).await;
+        assert_ne!(result, Ok(target));
+        if voters == 2 {
+            assert_eq!(result, Err(ChangeError::Unknown));
+            assert!(leader.read_barrier().await.is_err());
+            let tls = cluster.authority.tls();
+            cluster.node_mut(target).start(tls, &[]).await;
+        }
+        cluster.write(id, next_tag()).await;
+        drop(leader);
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test]

@@ -54,7 +54,6 @@ async fn log_with_large_commands_is_purged_by_size() {
     let mut cluster = TestCluster::start(1).await;
     let by_bytes = |config: &mut conclave_raft::Config| {
         (config.snapshot_every, config.entries_kept) = (50_000, 25_000);
-        config.lag_for_snapshot = 75_000;
         (config.snapshot_bytes, config.bytes_kept) = (4 << 20, 2 << 20);
     };
     cluster.restart(1, |node| node.settings = by_bytes).await;

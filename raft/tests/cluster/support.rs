@@ -109,7 +109,6 @@ pub(crate) fn config(id: u64) -> Config {
     Config {
         snapshot_every: 50,
         entries_kept: 20,
-        lag_for_snapshot: 80,
         propose_timeout: Duration::from_secs(5),
         search_after: Duration::from_secs(1),
         followers_may_propose: true,

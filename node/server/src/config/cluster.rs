@@ -123,10 +123,9 @@ impl RaftConfig {
             election_max: self.election_max,
             snapshot_every: every,
             snapshot_bytes: bytes,
-            // The same ratios as in Raft's defaults: 0.5 and 1.5 times the interval.
+            // The same ratio as in Raft's defaults.
             entries_kept: every / 2,
             bytes_kept: bytes / 2,
-            lag_for_snapshot: every.saturating_add((every / 2).max(1)),
             ..conclave_raft::Config::new(node_id)
         }
     }
@@ -195,7 +194,7 @@ pub(super) fn read_raft(checker: &mut Checker<'_>) -> Option<RaftConfig> {
                 raft.election_max = election_min * 3 / 2;
                 ("raft.election_max_ms", election_max.as_millis())
             }
-            RaftError::LagTooShort { .. } | RaftError::TooSmall { .. } | RaftError::Engine(_) => {
+            RaftError::TooSmall { .. } | RaftError::Engine(_) => {
                 checker.refuse(invalid("raft", format!("{raft:?}"), fix));
                 break;
             }
