@@ -336,6 +336,8 @@ impl<T: Copy + Eq> HashIndex<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::cmp::Ordering;
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
@@ -370,6 +372,48 @@ mod tests {
                 prop_assert!(map.iter().eq(model.iter()));
                 prop_assert!(map.range(from..).eq(model.range(from..)));
                 prop_assert!(map.range(..=from).rev().eq(model.range(..=from).rev()));
+            }
+        }
+    }
+
+    thread_local! {
+        static COMPARISONS: Cell<u32> = const { Cell::new(0) };
+    }
+
+    #[derive(Clone, PartialEq, Eq)]
+    struct Counted(u32);
+
+    impl Ord for Counted {
+        fn cmp(&self, other: &Self) -> Ordering {
+            COMPARISONS.set(COMPARISONS.get() + 1);
+            self.0.cmp(&other.0)
+        }
+    }
+
+    impl PartialOrd for Counted {
+        fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+            Some(self.cmp(other))
+        }
+    }
+
+    #[test]
+    fn range_lookup_takes_a_logarithmic_number_of_comparisons() {
+        for len in [1_000_u32, 50_000] {
+            let mut set = Set::default();
+            (0..len).for_each(|key| set.insert(Counted(key)));
+            for at in (0..len - 3).step_by(97) {
+                let lookups: [&dyn Fn() -> bool; 4] = [
+                    &|| set.range(Counted(at)..).next() == Some(&Counted(at)),
+                    &|| set.range(..=Counted(at)).next_back() == Some(&Counted(at)),
+                    &|| set.range(Counted(at)..Counted(at + 3)).count() == 3,
+                    &|| set.range(Counted(at)..Counted(at + 3)).rev().count() == 3,
+                ];
+                for lookup in lookups {
+                    COMPARISONS.set(0);
+                    assert!(lookup());
+                    let count = COMPARISONS.get();
+                    assert!(count <= 8 * len.ilog2(), "{count} comparisons for key {at} of {len}");
+                }
             }
         }
     }
