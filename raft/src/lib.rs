@@ -13,7 +13,8 @@
 //! - [`wire`]: the messages between nodes, by version.
 //! - `propose`: forwards proposals to the leader and batches them. `read_barrier`: shared read barriers.
 //!   `waiting`: the proposals and reads that wait for them. `confirmation`: asks a majority for its term.
-//! - `server`: answers requests of peers and checks what they may do. `staleness`: the staleness of the state.
+//! - `server`: answers requests of peers and checks what they may do.
+//! - `staleness`: the staleness of the state, which `sync_check` measures.
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine. `cadence`: lets periodic tasks wake up together.
 //! - `isolation`: whether this node has lost its leader, or has been removed; `removal` has the evidence.
@@ -75,6 +76,7 @@ mod staleness;
 mod start;
 pub mod status;
 mod step_down;
+mod sync_check;
 pub mod timeline;
 pub mod transport;
 mod types;

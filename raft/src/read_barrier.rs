@@ -108,17 +108,22 @@ impl RaftNode {
         if id == self.config.node_id {
             return self.leader_read_index().await;
         }
-        let Ok(peer) = self.peer(id) else { return Err(no_leader) };
-        let ask =
-            self.call_peer(&peer, Priority::Normal, &Request::ReadIndex, self.config.read_timeout);
+        self.ask_read_index(id, Priority::Normal, self.config.read_timeout).await.ok_or(no_leader)
+    }
+
+    /// `None` if that node does not confirm its leadership in time.
+    pub(crate) async fn ask_read_index(
+        &self,
+        leader: u64,
+        priority: Priority,
+        within: Duration,
+    ) -> Option<u64> {
+        let peer = self.peer(leader).ok()?;
         let answer = tokio::select! {
             biased;
-            answer = ask => answer,
-            () = self.wait_leader_change(id) => return Err(no_leader),
+            answer = self.call_peer(&peer, priority, &Request::ReadIndex, within) => answer,
+            () = self.wait_leader_change(leader) => return None,
         };
-        match answer {
-            Ok(Response::ReadIndex { index }) => Ok(index),
-            Ok(_) | Err(_) => Err(no_leader),
-        }
+        if let Ok(Response::ReadIndex { index }) = answer { Some(index) } else { None }
     }
 }

@@ -14,16 +14,13 @@
 //! A member of another [timeline](crate::timeline) can only make the calls of [`crate::sites`]. A peer without a
 //! certificate can only send an inquiry, which changes nothing.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::Instant;
 
 use crate::adapter::{Engine, convert, receive_snapshot};
 use crate::disk_state;
@@ -39,11 +36,9 @@ use crate::timeline::fence::{first_frame, untag};
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
 };
-use crate::types::{EngineVote, TypeConfig, to_log_index};
+use crate::types::{EngineVote, TypeConfig};
 use crate::wire::SERVICE_JOIN;
-use crate::wire::latest::{
-    Append, AppendReply, Refusal, Request, Response, SnapshotFrame, Vote, VoteRequest,
-};
+use crate::wire::latest::{Append, Refusal, Request, Response, SnapshotFrame, Vote, VoteRequest};
 
 /// The reason given to peers that are not in the member list.
 const NOT_A_MEMBER: &str = "not a member of this cluster";
@@ -341,11 +336,9 @@ impl RaftNode {
         pipe: Pipe,
     ) {
         let Some(raft) = self.raft().cloned() else { return };
-        let received = Arc::new(Mutex::new(VecDeque::new()));
-        let notes = Arc::clone(&received);
         let node = Arc::clone(&self);
         let input = stream::unfold((Some(first), pipe.incoming), move |(first, mut incoming)| {
-            let (node, notes) = (Arc::clone(&node), Arc::clone(&notes));
+            let node = Arc::clone(&node);
             async move {
                 let frame = match first {
                     Some(frame) => frame,
@@ -368,7 +361,6 @@ impl RaftNode {
                     tracing::debug!("refusing entries: the disk is full");
                     return None;
                 }
-                let info = AppendInfo::of(&append);
                 if !append.entries.is_empty() {
                     node.throttle(bytes).await;
                 }
@@ -377,7 +369,6 @@ impl RaftNode {
                         |error| tracing::warn!(?from, %error, "invalid append from a peer"),
                     )
                     .ok()?;
-                notes.lock().unwrap_or_else(PoisonError::into_inner).push_back(info);
                 node.fence.accepts(timeline).then_some((appended, (None, incoming)))
             }
         });
@@ -392,12 +383,7 @@ impl RaftNode {
                     return;
                 }
             };
-            let append_info = received.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
             let answer = convert::append_reply(&reply);
-            if let (AppendReply::Matched(_), Some(Some(info))) = (&answer, append_info) {
-                let applied = *self.applied.borrow();
-                self.staleness.record_append(info.commit, info.at, info.quorum_age, applied);
-            }
             if pipe.outgoing.send(answer.encode()).await.is_err() {
                 return;
             }
@@ -457,49 +443,11 @@ impl RaftNode {
     }
 }
 
-/// Data of an append, kept until its reply is known.
-struct AppendInfo {
-    commit: u64,
-    quorum_age: Duration,
-    at: Instant,
-}
-
-impl AppendInfo {
-    /// The commit index of an append; `None` until its leader has committed an entry of its own
-    /// term. Until then the index may be lower than what the previous leader had committed (Raft,
-    /// section 8).
-    fn of(append: &Append) -> Option<Self> {
-        let commit = append.commit.filter(|commit| commit.term == append.vote.term)?;
-        Some(Self {
-            commit: to_log_index(commit.index),
-            quorum_age: Duration::from_millis(append.quorum_age_ms.into()),
-            at: Instant::now(),
-        })
-    }
-}
-
 fn to_vote_response<E: std::fmt::Display>(
     result: Result<openraft::raft::VoteResponse<TypeConfig>, E>,
 ) -> Response {
     match result {
         Ok(response) => convert::vote_response(&response),
         Err(error) => Response::refused(Refusal::Stopped, &error.to_string()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::wire::latest::{LogId, Vote};
-
-    #[test]
-    fn append_without_commit_in_own_term_does_not_reset_staleness() {
-        let vote = Vote { term: 3, node: 1, committed: true };
-        let append =
-            |commit| Append { vote, previous: None, commit, quorum_age_ms: 0, entries: Vec::new() };
-        assert!(AppendInfo::of(&append(None)).is_none());
-        assert!(AppendInfo::of(&append(Some(LogId { term: 2, index: 8 }))).is_none());
-        let append_info = AppendInfo::of(&append(Some(LogId { term: 3, index: 9 })));
-        assert_eq!(append_info.map(|info| info.commit), Some(10), "counted from 1");
     }
 }

@@ -1,31 +1,29 @@
 //! The staleness of this node's state: the time since it was up to date with a leader that had a majority.
 //!
-//! Each append has the leader's commit index and the time since the leader last had a majority. When this
-//! node has applied that index, its state was up to date when the append arrived, minus that time. Appends
-//! of a leader that has not committed in its own term are ignored, because its commit index may be too low.
+//! A member regularly asks the leader for a read index ([`crate::sync_check`]), which covers everything that was
+//! committed before the question. Once the member has applied that index, its state was up to date *when it asked*.
+//! That moment is from its own clock, so a slow link, a full buffer or a pause can only overstate the staleness.
 //!
 //! The last *contact* with such a leader is tracked separately, once the state has been up to date. It does not wait
 //! until entries are applied, so a large command does not make a node look cut off.
 //!
 //! Contacts without an expiry between them form an unbroken *majority*, which protects the cluster from a recovered copy.
-//!
-//! After a pause of the process (SIGSTOP, a suspended VM) its buffers hold appends that arrived long ago, so
-//! appends are also ignored for a moment after each pause.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::adapter::AppliedIndex;
+
 /// Interval of [`Staleness::tick`].
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
-/// A longer gap between two ticks means that the process was paused.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// A longer pause interrupts the majority.
+/// A longer gap between two ticks means that the process was paused, and interrupts the majority.
 const INTERRUPTION_MIN: Duration = Duration::from_secs(3);
-/// How long appends are ignored after a pause. The buffers are empty much sooner.
-const IGNORE_AFTER_PAUSE: Duration = Duration::from_secs(1);
+/// Most read indexes that wait to be applied.
+const PENDING_MAX: usize = 4096;
 
 /// The period for which the cluster has had a majority without interruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,13 +32,6 @@ pub struct Majority {
     pub duration: Duration,
     /// Every log entry with a higher index was committed during it.
     pub began_after: u64,
-}
-
-/// A node that has applied `commit` was up to date at `at`.
-#[derive(Debug, Clone, Copy)]
-struct PendingCommit {
-    commit: u64,
-    at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -52,30 +43,23 @@ struct StalenessState {
     /// Since which time and log index there has been contact without an expiry, here or on the node that this one has
     /// it from.
     majority_since: Option<(Instant, u64)>,
-    pending: Option<PendingCommit>,
+    /// Read indexes that are not applied yet, and when they were asked for.
+    pending: BTreeMap<u64, Instant>,
     ticked_at: Option<Instant>,
-    ignore_until: Option<Instant>,
-}
-
-impl StalenessState {
-    /// Whether an append that is read now may have been buffered during a pause.
-    fn ignores_appends(&mut self, now: Instant) -> bool {
-        if self.ticked_at.is_some_and(|ticked_at| now - ticked_at > PAUSE_MIN) {
-            self.ignore_until = Some(now + IGNORE_AFTER_PAUSE);
-        }
-        self.ignore_until.is_some_and(|until| now < until)
-    }
 }
 
 /// Tracks the staleness of the state.
-#[derive(Debug, Default)]
-pub(crate) struct Staleness(Mutex<StalenessState>);
+pub(crate) struct Staleness {
+    state: Mutex<StalenessState>,
+    applied: Arc<AppliedIndex>,
+}
 
 impl Staleness {
     /// Starts with the staleness that is known from an earlier run, if any.
-    pub(crate) fn inherit(age: Option<Duration>) -> Self {
-        let inherited_at = age.and_then(|age| Instant::now().checked_sub(age));
-        Self(Mutex::new(StalenessState { inherited_at, ..StalenessState::default() }))
+    pub(crate) fn new(applied: Arc<AppliedIndex>, inherited: Option<Duration>) -> Self {
+        let inherited_at = inherited.and_then(|age| Instant::now().checked_sub(age));
+        let state = Mutex::new(StalenessState { inherited_at, ..StalenessState::default() });
+        Self { state, applied }
     }
 
     /// Records that the inherited staleness, if there is one, has reached at least `age`.
@@ -84,29 +68,24 @@ impl Staleness {
         inner.inherited_at = inner.inherited_at.min(Instant::now().checked_sub(age));
     }
 
-    /// Records an accepted append: received at `at` from a leader that last had a majority `quorum_age`
-    /// earlier and had committed up to `commit` (counted from 1).
-    pub(crate) fn record_append(
-        &self,
-        commit: u64,
-        at: Instant,
-        quorum_age: Duration,
-        applied: u64,
-    ) {
-        let Some(at) = at.checked_sub(quorum_age) else { return };
+    /// Records that the monotonic clock stood still for `gap` at some time before `noticed_at`.
+    pub(crate) fn record_suspension(&self, noticed_at: Instant, gap: Duration) {
         let mut inner = self.lock_state();
-        if inner.ignores_appends(Instant::now()) {
-            return;
+        inner.pending.retain(|_, at| *at > noticed_at);
+        if let Some(at) = inner.up_to_date_at.filter(|at| *at <= noticed_at) {
+            inner.up_to_date_at = at.checked_sub(gap);
         }
-        if applied >= commit || inner.contact_at.is_some() {
-            inner.contact_at = inner.contact_at.max(Some(at));
+    }
+
+    /// Records the read index that a leader has returned for a question from `asked_at`.
+    pub(crate) fn record_read_index(&self, index: u64, asked_at: Instant) {
+        let mut inner = self.lock_state();
+        inner.contact_at = inner.contact_at.map(|at| at.max(asked_at));
+        if inner.pending.len() >= PENDING_MAX {
+            inner.pending.pop_last();
         }
-        if applied >= commit {
-            inner.up_to_date_at = inner.up_to_date_at.max(Some(at));
-        } else if inner.pending.is_none() {
-            // Keep the oldest: it is the first that will be applied.
-            inner.pending = Some(PendingCommit { commit, at });
-        }
+        let at = inner.pending.entry(index).or_insert(asked_at);
+        *at = asked_at.max(*at);
     }
 
     /// Records that this node, as the leader, had a majority `quorum_age` ago.
@@ -150,24 +129,11 @@ impl Staleness {
     pub(crate) fn tick(&self) {
         let mut inner = self.lock_state();
         let now = Instant::now();
-        inner.ignores_appends(now);
         // The only voter of a cluster has a majority again as soon as it resumes.
         if inner.ticked_at.is_some_and(|ticked_at| now - ticked_at > INTERRUPTION_MIN) {
             inner.majority_since = None;
         }
         inner.ticked_at = Some(now);
-    }
-
-    /// Records the last applied index.
-    pub(crate) fn record_applied(&self, applied: u64) {
-        let mut inner = self.lock_state();
-        if let Some(promise) = inner.pending
-            && applied >= promise.commit
-        {
-            inner.up_to_date_at = inner.up_to_date_at.max(Some(promise.at));
-            inner.contact_at = inner.contact_at.max(Some(promise.at));
-            inner.pending = None;
-        }
     }
 
     /// Time since the state was known to be up to date.
@@ -182,8 +148,17 @@ impl Staleness {
         self.lock_state().contact_at.map(|at| at.elapsed())
     }
 
+    /// Also counts the read indexes that have been applied since the last call.
     fn lock_state(&self) -> MutexGuard<'_, StalenessState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut inner = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some(first) = inner.pending.first_entry()
+            && *first.key() <= *self.applied.borrow()
+        {
+            let at = Some(first.remove());
+            inner.up_to_date_at = inner.up_to_date_at.max(at);
+            inner.contact_at = inner.contact_at.max(at);
+        }
+        inner
     }
 }
 
@@ -191,34 +166,37 @@ impl Staleness {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn staleness_counts_from_applied_commit_and_adds_leader_age() {
-        let level = Staleness::default();
-        assert_eq!(level.age(), None);
-        level.record_append(5, Instant::now(), Duration::from_secs(2), 5);
-        assert_eq!(level.age(), Some(Duration::from_secs(2)));
+    const SECOND: Duration = Duration::from_secs(1);
 
-        tokio::time::advance(Duration::from_secs(3)).await;
-        level.record_append(9, Instant::now(), Duration::ZERO, 5);
-        assert_eq!(level.age(), Some(Duration::from_secs(5)), "9 is not applied yet");
-        tokio::time::advance(Duration::from_secs(1)).await;
-        level.record_applied(8);
-        assert_eq!(level.age(), Some(Duration::from_secs(6)));
-        level.record_applied(9);
-        assert_eq!(level.age(), Some(Duration::from_secs(1)), "level when the append came");
+    fn having_applied(index: u64) -> Staleness {
+        Staleness::new(Arc::new(AppliedIndex::new(index)), None)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn staleness_counts_from_the_question_for_the_last_applied_read_index() {
+        let staleness = having_applied(4);
+        for index in [5, 7, 9] {
+            staleness.record_read_index(index, Instant::now());
+            tokio::time::advance(SECOND).await;
+        }
+        assert_eq!(staleness.age(), None);
+        for (applied, seconds) in [(5, 3), (6, 3), (8, 2), (9, 1)] {
+            staleness.applied.send_replace(applied);
+            assert_eq!(staleness.age(), Some(seconds * SECOND), "{applied}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn contact_counts_once_caught_up_and_does_not_wait_for_apply() {
-        let staleness = Staleness::default();
-        staleness.record_append(5, Instant::now(), Duration::ZERO, 2);
+        let staleness = having_applied(2);
+        staleness.record_read_index(5, Instant::now());
         assert_eq!(staleness.contact_age(), None, "still catching up");
-        staleness.record_applied(5);
-        tokio::time::advance(Duration::from_secs(9)).await;
-        assert_eq!(staleness.contact_age(), Some(Duration::from_secs(9)));
-        staleness.record_append(6, Instant::now(), Duration::from_secs(1), 5);
-        assert_eq!(staleness.contact_age(), Some(Duration::from_secs(1)));
-        assert_eq!(staleness.age(), Some(Duration::from_secs(9)));
+        staleness.applied.send_replace(5);
+        tokio::time::advance(9 * SECOND).await;
+        assert_eq!(staleness.contact_age(), Some(9 * SECOND));
+        staleness.record_read_index(6, Instant::now() - SECOND);
+        assert_eq!(staleness.contact_age(), Some(SECOND));
+        assert_eq!(staleness.age(), Some(9 * SECOND));
         for (limit_ms, is_known) in [(1_000, true), (999, false), (60_000, false)] {
             staleness.expire_contact(Duration::from_millis(limit_ms), 6);
             assert_eq!(staleness.contact_age().is_some(), is_known, "{limit_ms} ms");
@@ -226,26 +204,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn appends_buffered_during_pause_do_not_reset_staleness() {
-        let level = Staleness::default();
-        level.tick();
-        level.record_append(5, Instant::now(), Duration::ZERO, 5);
-        tokio::time::advance(Duration::from_mins(1)).await;
-        level.record_append(5, Instant::now(), Duration::ZERO, 5);
-        level.tick();
-        level.record_append(5, Instant::now(), Duration::ZERO, 5);
-        assert_eq!(level.age(), Some(Duration::from_mins(1)));
-        for _ in 0..11 {
-            tokio::time::advance(TICK_INTERVAL).await;
-            level.tick();
-        }
-        level.record_append(5, Instant::now(), Duration::ZERO, 5);
-        assert_eq!(level.age(), Some(Duration::ZERO));
+    async fn response_buffered_during_pause_does_not_reset_staleness() {
+        let (staleness, asked_at) = (having_applied(5), Instant::now());
+        tokio::time::advance(60 * SECOND).await;
+        staleness.record_read_index(5, asked_at);
+        assert_eq!(staleness.age(), Some(60 * SECOND));
+        staleness.record_read_index(5, Instant::now());
+        staleness.record_read_index(5, asked_at);
+        assert_eq!(staleness.age(), Some(Duration::ZERO));
     }
 
     #[tokio::test(start_paused = true)]
     async fn majority_outlasts_an_election_but_not_an_outage() {
-        let (staleness, second) = (Staleness::default(), Duration::from_secs(1));
+        let (staleness, second) = (having_applied(0), SECOND);
         let contact_after = async |gap, last_index| {
             tokio::time::advance(gap).await;
             staleness.expire_contact(3 * second, last_index);

@@ -32,7 +32,7 @@ use crate::transport::Transport;
 use crate::types::EngineLogId;
 use crate::{
     crash_detection, discovery, disk_state, heartbeats, propose, read_barrier, retention,
-    round_trips, sites, slow_disk, watchers,
+    round_trips, sites, slow_disk, sync_check, watchers,
 };
 
 /// The components and settings of a member.
@@ -151,8 +151,8 @@ impl RaftHandle {
             config,
             log,
             state,
+            staleness: Staleness::new(Arc::clone(&applied), inherited),
             applied,
-            staleness: Staleness::inherit(inherited),
             mark_file,
             removal: Removal::default(),
             last_append: Mutex::new(Instant::now()),
@@ -189,7 +189,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_members(weak(), engine.clone()));
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
         node.spawn(watchers::finish_voter_changes(weak(), engine.clone(), cadence));
-        node.spawn(watchers::watch_applied(weak()));
+        node.spawn(sync_check::run(weak(), cadence));
         node.spawn(watchers::watch_time(weak(), cadence));
         node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak(), cadence));

@@ -82,16 +82,6 @@ pub(crate) async fn watch_engine(node: Weak<RaftNode>, raft: Engine) {
     }
 }
 
-/// Counts the staleness from the commits that are applied.
-pub(crate) async fn watch_applied(node: Weak<RaftNode>) {
-    let Some(mut applied) = node.upgrade().map(|node| node.applied.subscribe()) else { return };
-    while applied.changed().await.is_ok() {
-        let Some(node) = node.upgrade() else { return };
-        let index = *applied.borrow_and_update();
-        node.staleness.record_applied(index);
-    }
-}
-
 /// Regularly saves a follower's staleness for its next run. After a failure the previous mark is still true.
 pub(crate) async fn save_marks(node: Weak<RaftNode>) {
     let mut was_failing = false;

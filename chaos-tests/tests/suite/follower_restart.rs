@@ -155,3 +155,17 @@ async fn mark_that_is_damaged_or_from_an_earlier_run_is_refused() {
         assert_eq!(cluster.resume_after(MINUTE).await, None);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn time_that_only_the_wall_clock_shows_counts_unless_a_leader_confirms_the_state() {
+    let mut cluster = Box::pin(Cluster::start()).await;
+    cluster.follower.host.set_forward(9 * MINUTE);
+    for _ in 0..100 {
+        sleep(SETTLE / 50).await;
+        assert_eq!(cluster.stale_minutes(), Some(0));
+    }
+    cluster.leader.crash(&cluster.network, KILL);
+    cluster.follower.host.set_forward(7 * MINUTE);
+    sleep(2 * SETTLE).await;
+    assert_eq!(cluster.stale_minutes(), Some(7));
+}

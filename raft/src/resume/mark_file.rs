@@ -9,6 +9,7 @@ use conclave_storage::{Datadir, LogStore, StateStore, StorageError};
 
 use super::host::Host;
 use super::mark::{Mark, Origin};
+use super::suspension::SuspensionCheck;
 use crate::adapter::convert;
 use crate::adapter::replay::{damaged, saved_commit_index};
 use crate::members::MemberList;
@@ -48,6 +49,7 @@ pub struct MarkFile {
     staleness_max: Duration,
     /// The mark of the previous run, advanced to the start of this one.
     inherited: Option<Mark>,
+    suspension: Mutex<SuspensionCheck>,
     /// Also held during a write, so that none can undo a revocation.
     is_revoked: Mutex<bool>,
 }
@@ -67,6 +69,7 @@ impl MarkFile {
             run: open_count(log.generation()),
             staleness_max,
             inherited: None,
+            suspension: Mutex::default(),
             is_revoked: Mutex::new(false),
         };
         file.inherited = file.take_over().inspect_err(log_refusal).ok();
@@ -124,7 +127,10 @@ impl MarkFile {
         }
         // In this order, a delay between the readings errs on the safe side.
         let at = self.host.now()?;
-        let Some(staleness) = staleness.age() else { return Ok(()) };
+        let mut suspension = self.suspension.lock().unwrap_or_else(PoisonError::into_inner);
+        suspension.update(&at, staleness);
+        let Some(age) = staleness.age() else { return Ok(()) };
+        let staleness = age + suspension.uncounted();
         self.write(&Mark { applied: state.applied_index(), staleness, at })
     }
 

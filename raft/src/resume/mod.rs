@@ -13,6 +13,7 @@
 mod host;
 mod mark;
 mod mark_file;
+mod suspension;
 
 pub use host::{Host, Moment};
 pub use mark_file::MarkFile;

@@ -55,7 +55,7 @@ pub(crate) struct Append {
     pub(crate) vote: Vote,
     pub(crate) previous: Option<LogId>,
     pub(crate) commit: Option<LogId>,
-    /// Milliseconds since a majority last acknowledged the leader. Members add this to their staleness.
+    /// Milliseconds since a majority last acknowledged the leader. Members of 0.2.0 add this to their staleness.
     pub(crate) quorum_age_ms: u32,
     pub(crate) entries: Vec<WireEntry>,
 }

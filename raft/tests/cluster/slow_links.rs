@@ -25,6 +25,45 @@ async fn follower_replicates_over_slow_lossy_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_behind_a_congested_link_never_understates_its_staleness() {
+    let mut cluster = TestCluster::start(1).await;
+    cluster.link = Some(Link { rate: 200_000, ..Link::distant(150, 0) });
+    let follower = cluster.add(NodeRole::Follower).await;
+    let (leader, follower) = (cluster.node(1).handle(), cluster.node(follower).handle());
+    while follower.staleness().is_none() {
+        sleep(Duration::from_millis(10)).await;
+    }
+    // The link needs four seconds for these.
+    let mut acknowledged = Vec::new();
+    for _ in 0..30 {
+        let committed = leader.propose(large_command(next_tag(), 27_000)).await.unwrap();
+        acknowledged.push((committed.index, Instant::now()));
+    }
+    let (give_up, mut compared) = (Instant::now() + Duration::from_mins(1), 0);
+    loop {
+        // In this order, a delay between the readings cannot fail the test.
+        let (now, staleness, applied) =
+            (Instant::now(), follower.staleness(), follower.applied_index());
+        match (acknowledged.iter().find(|(index, _)| *index > applied), staleness) {
+            (Some((index, at)), Some(staleness)) => {
+                assert!(
+                    staleness >= now - *at,
+                    "{staleness:?} without {index} for {:?}",
+                    now - *at
+                );
+                compared += 1;
+            }
+            (None, Some(staleness)) if staleness < Duration::from_secs(1) => break,
+            _ => {}
+        }
+        assert!(now < give_up, "the follower does not get in sync");
+        sleep(Duration::from_millis(10)).await;
+    }
+    assert!(compared > 0);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_command_is_sent_once_over_slow_link() {
     const BYTES: usize = 6_000_000;
     let mut cluster = TestCluster::start(1).await;
