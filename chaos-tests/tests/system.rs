@@ -45,6 +45,15 @@ fn balancer_clients_survive_leader_faults_and_followers_serve_without_voters() {
 }
 
 #[test]
+fn killed_leader_is_noticed_between_hosts_although_the_load_uses_up_the_icmp_messages() {
+    require_root();
+    let report = drill("failover", &["--faults", "kill", "--trials", "4", "--rate", "200"]);
+    assert_nothing_lost(&report);
+    // On a busy machine, an election timeout can come first.
+    assert!(report["failovers"][0]["early_elections"].as_u64() >= Some(3), "{report:#}");
+}
+
+#[test]
 fn cluster_converges_after_network_faults_and_membership_changes() {
     require_root();
     let report = drill("converge", &["--trials", "1", "--seed", "7"]);

@@ -1,11 +1,11 @@
 //! Starts an election early when the leader's process has ended.
 //!
 //! Silence alone does not tell a dead leader from a busy one, so election timeouts must be long. But a
-//! machine whose process has ended refuses packets to its port. A standby that misses a heartbeat
-//! probes for that, and if it is refused, gives up the leader's lease and asks for pre-votes.
+//! machine whose process has ended refuses packets to its port. A standby that misses a heartbeat after
+//! such a refusal gives up the leader's lease and asks for pre-votes.
 //!
-//! A wrong or forged refusal counts only while a heartbeat is overdue. It leaves that standby without
-//! the lease for the rest of the term, which can cost an election. No read or write depends on the lease.
+//! A wrong or forged refusal is exposed by the next heartbeats, and refusals are then ignored for a while. To cost an
+//! election, the first one must reach a majority just as the leader stalls. No read or write depends on the lease.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,6 +27,27 @@ use crate::wire::latest::Request;
 const ROUNDS: usize = 3;
 /// How often standbys make sure that they are connected with each other.
 const CONNECT_EVERY: Duration = Duration::from_secs(1);
+/// How long refusals are ignored after one has turned out to be wrong.
+const DISTRUST_FOR: Duration = Duration::from_mins(1);
+
+/// The refusals from one leader's machine.
+#[derive(Default)]
+struct Refusals {
+    first: Option<Instant>,
+    ignored_since: Option<Instant>,
+}
+
+impl Refusals {
+    /// Adds a refusal, if there is one, and returns whether the port counts as closed.
+    fn update(&mut self, refusal: Option<Instant>, silence: Duration, heartbeat: Duration) -> bool {
+        self.first = self.first.or(refusal);
+        // The last appends of a leader can be handled just after its end.
+        if self.first.take_if(|at| at.elapsed() > silence + heartbeat).is_some() {
+            self.ignored_since = Some(Instant::now());
+        }
+        self.first.is_some() && self.ignored_since.is_none_or(|at| at.elapsed() > DISTRUST_FOR)
+    }
+}
 
 /// A leader in one term, as a standby sees it.
 struct Followed {
@@ -38,7 +59,7 @@ struct Followed {
 
 /// Watches leader after leader until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
-    let (mut vote, mut may_probe) = (None, false);
+    let (mut vote, mut refusals, mut was_overdue) = (None, Refusals::default(), false);
     let mut connected_at: Option<Instant> = None;
     let mut changes = raft.server_metrics();
     while let Some(node) = node.upgrade() {
@@ -46,26 +67,38 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
         let overdue = heartbeat * 3 / 2;
         let followed = node.followed();
         if let Some(followed) = &followed {
+            let take_refusal = || node.transport.take_refusal(followed.leader.id);
+            if vote.replace(followed.vote) != Some(followed.vote) {
+                // It may concern an earlier process.
+                take_refusal();
+                refusals = Refusals::default();
+            }
             if connected_at.is_none_or(|at| at.elapsed() >= CONNECT_EVERY) {
                 node.connect(&followed.standbys);
                 connected_at = Some(Instant::now());
+                refusals.update(take_refusal(), node.leader_silence(), heartbeat);
             }
-            let is_overdue = || node.leader_silence() >= overdue;
-            let is_refused = || node.transport.is_port_closed(&followed.leader, heartbeat);
-            if vote.replace(followed.vote) != Some(followed.vote) {
-                // Some firewalls refuse probes to a leader that is alive.
-                may_probe = !is_refused().await;
-            } else if may_probe && is_overdue() && is_refused().await && is_overdue() {
-                may_probe = false;
+            let is_overdue = node.leader_silence() >= overdue;
+            if is_overdue && refusals.update(take_refusal(), node.leader_silence(), heartbeat) {
+                // One attempt is enough: after it, election timeouts take over.
+                refusals = Refusals { first: None, ignored_since: Some(Instant::now()) };
                 if node.replace_leader(followed, heartbeat).await.is_err() {
                     return;
                 }
+            } else if is_overdue && !was_overdue {
+                // An idle standby may have sent nothing that could be refused.
+                node.ping(&followed.leader);
             }
+            was_overdue = is_overdue;
         }
-        let until_overdue = overdue.saturating_sub(node.leader_silence());
+        let silence = node.leader_silence();
         let appends = Arc::clone(&node.appends);
         drop(node);
-        let pause = if until_overdue.is_zero() { heartbeat / 2 } else { until_overdue };
+        let pause = match overdue.checked_sub(silence) {
+            Some(left) => left.max(Duration::from_millis(1)),
+            None if silence < overdue * 2 => heartbeat / 10,
+            None => heartbeat,
+        };
         tokio::select! {
             biased;
             result = changes.changed() => if result.is_err() { return },
@@ -94,10 +127,14 @@ impl RaftNode {
     fn connect(&self, standbys: &[u64]) {
         let others = standbys.iter().filter(|id| **id != self.config.node_id);
         for peer in others.filter_map(|id| self.peer(*id).ok()) {
-            let request = Request::Members.encode();
-            tokio::spawn(self.transport.call(&peer, Priority::Low, request, CONNECT_EVERY));
+            self.ping(&peer);
             self.connect_for_replication(&peer);
         }
+    }
+
+    fn ping(&self, peer: &Peer) {
+        let request = Request::Members.encode();
+        tokio::spawn(self.transport.call(peer, Priority::Low, request, CONNECT_EVERY));
     }
 
     /// Otherwise, the first writes would wait for this handshake if this node becomes the leader.
@@ -130,5 +167,29 @@ impl RaftNode {
             sleep(heartbeat / 2).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const HEARTBEAT: Duration = Duration::from_millis(50);
+
+    #[tokio::test(start_paused = true)]
+    async fn refusals_are_ignored_for_a_while_once_the_leader_has_outlived_one() {
+        let mut refusals = Refusals::default();
+        let mut is_closed = async |refused_ms, silent_ms| {
+            let at = Instant::now();
+            advance(Duration::from_millis(refused_ms)).await;
+            refusals.update(Some(at), Duration::from_millis(silent_ms), HEARTBEAT)
+        };
+        assert!(!is_closed(500, 75).await);
+        assert!(!is_closed(10, 85).await, "a forger continues while the leader stalls");
+        assert!(!is_closed(500, 0).await);
+        advance(DISTRUST_FOR).await;
+        assert!(is_closed(80, 75).await);
     }
 }

@@ -93,6 +93,7 @@ struct FaultStats {
     gaps: Vec<u64>,
     slowest: Vec<u64>,
     request_stats: RequestStats,
+    early_elections: usize,
 }
 
 /// The cluster, load balancer and load of the trials.
@@ -237,6 +238,7 @@ impl FailoverSetup {
         let leader = self.cluster.wait_leader(None).await?;
         let term = self.term_of(leader).await;
         let cut_from_all = round % 2 == 1;
+        let noticed_before = self.closed_ports_noticed()?;
         let began = self.clock.now();
         self.inject(tally.fault, leader, cut_from_all).await?;
         let at = self.clock.now();
@@ -245,6 +247,8 @@ impl FailoverSetup {
         clients.wait_completed_before(self.clock.now(), RECOVERY_TIMEOUT).await;
         sleep(Duration::from_millis(rng.between(100, 400))).await;
         let moved = self.wait_new_leader(leader, term).await;
+        let noticed = self.closed_ports_noticed()?.saturating_sub(noticed_before);
+        tally.early_elections += usize::from(noticed > voters / 2);
         self.heal(tally.fault, leader)?;
         sleep(Duration::from_millis(rng.between(100, 400))).await;
 
@@ -290,6 +294,11 @@ impl FailoverSetup {
         self.secrets.extend(fresh);
         write_secret(&self.cluster, &watched, "always there").await?;
         Ok((watched, identities))
+    }
+
+    fn closed_ports_noticed(&self) -> std::io::Result<usize> {
+        let logs = self.cluster.nodes.iter().map(|node| std::fs::read_to_string(node.spec.log()));
+        logs.map(|log| Ok(log?.matches("leader.port_closed").count())).sum()
     }
 
     fn forget_used(&mut self, history: &History) {
@@ -360,6 +369,7 @@ impl FaultStats {
             gaps,
             slowest,
             request_stats: RequestStats::default(),
+            early_elections: 0,
         }
     }
 
@@ -388,6 +398,7 @@ impl FaultStats {
         FailoverResult {
             fault: self.fault.name(),
             trials: self.gaps.len(),
+            early_elections: self.early_elections,
             writes_again_ms: Percentiles::from_nanos(self.recovery_times),
             gap_ms: Percentiles::from_nanos(self.gaps),
             slowest_ms: Percentiles::from_nanos(self.slowest),
@@ -424,7 +435,7 @@ impl FaultStats {
         let gap = Percentiles::from_nanos(self.gaps.clone()).unwrap_or_default();
         match self.fault {
             LeaderFault::Kill => {
-                check_limit("p50 of writes_again_ms", again.p50, 600.0);
+                check_limit("p50 of writes_again_ms", again.p50, 150.0);
                 check_limit("p99 of writes_again_ms", again.p99, 1_200.0);
                 check_limit("max of writes_again_ms", again.max, 2_500.0);
             }

@@ -51,6 +51,8 @@ pub struct FailoverResult {
     pub fault: &'static str,
     /// Number of trials.
     pub trials: usize,
+    /// Trials in which a majority noticed that the leader had ended, and did not wait for an election timeout.
+    pub early_elections: usize,
     /// From the start of the fault to the first acknowledgement of a write that was planned after the
     /// fault was fully active.
     pub writes_again_ms: Option<Percentiles>,

@@ -27,8 +27,8 @@ use crate::rng::Rng;
 
 /// How long a pipe keeps frames for an unreachable peer before it breaks.
 const PIPE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Probes per thousand that are refused whether or not the peer runs.
-const FORGED_REFUSALS: u64 = 100;
+/// Checks per thousand that find a refusal whether or not the peer runs.
+const FORGED_REFUSALS: u64 = 20;
 /// Pause between two transmissions of a frame.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(40);
 
@@ -356,18 +356,12 @@ impl Transport for SimTransport {
         })
     }
 
-    fn is_port_closed(&self, to: &Peer, within: Duration) -> BoxFuture<'static, bool> {
-        let (network, from, to) = (self.network.clone(), self.node, to.id);
+    fn take_refusal(&self, peer: u64) -> Option<Instant> {
         // A third of the processes is behind a firewall, and depends on election timeouts.
-        let is_filtered = (from + self.incarnation).is_multiple_of(3);
-        let probe = async move {
-            network.transmit(from, to, "probe", &[]).await;
-            let is_closed = network.find(to).is_none();
-            network.transmit(to, from, "probed", &[]).await;
-            is_closed && !is_filtered
-        };
+        let is_filtered = (self.node + self.incarnation).is_multiple_of(3);
+        let is_closed = self.network.find(peer).is_none();
         let is_forged = self.network.lock().rng.chance(FORGED_REFUSALS);
-        Box::pin(async move { is_forged || timeout(within, probe).await.unwrap_or(false) })
+        (is_forged || is_closed && !is_filtered).then(Instant::now)
     }
 
     fn identity(&self) -> Option<Identity> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::identity::{Identity, UnverifiedIdentity};
 use super::peer::{Lane, Peer, PeerIdentity, Priority, RefusedPeer};
@@ -106,10 +107,10 @@ pub trait Transport: Send + Sync + 'static {
     /// connection is replaced.
     fn record_timeout(&self, to: &Peer, lane: Lane);
 
-    /// Whether the peer's machine answers in time that no process has the peer's port. The answer is
-    /// not authenticated.
-    fn is_port_closed(&self, _to: &Peer, _within: Duration) -> BoxFuture<'static, bool> {
-        Box::pin(std::future::ready(false))
+    /// When the peer's machine first reported, since the last call, that no process has the peer's port. The report
+    /// is not authenticated.
+    fn take_refusal(&self, _peer: u64) -> Option<Instant> {
+        None
     }
 
     /// Statistics of the connection to a peer in a lane; `None` without a connection.

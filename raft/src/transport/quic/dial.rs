@@ -143,7 +143,10 @@ impl QuicEndpoint {
             self.tls.check_valid_now(&connection).map_err(|error| error.to_string())?;
         }
         match self.exchange_identity(&connection, peer, lane).await {
-            Ok(()) => Ok(connection),
+            Ok(()) => {
+                self.socket.watch(peer.id, address);
+                Ok(connection)
+            }
             Err(reason) => {
                 self.report_if_not_a_member(&connection, peer.id);
                 // The peer's close reason is more specific than the local error.

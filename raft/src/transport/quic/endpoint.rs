@@ -12,6 +12,7 @@ use super::settings::{
     QuicSettings, SPARING_RTT, UNAUTHENTICATED_WINDOW, endpoint_config, transport_config,
 };
 use super::slot::ConnectionSlot;
+use super::socket::PeerSocket;
 use crate::members::Members;
 use crate::transport::identity::Identity;
 use crate::transport::interface::PeerServer;
@@ -52,6 +53,7 @@ pub enum QuicError {
 /// See [`super::Quic`].
 pub(super) struct QuicEndpoint {
     pub(super) endpoint: Endpoint,
+    pub(super) socket: Arc<PeerSocket>,
     /// Where the endpoint was bound. Connections run there, too, whoever dials them.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) identity: ArcSwap<Identity>,
@@ -90,15 +92,16 @@ impl QuicEndpoint {
         inquirer.transport_config(Arc::new(inquiring));
 
         let address = settings.listen;
-        let bind = |socket| {
-            let config = endpoint_config(&settings.reset_secret);
-            Endpoint::new(config, Some(server), socket, Arc::new(quinn::TokioRuntime))
-        };
-        let endpoint = std::net::UdpSocket::bind(address)
-            .and_then(bind)
-            .map_err(|source| QuicError::Bind { address, source })?;
+        let failed = |source| QuicError::Bind { address, source };
+        let socket = PeerSocket::bind(address).map_err(failed)?;
+        let (config, runtime) =
+            (endpoint_config(&settings.reset_secret), Arc::new(quinn::TokioRuntime));
+        let endpoint =
+            Endpoint::new_with_abstract_socket(config, Some(server), socket.clone(), runtime)
+                .map_err(failed)?;
         Ok(Arc::new(Self {
             endpoint,
+            socket,
             runtime: tokio::runtime::Handle::current(),
             identity: ArcSwap::from_pointee(identity),
             client,

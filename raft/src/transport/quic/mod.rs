@@ -17,9 +17,9 @@ mod inquiry;
 mod join;
 mod notice;
 mod presence;
-mod probe;
 mod settings;
 mod slot;
+mod socket;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quinn::Connection;
+use tokio::time::Instant;
 
 use super::identity::{Identity, UnverifiedIdentity};
 use super::interface::{PathStats, PeerServer, Pipe, Question, Transport};
@@ -86,11 +87,8 @@ impl Transport for Quic {
         Box::pin(Arc::clone(&self.0).open(to.clone(), lane))
     }
 
-    fn is_port_closed(&self, to: &Peer, within: Duration) -> BoxFuture<'static, bool> {
-        let (inner, address) = (Arc::clone(&self.0), to.address.clone());
-        Box::pin(async move {
-            tokio::time::timeout(within, inner.is_port_closed(&address)).await.unwrap_or(false)
-        })
+    fn take_refusal(&self, peer: u64) -> Option<Instant> {
+        self.0.socket.take_refusal(peer)
     }
 
     fn round_trips(&self) -> BTreeMap<u64, Duration> {
