@@ -2,7 +2,6 @@
 //! `node/deploy/haproxy/voters.cfg`, or with a generated one.
 
 use std::ffi::OsString;
-use std::fmt::Write as _;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,15 +18,6 @@ use super::poll::poll_until;
 const HAPROXY_CONFIG: &str = include_str!("../../../node/deploy/haproxy/voters.cfg");
 /// Number of voters in that configuration.
 const VOTERS_IN_CONFIG: usize = 3;
-/// On a shared machine, healthy nodes miss the shipped timeouts, and HAProxy then closes their connections. The check
-/// interval also limits the TLS handshake.
-const SHARED_MACHINE_CHECKS: [(&str, &str); 5] = [
-    (" inter 250ms", " inter 2s"),
-    (" inter 1s", " inter 3s"),
-    ("timeout connect 1s", "timeout connect 3s"),
-    ("timeout check 1s", "timeout check 3s"),
-    ("timeout check 2s", "timeout check 3s"),
-];
 
 /// Where a load balancer runs.
 #[derive(Debug)]
@@ -38,8 +28,6 @@ pub struct BalancerHost {
     pub listen: SocketAddr,
     /// The network namespace that it runs in, if any.
     pub namespace: Option<String>,
-    /// Whether other work competes for the machine.
-    pub is_shared: bool,
 }
 
 /// Configuration of a load balancer.
@@ -70,12 +58,11 @@ impl Balancer {
     /// # Errors
     /// When HAProxy is missing or cannot be started.
     pub fn start(setup: &BalancerConfig<'_>) -> Result<Self, HarnessError> {
+        let server = |number: usize| format!("    server n{number} \"${{N{number}}}\"\n");
+        let last_servers: String = (VOTERS_IN_CONFIG..=setup.voters.len()).map(server).collect();
+        let text = HAPROXY_CONFIG.replace(&server(VOTERS_IN_CONFIG), &last_servers);
         // Drills also run earlier versions, which do not support the PROXY protocol.
-        let mut text = HAPROXY_CONFIG.replace(" send-proxy-v2", "");
-        for number in VOTERS_IN_CONFIG + 1..=setup.voters.len() {
-            // Writing to a String does not fail.
-            let _infallible = writeln!(text, "    server n{number} \"${{N{number}}}\"");
-        }
+        let text = text.replace(" send-proxy-v2", "");
         let mut variables = vec![
             ("BIND".to_owned(), setup.host.listen.to_string().into()),
             ("CLUSTER_CA".to_owned(), setup.root_certificate.clone().into()),
@@ -96,8 +83,6 @@ impl Balancer {
         let program = conclave_toolbox::program("haproxy")?;
         let [file, socket, log] =
             ["haproxy.cfg", "haproxy.sock", "haproxy.log"].map(|name| host.folder.join(name));
-        let changes: &[_] = if host.is_shared { &SHARED_MACHINE_CHECKS } else { &[] };
-        let text = changes.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
         std::fs::write(&file, text)?;
         let output = File::create(&log)?;
         let process = child_command(&program, host.namespace.as_deref())

@@ -446,7 +446,6 @@ impl Cluster {
             folder: self.folder.path().to_owned(),
             listen: SocketAddr::new(self.address(BALANCER_NUMBER), API_PORT),
             namespace: self.network.as_ref().map(|network| network.namespace(BALANCER_NUMBER)),
-            is_shared: self.config.shared_machine,
         })
     }
 

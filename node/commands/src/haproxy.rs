@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn each_backend_lists_the_members_once() {
-        for (shipped, backends) in [(VOTERS, 1), (FOLLOWERS, 1), (SITES, 2)] {
+        for (shipped, backends) in [(VOTERS, 2), (FOLLOWERS, 2), (SITES, 3)] {
             let body = body_with_servers(shipped, "    server a a:443");
             let servers: Vec<_> =
                 body.lines().filter_map(|line| line.strip_prefix("    server ")).collect();

@@ -73,7 +73,7 @@ async fn passive_site_is_healthy_until_it_is_stopped_and_again_after_its_return(
         assert_eq!(ready.headers.contains_key("x-conclave-fallback"), is_fallback);
     }
     let haproxy = active.operator_cli(&["cluster", "haproxy"]).await;
-    assert_eq!(haproxy.assert_success().matches("    server b1 ").count(), 2);
+    assert_eq!(haproxy.assert_success().matches("    server b1 ").count(), 3);
     let view = cluster.admin().await.get("/cluster").send().await.json();
     assert_eq!([&view["active_site"], &view["members"][1]["role"]], ["a", "passive"]);
 

@@ -2,6 +2,8 @@
 the followers. Runs inside `conclave dev --run`."""
 
 import base64
+import contextlib
+import csv
 import http.client
 import http.server
 import json
@@ -16,9 +18,11 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from around import (ACCOUNT, FOLDER, KEY, SECRET, Case, address, balancer, kill_for_good, make_site_certificate, nodes,
                     run_all)
+from slow_relay import delayed
 
 CERT = os.environ["CONJUR_CERT_FILE"]
 DEPLOY = pathlib.Path(sys.argv[1])
@@ -90,6 +94,39 @@ def blocking_queries_outlast_the_ordinary_timeouts():
         file.write_text(text)
         with balancer(file, SCRATCH, SITE_PEM=str(SCRATCH / "site.pem"), **servers) as port:
             until(f"{shipped.name} cuts off a blocking query", lambda: waits(port))
+
+
+def slow_nodes_stay_in_service():
+    """A delay of 0.3 s fails no check, and one of 3.5 s only those of the first backends."""
+    leader, follower = (next(node for node in nodes() if node["part"] == part) for part in ("leader", "follower"))
+    tls = ssl.create_default_context(cafile=CERT)
+    tls.load_verify_locations(SCRATCH / "site.crt")
+
+    def check(shipped, delay):
+        scratch = SCRATCH / f"{shipped.stem}-{delay}"
+        scratch.mkdir()
+
+        def checked_servers():
+            with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as admin:
+                admin.connect(str(scratch / "admin"))
+                admin.sendall(b"show stat -1 4 -1\n")
+                rows = list(csv.DictReader(admin.makefile()))
+                return rows if rows and all(row["check_duration"] for row in rows) else None
+
+        with delayed(address(follower if shipped.stem == "followers" else leader), delay) as slow:
+            servers = {f"N{number}": slow for number in range(1, 7)} | {"F1": slow}
+            with balancer(shipped, scratch, SITE_PEM=str(SCRATCH / "site.pem"), ADMIN_SOCKET=str(scratch / "admin"),
+                          **servers) as port:
+                rows = until("a server is never checked", checked_servers, 60)
+                connection = http.client.HTTPSConnection("127.0.0.1", port, context=tls, timeout=30)
+                connection.request("POST", LOGIN, KEY)
+                assert connection.getresponse().status == 200, (shipped, delay)
+                in_service = {row["# pxname"] for row in rows if row["status"].startswith("UP")}
+                assert (in_service == {"slow"}) == (delay > 2), (shipped, delay, in_service)
+
+    with ThreadPoolExecutor(6) as pool:
+        for result in [pool.submit(check, file, delay) for file in DEPLOY.glob("*.cfg") for delay in (0.3, 3.5)]:
+            result.result()
 
 
 def cluster_issues_the_certificate_for_the_balancer_of_a_group():
@@ -230,4 +267,4 @@ def dying_follower():
 
 make_site_certificate(SCRATCH)
 run_all([blocking_queries_outlast_the_ordinary_timeouts, cluster_issues_the_certificate_for_the_balancer_of_a_group,
-         voters, Case(followers, needs=[voters]), dying_follower])
+         slow_nodes_stay_in_service, voters, Case(followers, needs=[voters]), dying_follower])
