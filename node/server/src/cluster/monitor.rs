@@ -64,6 +64,17 @@ impl Observation {
     }
 }
 
+/// The problem of a member that is in contact with the leader, but receives or applies the log too slowly.
+pub(crate) fn stale_member(name: &str) -> Problem {
+    Problem::warning(
+        "member-stale",
+        format!("Member {name} is running, but does not keep up with the leader."),
+        "Check the bandwidth and packet loss of its link to the leader, and then its disk. The field \
+         `lag_ms` of its `/health` shows how old its data is.",
+    )
+    .on_member(name)
+}
+
 /// The document of `GET /cluster`.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ClusterMembers {

@@ -82,6 +82,8 @@ type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 
 /// How long the leader's last message about disk space is valid; it sends one every two seconds.
 const DISK_SPACE_TTL: Duration = Duration::from_secs(10);
+/// A member reports a problem if its state is this much older than the last message of a leader.
+const STALE_AFTER: Duration = Duration::from_secs(10);
 
 /// The status that a member reports to the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -299,6 +301,9 @@ impl PeerService {
         let mut problems = job_status::problems(&self.control, name);
         problems.extend(self.raft.strays().into_iter().map(site_health::stray));
         problems.extend(self.retirement.problem());
+        if self.raft.staleness().is_some_and(|age| age > self.raft.leader_silence() + STALE_AFTER) {
+            problems.push(super::monitor::stale_member(name));
+        }
         Ok(PeerStatus {
             problems,
             is_witness: config.as_ref().is_some_and(|config| !config.cluster.leads),

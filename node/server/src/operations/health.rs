@@ -11,13 +11,18 @@ use conclave_domain::time::Timestamp;
 
 use crate::admin::cluster_history::ClusterHistory;
 use crate::admin::health::{Advice, Problem};
-use crate::admin::protocol::{AdminStatus, BackupStatus, ClusterCertificates, MemberStatus};
+use crate::admin::protocol::{
+    AdminStatus, BackupStatus, ClusterCertificates, MemberReport, MemberStatus,
+};
+use crate::cluster::monitor::stale_member;
 use crate::cluster::site_health;
 use crate::cluster_ca::plan;
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
 const LAG_MAX: u64 = 10_000;
+/// A running member reports more often than this, even if replication to it is held up.
+const REPORT_MS_MAX: u64 = 2_500;
 /// A rolling restart of five voters can cause this many elections.
 const ELECTIONS_MAX: usize = 5;
 const ELECTION_WINDOW_MINUTES: u64 = 15;
@@ -203,11 +208,16 @@ fn writes_refused(reason: &str) -> Problem {
 /// The most important problem of a member. Without a leader no voter is ready, which is reported only once.
 fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
     let obstacle = member.seen.as_ref().and_then(|report| report.obstacle.as_ref());
+    let is_reporting = |report: &MemberReport| report.level > 0 && report.silent_ms < REPORT_MS_MAX;
+    if !member.reachable? && member.seen.as_ref().is_some_and(is_reporting) {
+        return Some(stale_member(&member.name));
+    }
     let (code, condition, remedy) = if !member.reachable? {
         (
             "member-unreachable",
             "unreachable".to_owned(),
-            "Start and unseal the node, and check its network connection. Run `conclave cluster \
+            "Start and unseal the node. If it is running, check its link to the leader for packet \
+             loss and congestion. Run `conclave cluster \
              remove` only if it will never return, because a removed node cannot rejoin or report \
              the changes that a promotion has lost.",
         )
