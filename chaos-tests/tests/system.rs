@@ -97,7 +97,8 @@ fn upgrade_from_the_previous_release_keeps_all_data_and_fails_no_request() {
     assert_eq!(versions[1], env!("CARGO_PKG_VERSION"));
     let rounds = upgraded["mixed_rounds"].as_array().unwrap();
     for version in versions {
-        assert!(rounds.iter().any(|round| round["leader"] == *version), "{upgraded:#}");
+        let took_over = |round: &Value| round["leader"] == *version && round["elections"] == 1;
+        assert!(rounds.iter().any(took_over), "{upgraded:#}");
         let wrote = |round: &Value| round["written_through"].as_array().unwrap().contains(version);
         assert!(rounds.iter().all(wrote), "{upgraded:#}");
     }

@@ -121,6 +121,8 @@ pub struct UpgradeResult {
 pub struct MixedRound {
     /// The version of the leader.
     pub leader: String,
+    /// Elections that the transfer to it took. It is 1 if the first attempt succeeded.
+    pub elections: u64,
     /// The version of each voter.
     pub written_through: Vec<String>,
 }

@@ -239,6 +239,7 @@ async fn run_mixed_round(
     data: &mut StoredData,
 ) -> Result<MixedRound, HarnessError> {
     for _ in 0..ROUND_ATTEMPTS {
+        let term_before = all_statuses(cluster).await?[leader].term;
         let term = transfer_leadership(cluster, leader).await?;
         data.add_through_each_voter(cluster).await?;
         wait_for_requests(clients).await?;
@@ -246,7 +247,8 @@ async fn run_mixed_round(
         if statuses[leader].term == term {
             let version = |position: usize| statuses[position].version.clone();
             let written_through = cluster.voters().into_iter().map(version).collect();
-            return Ok(MixedRound { leader: version(leader), written_through });
+            let elections = term - term_before;
+            return Ok(MixedRound { leader: version(leader), elections, written_through });
         }
     }
     let name = &cluster.nodes[leader].spec.name;
