@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("node lies in the workspace").to_owned()
@@ -136,6 +137,33 @@ fn client_is_built_from_the_versions_that_are_tested() {
         [&own],
         "see node/cli/Cargo.toml"
     );
+}
+
+/// Each package that Cargo selects with these arguments, followed by its features.
+fn packages_with_features(arguments: &[&str]) -> BTreeSet<String> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "--frozen", "--prefix=none", "--format={p} {f}"]).args(arguments);
+    let output = cargo.current_dir(root()).output().expect("Cargo starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn tests_share_the_dependencies_of_the_server_which_has_no_fail_points() {
+    let server = packages_with_features(&["--edges=no-dev"]);
+    let tests = packages_with_features(&["--workspace"]);
+    let differing: Vec<_> =
+        server.difference(&tests).filter_map(|one| one.split(' ').next()).collect();
+    assert_eq!(
+        differing,
+        ["conclave-raft", "conclave-storage"],
+        "see node/tests/toolbox/Cargo.toml"
+    );
+    let released = packages_with_features(&["--edges=no-dev", "--package=conclave"]);
+    for word in released.iter().flat_map(|package| package.split([' ', ','])) {
+        assert!(!["failpoints", "simulation", "test-util"].contains(&word), "a release has {word}");
+    }
 }
 
 #[test]
