@@ -175,7 +175,15 @@ async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
         server.send(&Method::POST, &uri, &[("authorization", &header(&plain))], "").await
     };
     let container = "kubernetes/authentication-container-name";
-    for name in ["ca/names", "authn-jwt/ci/sub", "authn-k8s/namespace", container] {
+    for name in [
+        "ca/names",
+        "authn-jwt/ci/sub",
+        "authn-k8s/namespace",
+        container,
+        "vault/token-period",
+        "vault/role-id",
+        "vault/auth-path",
+    ] {
         let reply = enroll("a", name).await;
         assert_eq!(reply.json()["error"]["code"], "argument_error", "{name}");
         assert!(reply.text().contains(name), "{}", reply.text());
@@ -198,8 +206,7 @@ async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
         matches!(reply, Ok(Err(Rejection::Invalid(reason))) if reason.is("privileged_annotation"))
     );
 
-    let list =
-        "annotations: {host-factory/allowed-annotations: 'authn-jwt/ci/*, ca/names'}, layers:";
+    let list = "annotations: {host-factory/allowed-annotations: 'authn-jwt/ci/*, ca/names, vault/role-id'}, layers:";
     let update = POLICY.replace("layers:", list);
     let updated =
         server.send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", update);
@@ -209,6 +216,8 @@ async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
         ("c", "ca/names", 201),
         ("d", "authn-jwt/cd/sub", 422),
         ("d", "ca/names2", 422),
+        ("d", "vault/token-period", 422),
+        ("e", "vault/role-id", 201),
     ] {
         assert_eq!(enroll(id, name).await.status, status, "{name}");
     }

@@ -23,6 +23,10 @@ pub const ALLOWED_ANNOTATIONS: &str = "host-factory/allowed-annotations";
 /// for.
 const PRIVILEGED_PREFIXES: [&str; 4] = ["authn-", "authn/", "kubernetes/", "ca/"];
 
+/// The beginnings of further privileged annotations, which the log accepts. They decide a host's AppRole login and the
+/// lifetime of its Vault tokens.
+const PRIVILEGED_IN_REQUESTS: [&str; 1] = ["vault/"];
+
 /// Conjur's clients send it to ask for an API key, which every enrolled host gets.
 const API_KEY_REQUEST: &str = "authn/api-key";
 
@@ -80,6 +84,28 @@ pub fn validate_annotations(
     factory: &RoleId,
     annotations: &[(String, String)],
 ) -> Result<(), Rejection> {
+    validate_prefixes(state, factory, annotations, &PRIVILEGED_PREFIXES)
+}
+
+/// Like [`validate_annotations`], with the stricter rule that applies before a command is proposed.
+///
+/// # Errors
+/// [`Rejection::Invalid`] with an annotation that the factory does not allow.
+pub fn validate_requested_annotations(
+    state: &State,
+    factory: &RoleId,
+    annotations: &[(String, String)],
+) -> Result<(), Rejection> {
+    validate_annotations(state, factory, annotations)?;
+    validate_prefixes(state, factory, annotations, &PRIVILEGED_IN_REQUESTS)
+}
+
+fn validate_prefixes(
+    state: &State,
+    factory: &RoleId,
+    annotations: &[(String, String)],
+    prefixes: &[&str],
+) -> Result<(), Rejection> {
     let allowed = state.annotation(factory, ALLOWED_ANNOTATIONS).map_or("", |list| &list.value);
     let is_allowed = |name: &str| {
         allowed.split(|one: char| one == ',' || one.is_whitespace()).any(|pattern| {
@@ -87,7 +113,7 @@ pub fn validate_annotations(
         })
     };
     let is_privileged = |name: &str| {
-        name != API_KEY_REQUEST && PRIVILEGED_PREFIXES.iter().any(|start| name.starts_with(start))
+        name != API_KEY_REQUEST && prefixes.iter().any(|start| name.starts_with(start))
     };
     match annotations.iter().find(|(name, _)| is_privileged(name) && !is_allowed(name)) {
         Some((name, _)) => Err(Rejection::Invalid(reason::privileged_annotation(

@@ -61,16 +61,16 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let params = call.take_params().await?;
     let host = host_id(&factory, &params, call)?;
-    let annotations = annotations(&params);
-    call.with_unauthenticated_view(|view| {
-        match host_factory::validate_enrolment(view.state, &factory, &host) {
-            Ok(EnrolmentKind::New) => {
-                host_factory::validate_annotations(view.state, &factory, &annotations)
-            }
-            // An existing host keeps its annotations.
-            other => other.map(drop),
+    let requested = annotations(&params);
+    let annotations = call.with_unauthenticated_view(|view| {
+        let kind =
+            host_factory::validate_enrolment(view.state, &factory, &host).map_err(to_api_error)?;
+        match host_factory::validate_requested_annotations(view.state, &factory, &requested) {
+            Ok(()) => Ok(requested),
+            // An existing host keeps its annotations, but it may be deleted before the log applies the command.
+            Err(_) if kind == EnrolmentKind::Existing => Ok(Vec::new()),
+            Err(rejection) => Err(to_api_error(rejection)),
         }
-        .map_err(to_api_error)
     })?;
     let cipher = call.services.cipher()?;
     let fresh = new_api_key()?;
