@@ -213,3 +213,24 @@ async fn report_names_invited_users_survives_a_deletion_and_refuses_an_unknown_n
     assert_eq!(known_secrets(&server).await, ["variable demo:variable:written"]);
     assert_eq!(report("carl").await.status, 404);
 }
+
+#[tokio::test]
+async fn disabled_user_publishes_no_ssh_keys() {
+    let server = start(NEWEST).await;
+    let policy = "
+- !user {id: erin, public_keys: [ssh-rsa AAAA desk, ssh-rsa AAAB home/laptop]}
+- !user {id: fenced, restricted_to: 0.0.0.0/32, public_keys: [ssh-rsa AAAC desk]}
+";
+    server.load_policy("demo", policy).await;
+    let count = async |user: &str| {
+        let reply =
+            server.send(&Method::GET, &format!("/public_keys/demo/user/{user}"), &[], "").await;
+        assert_eq!(reply.status, 200);
+        reply.text().matches("ssh-rsa").count()
+    };
+    for (is_disabled, expected) in [(true, [0, 0]), (false, [2, 1])] {
+        assert!(set_disabled(&server, "admin", "erin", is_disabled).await.status.is_success());
+        assert_eq!([count("erin").await, count("erin/home").await], expected);
+    }
+    assert_eq!(count("fenced").await, 0);
+}
