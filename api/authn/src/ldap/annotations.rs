@@ -17,9 +17,13 @@ const BRANCH_ANNOTATION: &str = "ldap-authn/branch";
 pub(super) const LOGIN_ATTRIBUTE_ANNOTATION: &str = "ldap-authn/login_attribute";
 /// The annotation with the DN below which the groups are that users get for their tokens.
 pub(super) const GROUP_BASE_DN_ANNOTATION: &str = "ldap-authn/group_base_dn";
+/// The annotation with the users who are exempt from the recheck, separated by commas.
+pub(super) const LOCAL_USERS_ANNOTATION: &str = "ldap-authn/local_users";
+/// LDAP Sync sets this annotation on the users that it imports.
+const IMPORTED_ANNOTATION: &str = "ldap-sync/profile";
 
 /// What may follow `ldap-authn/` in the name of an annotation.
-const SETTINGS: [&str; 11] = [
+const SETTINGS: [&str; 12] = [
     "api_key_recheck",
     "base_dn",
     "bind_dn",
@@ -28,6 +32,7 @@ const SETTINGS: [&str; 11] = [
     "filter_template",
     "group_base_dn",
     "host",
+    "local_users",
     "login_attribute",
     "port",
     "uri",
@@ -63,6 +68,21 @@ pub(super) fn validate_annotations(state: &State, webservice: &ResourceId) -> Op
 pub(super) fn group_base_dn(state: &State, webservice: &ResourceId) -> Option<String> {
     let base = state.annotation(webservice, GROUP_BASE_DN_ANNOTATION)?.value.trim().to_owned();
     Some(base).filter(|base| !base.is_empty())
+}
+
+/// Whether a service lists a user as one who has no entry in its directory.
+pub(super) fn is_local_user(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
+    let list = state.annotation(webservice, LOCAL_USERS_ANNOTATION);
+    list.is_some_and(|list| list.value.split(',').any(|name| name.trim() == role.identifier()))
+}
+
+/// Whether LDAP Sync has imported a user into the branch of a service. The ID does not tell, because every ID has the
+/// suffix of the root policy.
+pub(super) fn is_imported(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
+    let branch = state.annotation(webservice, BRANCH_ANNOTATION).map(|one| one.value.trim());
+    let branch = branch.filter(|branch| !branch.is_empty()).unwrap_or("root");
+    let policy = state.annotation(role, IMPORTED_ANNOTATION).and_then(|one| one.policy.as_ref());
+    policy.is_some_and(|policy| policy.identifier() == branch)
 }
 
 /// What the ids of a service's users end with, according to its branch.

@@ -9,10 +9,14 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac;
+use conclave_domain::records::LoginKey;
 use conclave_domain::state::State;
 use conclave_outbound::ldap::client::{DirectoryQuery, QueryOutcome};
 
-use super::annotations::{RECHECK_ANNOTATION, directory_login, parse_recheck};
+use super::annotations::{
+    LOCAL_USERS_ANNOTATION, RECHECK_ANNOTATION, directory_login, is_imported, is_local_user,
+    parse_recheck,
+};
 use super::directories::{Directories, INVALID_CONFIG, read_client};
 use crate::attempt::Denied;
 
@@ -32,7 +36,10 @@ impl UserRecheck {
     }
 
     /// Checks that a user with an API key is still in the directory, for the services that require
-    /// it; one of them is enough. `enabled` names the authenticators that the settings enable.
+    /// it. `enabled` names the authenticators that the settings enable.
+    ///
+    /// One of the services that the user may use is enough. A user who may use none needs all of them, so that
+    /// losing a privilege never adds access.
     ///
     /// If the last check is too old and the directory is unavailable, the user is refused.
     pub(crate) async fn check(
@@ -46,8 +53,15 @@ impl UserRecheck {
         }
         let services = call
             .with_unauthenticated_view(|view| Ok(services_to_recheck(view.state, role, enabled)))?;
+        let (usable, others): (Vec<_>, Vec<_>) = services.into_iter().partition(|one| one.may_use);
+        if usable.is_empty() {
+            for service in others {
+                let checked = self.check_at_service(call, role, &service).await;
+                checked.map_err(|denied| denied.for_role(role))?;
+            }
+        }
         let mut verdict = Ok(());
-        for service in services {
+        for service in usable {
             match self.check_at_service(call, role, &service).await {
                 Ok(()) => return Ok(()),
                 // An unavailable directory is reported first, since it may be the one that has the
@@ -70,7 +84,7 @@ impl UserRecheck {
         role: &RoleId,
         service: &RecheckService,
     ) -> Result<(), Denied> {
-        let RecheckService { webservice, login, recheck } = service;
+        let RecheckService { webservice, login, recheck, .. } = service;
         let recheck = parse_recheck(recheck)
             .map_err(|reason| Denied::new(format!("{INVALID_CONFIG}: {reason}")))?;
         let key = (webservice.clone(), role.clone());
@@ -90,7 +104,10 @@ impl UserRecheck {
             }
             QueryOutcome::Rejected(reason) => {
                 self.lock_cache().remove(&key);
-                let reason = format!("CONJ00002E Invalid credentials: API key refused, {reason}");
+                let reason = format!(
+                    "CONJ00002E Invalid credentials: API key refused, {reason}; if this is a local \
+                     user, list it in {LOCAL_USERS_ANNOTATION} of {webservice}"
+                );
                 Err(Denied::new(reason))
             }
         }
@@ -121,17 +138,26 @@ struct RecheckService {
     login: String,
     /// How long a check counts, as written in the annotation.
     recheck: String,
+    /// Whether the user has the privilege `authenticate`.
+    may_use: bool,
 }
 
-/// The enabled services that require a check of a user: those that the user may use and whose
-/// branch the user is in.
+/// The enabled services that require a check of a user: those in whose branch the user is, if the user may use them,
+/// once could, or was imported. Any other user is a local one.
 fn services_to_recheck(state: &State, role: &RoleId, enabled: &[String]) -> Vec<RecheckService> {
     let all = enabled_services(enabled, state, role.account(), LDAP);
-    let concerned = all.into_iter().filter_map(|webservice| {
-        let recheck = state.annotation(&webservice, RECHECK_ANNOTATION)?.value.trim().to_owned();
-        let login = directory_login(state, &webservice, role)?;
-        let may_use = rbac::is_allowed(state, role, "authenticate", &webservice);
-        may_use.then_some(RecheckService { webservice, login, recheck })
-    });
+    let concerned =
+        all.into_iter().filter_map(|webservice| {
+            let recheck =
+                state.annotation(&webservice, RECHECK_ANNOTATION)?.value.trim().to_owned();
+            let login = directory_login(state, &webservice, role)?;
+            let may_use = rbac::is_allowed(state, role, "authenticate", &webservice);
+            let key = LoginKey { subject: role.clone(), webservice: webservice.clone() };
+            let is_of_directory = may_use
+                || state.login_revocation(&key).is_some()
+                || is_imported(state, &webservice, role);
+            (is_of_directory && !is_local_user(state, &webservice, role))
+                .then_some(RecheckService { webservice, login, recheck, may_use })
+        });
     concerned.collect()
 }

@@ -98,7 +98,7 @@ async fn api_key_of_a_user_disabled_in_the_directory_is_refused() {
         401,
         "the directory has no entry for the user",
     );
-    // Roles that need no entry in the directory are not checked: admin, hosts, and users without
+    // Roles that need no entry in the directory are not checked: admin, hosts, and users who never had
     // the privilege.
     ok("admin", &fixture.authenticate_by_key("admin").await);
     ok("a machine", &fixture.authenticate_by_key("host/machine").await);
@@ -211,4 +211,29 @@ async fn branch_suffix_is_removed_before_the_directory_is_searched() {
     );
     // Their API keys are not checked, either.
     assert_eq!(fixture.authenticate_by_key("absent").await.status, StatusCode::OK);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_who_loses_the_privilege_is_still_checked_but_a_local_user_is_not() {
+    let fixture = LdapFixture::with_key_recheck("people", &[]).await;
+    let update = async |policy: &'static str| {
+        let uri = "/policies/demo/policy/root";
+        let reply = fixture.server.send_as("demo/admin", &Method::PATCH, uri, policy).await;
+        assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+    };
+    fixture.server.load_policy("demo", "- !user local").await;
+    update("- !revoke {role: !group everybody, members: [!user alice, !user bob, !user absent]}")
+        .await;
+    fixture.set_disabled("alice", true).await;
+    for (user, status) in [("alice", 401), ("absent", 401), ("bob", 200), ("local", 200)] {
+        assert_eq!(fixture.authenticate_by_key(user).await.status, status, "{user}");
+    }
+    update(
+        "- !webservice {id: conjur/authn-ldap/people, owner: !policy conjur/authn-ldap/people, \
+         annotations: {ldap-authn/local_users: 'ali, absent'}}",
+    )
+    .await;
+    for (user, status) in [("alice", 401), ("absent", 200)] {
+        assert_eq!(fixture.authenticate_by_key(user).await.status, status, "{user}");
+    }
 }

@@ -13,7 +13,8 @@ impl State {
         of(webservice).unwrap_or(0).wrapping_add(of(role).unwrap_or(0))
     }
 
-    pub(crate) fn login_revocation(&self, key: &LoginKey) -> Option<i64> {
+    /// When the logins of a subject at an authenticator were last revoked, as by the loss of `authenticate`.
+    pub fn login_revocation(&self, key: &LoginKey) -> Option<i64> {
         self.login_revocations.get(&key.subject)?.get(&key.webservice).copied()
     }
 
