@@ -5,5 +5,6 @@
 pub mod aws_xml;
 pub mod client;
 pub mod ldap;
+pub mod lockout;
 pub mod rehearsal;
 pub mod sigv4;

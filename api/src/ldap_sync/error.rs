@@ -24,7 +24,7 @@ impl LdapSyncError {
         match self {
             Self::ProfileNotFound => ApiError::not_found(webservice),
             Self::Invalid(text) => ApiError::Unprocessable(text),
-            Self::Directory(DirectoryError { reason: why, is_timeout: is_slow }) => {
+            Self::Directory(DirectoryError { reason: why, is_timeout: is_slow, .. }) => {
                 ApiError::Directory { is_slow, message: format!("LDAP directory error: {why}") }
             }
             Self::GuardExceeded(text) => ApiError::ConfirmationRequired(text),

@@ -186,7 +186,7 @@ async fn fetch_by_profile(
     let fetched = tokio::time::timeout_at(deadline, fetch_snapshot(services, &profile)).await;
     let snapshot = Arc::new(fetched.unwrap_or_else(|_elapsed| {
         let reason = "the search timed out before all entries were returned".to_owned();
-        Err(LdapSyncError::Directory(DirectoryError { reason, is_timeout: true }))
+        Err(LdapSyncError::Directory(DirectoryError::timeout(reason)))
     })?);
     Ok(FetchedDirectory { profile, snapshot, began })
 }

@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use conclave_api_core::ports::{Cipher, View};
-use conclave_api_core::request::secret_value::open_setting;
+use conclave_api_core::request::secret_value::{open_setting, setting_version};
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::LdapTestRequest;
 use conclave_domain::duration;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::records::Version;
 use conclave_domain::state::State;
 use conclave_outbound::client::parse_ca_certs;
 use conclave_outbound::ldap::client::{
-    LdapClient, compact_filter, is_valid_filter, servers_from_annotations,
+    LdapClient, SearchUser, compact_filter, is_valid_filter, servers_from_annotations,
 };
 use zeroize::Zeroizing;
 
@@ -159,7 +160,7 @@ impl SyncProfile {
         let (owner, annotations, password, authorities) = read?;
         let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
-        parts.build(password, authorities.as_deref().cloned(), plain_allowed)
+        parts.build(password, authorities.map(|(pem, _)| pem.to_string()), plain_allowed)
     }
 
     /// Builds a profile from a request alone, treating its values as [`Self::read`] would.
@@ -183,9 +184,16 @@ impl SyncProfile {
         let authorities = request.tls_ca_cert.as_deref().and_then(variable);
         let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
-        parts.build(password, authorities.as_deref().cloned(), plain_allowed)
+        let password = password.map(|text| (text, None));
+        let profile = parts.build(password, authorities.as_deref().cloned(), plain_allowed)?;
+        // A person has entered this password in order to test it.
+        profile.directory.resume_logins();
+        Ok(profile)
     }
 }
+
+/// A value, and its version if it comes from a variable.
+type Versioned = (Zeroizing<String>, Option<Version>);
 
 /// A variable of a profile: next to its webservice, or below the path of all profiles.
 fn read_variable(
@@ -194,7 +202,7 @@ fn read_variable(
     webservice: &ResourceId,
     profile: &str,
     name: &str,
-) -> Result<Option<Zeroizing<String>>, LdapSyncError> {
+) -> Result<Option<Versioned>, LdapSyncError> {
     for text in
         [format!("{PROFILES_PATH}/{profile}/{name}"), format!("{PROFILES_PATH}/{name}/{profile}")]
     {
@@ -206,7 +214,7 @@ fn read_variable(
             let value = conclave_domain::text::setting(value.expose_secret()).ok_or_else(|| {
                 LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
             })?;
-            return Ok(Some(value).filter(|value| !value.trim().is_empty()));
+            return Ok((!value.trim().is_empty()).then(|| (value, setting_version(view, &id))));
         }
     }
     Ok(None)
@@ -227,7 +235,7 @@ fn invalid_profile(why: impl std::fmt::Display) -> LdapSyncError {
 impl ProfileBuilder<'_> {
     fn build(
         self,
-        password: Option<Zeroizing<String>>,
+        password: Option<Versioned>,
         authorities: Option<String>,
         plain_allowed: bool,
     ) -> Result<SyncProfile, LdapSyncError> {
@@ -246,7 +254,7 @@ impl ProfileBuilder<'_> {
         })?;
         let searcher = match (self.annotation("bind_dn"), password) {
             (None, _) => None,
-            (Some(name), Some(password)) => Some((name, password)),
+            (Some(name), Some((password, version))) => Some(SearchUser { name, password, version }),
             (Some(_), None) => {
                 return Err(invalid_profile(format!(
                     "ldap-sync/bind_dn requires a password; set the variable {}/bind-password",

@@ -60,7 +60,8 @@ async fn tunnel(
 ) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(client.read_u8().await.unwrap());
+        let Ok(byte) = client.read_u8().await else { return };
+        head.push(byte);
     }
     let head = String::from_utf8(head).unwrap();
     log.lock().unwrap().push(head.lines().next().unwrap().to_owned());
@@ -158,4 +159,15 @@ async fn proxy_refusals_and_direct_calls_to_excepted_hosts_show_in_status() {
     let text = status(&excepting).await;
     assert!(text.contains("idp.example"), "{text}");
     assert_eq!(proxy.take_requests(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_proxy_password_is_sent_once() {
+    let (fixture, proxy) = start_fixture_behind_proxy("", "node:wrong@", false).await;
+    for number in 0..3 {
+        fixture.set_variable("ci", "jwks-uri", &format!("https://idp.example/{number}")).await;
+        let reply = fixture.server.authenticator_status("authn-jwt/ci").await;
+        assert!(reply.text().contains("407"), "{}", reply.text());
+    }
+    assert_eq!(proxy.take_requests().len(), 1);
 }

@@ -71,6 +71,9 @@ pub type IsCurrent<'a> = &'a (dyn Fn() -> BoxFuture<'a, bool> + Sync);
 /// Every step can be cancelled and repeated. The steps for users wait for one of [`crate::CONNECTIONS_MAX`]
 /// connections, and then have a timeout.
 pub trait Database: Send + Sync {
+    /// Allows another login with a password that the server has rejected. Open connections remain in use regardless.
+    fn resume_logins(&self);
+
     /// Creates the user unless it exists, and tests that new users of its role can log in. It never unlocks a user.
     /// After an error, the user may exist.
     fn create_user<'a>(&'a self, user: &'a NewUser<'a>)

@@ -15,10 +15,10 @@ impl<T, F: Future<Output = Result<T, DatabaseError>> + Send> Request<T> for F {}
 pub(crate) trait Driver: Send + Sync + 'static {
     type Connection: Send;
 
-    /// Logs in as the user of the settings.
-    fn connect(&self, password: &str) -> impl Request<Self::Connection>;
+    /// Logs in as the user of the settings, on a primary or a replica.
+    fn log_in(&self, password: &str) -> impl Request<Self::Connection>;
 
-    /// Fails if the server has closed the connection.
+    /// Fails if the server has closed the connection, or is not a primary.
     fn ping(connection: &mut Self::Connection) -> impl Request<()>;
 
     fn create_user(
@@ -38,8 +38,8 @@ pub(crate) trait Driver: Send + Sync + 'static {
 
     fn suspend_user(connection: &mut Self::Connection, name: &str) -> impl Request<UserState>;
 
-    /// Opens a connection of its own, because the others lead only to a primary.
-    fn end_sessions(&self, name: &str, password: &str) -> impl Request<UserState>;
+    /// Needs a connection of its own, because the others lead only to a primary.
+    fn end_sessions(connection: Self::Connection, name: &str) -> impl Request<UserState>;
 
     /// `password` is Conclave's own, for further connections.
     fn drop_user(

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use conclave_outbound::lockout::{Rejected, Verdict};
+
 /// What a failure means for the next attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -28,12 +30,20 @@ pub struct DatabaseError {
     code: Option<String>,
     text: String,
     is_lasting_access: bool,
+    /// Whether the server has checked a password and found it wrong, which can lead to a lockout.
+    is_failed_login: bool,
 }
 
 impl DatabaseError {
     /// An error without a code.
     pub fn new(kind: ErrorKind, text: impl Display) -> Self {
-        Self { kind, code: None, text: text.to_string(), is_lasting_access: false }
+        Self {
+            kind,
+            code: None,
+            text: text.to_string(),
+            is_lasting_access: false,
+            is_failed_login: false,
+        }
     }
 
     /// What the failure means for the next attempt.
@@ -69,6 +79,24 @@ impl DatabaseError {
     pub(crate) fn from_server(kind: ErrorKind, code: String, meaning: &str) -> Self {
         let text = format!("error from the database: {meaning} ({code})");
         Self { code: Some(code), ..Self::new(kind, text) }
+    }
+
+    pub(crate) fn failed_login_if(self, is_failed_login: bool) -> Self {
+        Self { is_failed_login, ..self }
+    }
+
+    /// What this failure of a login says about its password.
+    pub(crate) fn verdict(&self) -> Verdict {
+        if self.is_failed_login {
+            Verdict::rejected(self.code().unwrap_or_default(), self)
+        } else {
+            Verdict::Unknown
+        }
+    }
+
+    pub(crate) fn rejected(rejected: &Rejected) -> Self {
+        let text = format!("{rejected}, unless you set its variable again");
+        Self { code: Some(rejected.code.clone()), ..Self::new(ErrorKind::Credentials, text) }
     }
 
     pub(crate) fn settings(text: impl Display) -> Self {

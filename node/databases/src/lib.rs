@@ -13,6 +13,7 @@ mod tls;
 use std::sync::Arc;
 
 use conclave_domain::lease::Engine;
+use conclave_outbound::lockout::{AccountKind, LoginGuard};
 use conclave_outbound::rehearsal;
 
 pub use self::database::{
@@ -29,14 +30,23 @@ pub async fn open(
     engine: Engine,
     settings: &Settings<'_>,
 ) -> Result<Arc<dyn Database>, DatabaseError> {
+    open_as(AccountKind::Leader, engine, settings).await
+}
+
+async fn open_as(
+    kind: AccountKind,
+    engine: Engine,
+    settings: &Settings<'_>,
+) -> Result<Arc<dyn Database>, DatabaseError> {
     rehearsal::ensure_inactive("databases")
         .map_err(|blocked| DatabaseError::new(ErrorKind::Refused, blocked))?;
     let password = settings.password;
+    let guard = LoginGuard::new(kind, &[settings.url.trim(), settings.username.trim()]);
     Ok(match engine {
         Engine::PostgreSql => {
-            Arc::new(Pool::new(postgresql::PostgreSql::new(settings).await?, password))
+            Arc::new(Pool::new(postgresql::PostgreSql::new(settings).await?, password, guard))
         }
-        Engine::MySql => Arc::new(Pool::new(mysql::MySql::new(settings).await?, password)),
+        Engine::MySql => Arc::new(Pool::new(mysql::MySql::new(settings).await?, password, guard)),
     })
 }
 
@@ -50,7 +60,7 @@ pub async fn open_replicas(
         servers.push(if urls[..position].contains(&url) {
             Err(DatabaseError::settings("it repeats an earlier entry; list each server once"))
         } else {
-            open(engine, &Settings { url, ..*settings }).await
+            open_as(AccountKind::Replica, engine, &Settings { url, ..*settings }).await
         });
     }
     Ok(Replicas(servers))

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conclave_outbound::lockout::{LoginGuard, Verdict};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -24,15 +25,17 @@ const IDLE_MAX: Duration = Duration::from_secs(90);
 pub(crate) struct Pool<D: Driver> {
     driver: Arc<D>,
     password: Zeroizing<String>,
+    guard: LoginGuard,
     turns: Semaphore,
     idle: Mutex<Vec<(Instant, D::Connection)>>,
 }
 
 impl<D: Driver> Pool<D> {
-    pub(crate) fn new(driver: D, password: &str) -> Self {
+    pub(crate) fn new(driver: D, password: &str, guard: LoginGuard) -> Self {
         Self {
             driver: Arc::new(driver),
             password: Zeroizing::new(password.to_owned()),
+            guard,
             turns: Semaphore::new(CONNECTIONS_MAX),
             idle: Mutex::default(),
         }
@@ -56,7 +59,21 @@ impl<D: Driver> Pool<D> {
                 return Ok(connection);
             }
         }
-        self.driver.connect(&self.password).await
+        self.connect_to_primary(&self.password).await
+    }
+
+    async fn connect_to_primary(&self, password: &str) -> Result<D::Connection, DatabaseError> {
+        let mut connection = self.log_in(password).await?;
+        D::ping(&mut connection).await.map(|()| connection)
+    }
+
+    async fn log_in(&self, password: &str) -> Result<D::Connection, DatabaseError> {
+        let login: BoxFuture<'_, _> = Box::pin(async move { self.driver.log_in(password).await });
+        let judge = |result: &Result<D::Connection, DatabaseError>| {
+            result.as_ref().map_or_else(DatabaseError::verdict, |_| Verdict::Accepted)
+        };
+        let result = self.guard.attempt(&[password.as_bytes()], login, judge).await;
+        result.map_err(|rejected| DatabaseError::rejected(&rejected))?
     }
 
     fn take_idle(&self) -> Option<D::Connection> {
@@ -76,9 +93,14 @@ impl<D: Driver> Pool<D> {
     ) -> Result<(D::Connection, &'a str), DatabaseError> {
         let mut refusal = String::new();
         for &password in passwords {
-            match within(STEP_TIMEOUT, self.driver.connect(password)).await {
+            match within(STEP_TIMEOUT, self.connect_to_primary(password)).await {
                 Err(error) if error.kind() == ErrorKind::Credentials => refusal = error.to_string(),
-                result => return Ok((result?, password)),
+                Err(error) => return Err(error),
+                Ok(connection) => {
+                    // The server has reset its count, and another attempt may yet restore a rejected password.
+                    self.guard.resume();
+                    return Ok((connection, password));
+                }
             }
         }
         Err(DatabaseError::new(
@@ -99,10 +121,14 @@ impl<D: Driver> Pool<D> {
         next: &str,
         lock: i64,
     ) -> Result<(), DatabaseError> {
-        let driver = self.driver.clone();
+        let (driver, guard) = (self.driver.clone(), self.guard);
         let [current, next] = [current, next].map(|text| Zeroizing::new(text.to_owned()));
         let change = tokio::spawn(async move {
-            within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next, lock)).await
+            let change = driver.change_password(connection, &current, &next, lock);
+            let result = within(CHANGE_TIMEOUT, change).await;
+            // An issuer's password may have been rejected just before it was restored.
+            guard.resume();
+            result
         });
         change.await.map_err(|_| DatabaseError::refused("the rotator panicked; see the log"))?
     }
@@ -119,6 +145,10 @@ pub(crate) async fn within<T>(
 }
 
 impl<D: Driver> Database for Pool<D> {
+    fn resume_logins(&self) {
+        self.guard.resume();
+    }
+
     fn create_user<'a>(
         &'a self,
         user: &'a NewUser<'a>,
@@ -159,7 +189,8 @@ impl<D: Driver> Database for Pool<D> {
     ) -> BoxFuture<'a, Result<UserState, DatabaseError>> {
         Box::pin(async move {
             let _turn = self.turns.acquire().await.map_err(DatabaseError::unavailable)?;
-            within(STEP_TIMEOUT, self.driver.end_sessions(name, &self.password)).await
+            let step = async { D::end_sessions(self.log_in(&self.password).await?, name).await };
+            within(STEP_TIMEOUT, step).await
         })
     }
 
@@ -203,7 +234,7 @@ impl<D: Driver> Database for Pool<D> {
                 if next.iter().chain(kept).any(|one| one.as_str() == current) {
                     // The attempt that set it may have restored the old one before it released the lock.
                     drop(connection);
-                    within(STEP_TIMEOUT, self.driver.connect(current)).await?;
+                    within(STEP_TIMEOUT, self.connect_to_primary(current)).await?;
                     return Ok(current);
                 }
                 if !is_current().await {
@@ -233,6 +264,7 @@ mod tests {
     use std::future::{pending, ready};
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+    use conclave_outbound::lockout::AccountKind;
     use futures::future::try_join_all;
     use tokio::time::sleep;
 
@@ -250,9 +282,10 @@ mod tests {
     impl Driver for Fake {
         type Connection = ();
 
-        fn connect(&self, password: &str) -> impl Request<()> {
+        fn log_in(&self, password: &str) -> impl Request<()> {
             self.logins.fetch_add(1, Relaxed);
-            let rejected = DatabaseError::new(ErrorKind::Credentials, "rejected");
+            let rejected =
+                DatabaseError::new(ErrorKind::Credentials, "rejected").failed_login_if(true);
             let mut stored = self.password.lock().unwrap();
             let is_accepted = *stored == password;
             if let Some(old) = self.restored.lock().unwrap().take_if(|_| is_accepted) {
@@ -287,7 +320,7 @@ mod tests {
             pending()
         }
 
-        fn end_sessions(&self, _: &str, _: &str) -> impl Request<UserState> {
+        fn end_sessions((): (), _: &str) -> impl Request<UserState> {
             pending()
         }
 
@@ -319,21 +352,42 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn steps_take_turns_on_a_few_connections() {
-        let pool = Pool::new(Fake::default(), "");
+        let pool = Pool::new(Fake::default(), "", new_guard());
         try_join_all((0..20).map(|_| pool.lock_user("app"))).await.unwrap();
         assert_eq!(pool.driver.logins.load(Relaxed), CONNECTIONS_MAX);
     }
 
     #[tokio::test(start_paused = true)]
     async fn connection_is_not_reused_after_a_timeout() {
-        let pool = Pool::new(Fake::default(), "");
+        let pool = Pool::new(Fake::default(), "", new_guard());
         assert_eq!(pool.drop_user("app").await.unwrap_err().kind(), ErrorKind::Unavailable);
         pool.lock_user("app").await.unwrap();
         assert_eq!(pool.driver.logins.load(Relaxed), 2);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn open_connection_still_revokes_after_the_password_was_rejected() {
+        let pool = pool_of_login_with("current");
+        pool.lock_user("app").await.unwrap();
+        pool.driver.password.lock().unwrap().clear();
+        for _ in 0..3 {
+            assert_eq!(pool.end_sessions("app").await.unwrap_err().kind(), ErrorKind::Credentials);
+            pool.lock_user("app").await.unwrap();
+        }
+        assert_eq!(pool.driver.logins.load(Relaxed), 2);
+    }
+
+    fn new_guard() -> LoginGuard {
+        static ACCOUNTS: AtomicUsize = AtomicUsize::new(0);
+        LoginGuard::new(AccountKind::Leader, &[&ACCOUNTS.fetch_add(1, Relaxed).to_string()])
+    }
+
     fn pool_of_login_with(password: &str) -> Pool<Fake> {
-        Pool::new(Fake { password: Mutex::new(password.to_owned()), ..Fake::default() }, "current")
+        Pool::new(
+            Fake { password: Mutex::new(password.to_owned()), ..Fake::default() },
+            "current",
+            new_guard(),
+        )
     }
 
     fn passwords(next: [&str; 2]) -> Passwords {

@@ -21,6 +21,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Replicas(pub(crate) Vec<Result<Arc<dyn Database>, DatabaseError>>);
 
 impl Replicas {
+    /// Calls [`Database::resume_logins`] for each.
+    pub fn resume_logins(&self) {
+        for server in self.0.iter().flatten() {
+            server.resume_logins();
+        }
+    }
+
     /// The number of entries that lead to a replica, and not to the primary under one of its names.
     pub async fn count(&self) -> usize {
         let mut steps = Vec::new();

@@ -151,6 +151,16 @@ def revoked_token_is_replaced_by_a_login():
     assert mesh.leaf("after")["Service"] == "after"
 
 
+def rejected_password_does_not_lock_the_user():
+    bao.call("POST", "sys/auth/userpass", {"type": "userpass"})
+    bao.call("POST", "auth/userpass/users/mesh", {"password": "right"})
+    login = {"Type": "userpass", "Params": {"username": "mesh", "password": "wrong"}}
+    config = {**DEFAULTS, "Address": bao.url, "AuthMethod": login, **PATHS}
+    answers = [mesh.configure(config, "vault") for _ in range(6)]
+    assert bao.call("POST", "auth/userpass/login/mesh", {"password": "right"})["auth"]
+    assert all(answer.status == 500 and "lockout" in answer.text for answer in answers), answers[0].text
+
+
 def short_token_is_renewed_before_it_ends():
     token = bao.token_with(SUDO + RULES.replace("mesh-root", "mesh-root-2"), period="15s")
     mesh.configured(settings(token, RootPKIPath="mesh-root-2"), "vault")
@@ -167,6 +177,7 @@ VAULT_SIGNS = [empty_vault_gets_engines_role_root_and_intermediate]
 try:
     run_all([
         incomplete_settings_are_refused,
+        rejected_password_does_not_lock_the_user,
         empty_vault_gets_engines_role_root_and_intermediate,
         Case(certificate_is_followed_by_its_intermediate, needs=VAULT_SIGNS),
         Case(changed_lifetime_keeps_root_and_intermediate, needs=VAULT_SIGNS),

@@ -6,7 +6,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import hvac
-from lease_cluster import PATIENCE_S, Issuer, Proxy, databases, patiently, until
+import requests
+from lease_cluster import ACCOUNT, PATIENCE_S, Issuer, Proxy, databases, patiently, until
 
 # What the leader sends to PostgreSQL or MySQL in each step.
 STEPS = {
@@ -206,3 +207,25 @@ def outage_delays_only_the_issuers_own_revocations(cluster, database, other_data
     until("the revoked user is gone", lambda: revoked_login[0] not in issuer.users())
     until("the status recovers", lambda: not issuer.status()["failing"])
     assert database.accepts(*login)
+
+
+def rejected_password_is_sent_again_only_on_request(cluster, database):
+    issuer, proxy = Issuer(cluster, database, "lockout"), Proxy(database)
+    lease, login = issuer.take()
+    issuer.set("password", "wrong")
+    issuer.set("url", proxy.url)
+    assert refusal(issuer.take) is hvac.exceptions.BadGateway
+    cluster.request("DELETE", f"/leases/{ACCOUNT}/{lease}?async=true")
+    assert proxy.connections == 1, proxy.connections
+    until("the reason", lambda: "lockout" in (issuer.status()["last_error"] or ""))
+    issuer.set("password", "wrong")
+    until("another login", lambda: proxy.connections == 2)
+
+    def sweep_logs_in():
+        url = f"{cluster.nodes[-1].url}/lease-issuers/{ACCOUNT}/{issuer.name}/sweep"
+        assert not requests.post(url, headers=cluster.headers, verify=cluster.root, timeout=PATIENCE_S).ok
+        return proxy.connections == 3
+
+    until("the login of a sweep", sweep_logs_in)
+    issuer.set("password", databases.ISSUER_PASSWORD)
+    until("the revocation", lambda: not database.accepts(*login))

@@ -207,6 +207,8 @@ def cases_of(cluster, database):
         lease_cases.expiry_closes_connections_and_drops_the_user,
         lease_ends_with_the_holders_privileges_but_not_with_its_token,
         wrong_password_of_the_issuer_is_reported_until_it_is_corrected,
+        lease_cases.rejected_password_is_sent_again_only_on_request,
+        rotation_cases.rejected_login_is_repeated_only_on_request,
         user_that_cannot_be_dropped_stays_locked_and_is_named,
         role_inherits_the_tables_of_a_dropped_user,
         role_that_can_log_in_is_not_granted,

@@ -118,6 +118,7 @@ def cases_of(cluster, database, other):
         lease_cases.role_that_can_store_code_is_reported_or_refused,
         lease_cases.leases_are_revoked_once_their_role_can_create_a_login,
         lease_cases.expiry_closes_connections_and_drops_the_user,
+        lease_cases.rejected_password_is_sent_again_only_on_request,
         missing_privileges_of_the_issuer_are_reported,
         sweep_ends_the_sessions_of_a_user_that_was_dropped_by_hand,
         rotation_cases.delayed_attempt_does_not_overwrite_a_newer_password,

@@ -193,6 +193,24 @@ def unsafe_alternation_changes_nothing(cluster, database):
         assert database.accepts(one.name, FIRST) and database.accepts(f"{one.name}-2", SPARE)
 
 
+def rejected_login_is_repeated_only_on_request(cluster, database):
+    rotation, proxy = Rotation(cluster, database, "lockout"), Proxy(database)
+    rotation.set("url", proxy.url)
+    rotation.set("password", SPARE)
+
+    def failures():
+        rotations = cluster.leader().status()["rotations"]
+        return sum(one["failures"] for one in rotations if f":{rotation.path}/" in one["resource"])
+
+    first, connections = until("a failure", failures), proxy.connections
+    until("a retry", lambda: failures() > first)
+    assert proxy.connections == connections
+    database.sql(f"ALTER USER \"{rotation.name}\" PASSWORD '{SPARE}'")
+    cluster.request("POST", f"/secrets/{ACCOUNT}/variable/{rotation.path}/password?expirations")
+    assert database.accepts(*rotation.next_login(SPARE))
+    rotation.stop()
+
+
 def vault_agent_renders_each_rotation(cluster, database):
     rotation = Rotation(cluster, database, "agent", "PT4S", alternates=True)
     rotation.start()

@@ -30,6 +30,7 @@ def main():
         fixed = {"transit": lambda: Transit(bao, fixed=True), "aws": lambda: AwsKms(fixed=True)}
         independent = started(pool, [
             Case(outages.revoked_credential_causes_only_a_warning, bao),
+            Case(outages.rejected_secret_id_does_not_lock_the_role, bao),
             Case(outages.node_waits_for_its_kms),
             Case(outages.shares_are_discarded_after_ten_minutes),
             Case(migration.voters_move_to_three_methods_without_a_failed_request,

@@ -71,6 +71,29 @@ def revoked_credential_causes_only_a_warning(bao):
     assert token not in node.log.read_text()
 
 
+def rejected_secret_id_does_not_lock_the_role(bao):
+    transit = Transit(bao)
+    path, settings = f"auth/{transit.path('approle')}", transit.sources["approle"]
+    transit.call(f"sys/{path}/tune", user_lockout_config={"lockout_threshold": "2"})
+    node = Node("lockout", transit, "approle").found()
+    secret_file("not-registered", settings["credentials_file"])
+    node.check_now()
+    # The warning follows several failed checks.
+    node.wait_for_warning(True)
+    other = transit.call(f"{path}/role/node/secret-id")["data"]["secret_id"]
+    assert transit.call(f"{path}/login", role_id=settings["role_id"], secret_id=other)["auth"]
+    transit.call(f"{path}/role/node/custom-secret-id", secret_id="not-registered")
+    node.check_now()
+    node.wait_for_warning(False)
+
+    node.kill()
+    secret_file("wrong", settings["credentials_file"])
+    assert "lockout" in node.start_sealed()
+    secret_file(other, settings["credentials_file"])
+    node.wait_until_unsealed()
+    node.kill()
+
+
 def shares_are_discarded_after_ten_minutes():
     node = Node("impatient").found()
     first, second, *_ = node.run("keys", "recovery", "create", "--out", node.home / "shares")[0]["files"]

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::secret_value::setting_version;
 use conclave_api_core::settings::LdapDefaults;
-use conclave_domain::id::ResourceId;
+use conclave_domain::id::{Id, ResourceId, ResourceKind};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
 use conclave_outbound::ldap::client::{
-    DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, compact_filter,
+    DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, SearchUser, compact_filter,
     servers_from_annotations, validate_login_attribute, validate_template,
 };
 use conclave_outbound::ldap::pool::{ConnectionPool, REQUESTS_MAX};
@@ -127,7 +128,10 @@ pub(super) fn read_client(
                     .filter(|text| !text.trim().is_empty())
                     .ok_or_else(|| invalid("bind_dn is set, but bind-password is not"))?,
             };
-            Some((name, password))
+            let variable = format!("{}/bind-password", webservice.identifier());
+            let variable = Id::new(webservice.account().clone(), ResourceKind::Variable, &variable);
+            let version = variable.ok().and_then(|id| setting_version(&call.version().view(), &id));
+            Some(SearchUser { name, password, version })
         }
     };
     let template =

@@ -29,7 +29,7 @@ pub(super) use self::annotations::user_from_login;
 use conclave_api_core::authenticator_names::LDAP;
 use conclave_api_core::console::session_key;
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
-use conclave_api_core::credentials::api_keys::matches_digest;
+use conclave_api_core::credentials::api_keys::{looks_like_api_key, matches_digest};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_outbound::client::OutboundClient;
@@ -48,7 +48,7 @@ use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
 use super::dry_run::LoginDryRun;
 use super::groups;
-use super::mfa::{PasswordChecked, without_code};
+use super::mfa::{PasswordChecked, totp, without_code};
 
 const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
 /// Largest body that is read, in bytes.
@@ -258,9 +258,10 @@ impl LdapAuthenticator {
             return Ok(person.role);
         }
         let directory = read_client(call, &webservice)?;
-        let question = match person.denied_reason {
-            None => DirectoryQuery::CheckPassword { login: &name, password: text },
-            Some(_) => DirectoryQuery::FindLogin { login: &name },
+        let question = if person.denied_reason.is_none() && refuse_api_key(password).is_ok() {
+            DirectoryQuery::CheckPassword { login: &name, password: text }
+        } else {
+            DirectoryQuery::FindLogin { login: &name }
         };
         let answer = self.directories.query(&webservice, &directory, &question).await?;
         if let Some(role) = find_canonical_user(call, &webservice, &name, &answer)? {
@@ -268,6 +269,7 @@ impl LdapAuthenticator {
             return self.verify_canonical_login(call, &webservice, person, password, answer).await;
         }
         let role = person.into_role()?;
+        refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
         self.role_from_outcome(call, &webservice, role, answer)
     }
 
@@ -314,6 +316,7 @@ impl LdapAuthenticator {
             return Ok(person.role);
         }
         let (has_totp, role) = (person.has_totp, person.into_role()?);
+        refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
         // The password was already checked if policy also has a user with the typed name.
         let QueryOutcome::Found(Some(login)) = answer else {
             return self.role_from_outcome(call, webservice, role, answer);
@@ -372,6 +375,7 @@ impl LdapAuthenticator {
         }
         let text = validate_credentials(login, without_code(call, person.has_totp, password))?;
         let role = person.into_role()?;
+        refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
         let question = DirectoryQuery::CheckPassword { login, password: text };
         let answer = self.directories.query(webservice, &directory, &question).await?;
         // Between the two requests the entry may have been given to another user.
@@ -421,7 +425,8 @@ pub async fn test_ldap_password(
     if let Some(reason) = validate_template(&directory.filter_template, false) {
         return Err(reason.to_owned());
     }
-    let password = validate_credentials(login, password.as_bytes())
+    let password = refuse_api_key(password.as_bytes())
+        .and_then(|()| validate_credentials(login, password.as_bytes()))
         .map_err(|denied| denied.reason.into_owned())?;
     let query = DirectoryQuery::CheckPassword { login, password };
     let (_, outcome) = directory.query(outbound, &ConnectionPool::default(), 0, &query).await;
@@ -504,6 +509,21 @@ fn refuse_admin(role: &RoleId) -> Result<(), Denied> {
     if *role == rbac::admin_role(role.account()) {
         let reason = "CONJ00017E Admin user is not allowed to authenticate with LDAP";
         return Err(Denied::new(reason));
+    }
+    Ok(())
+}
+
+/// A client that repeats a replaced key would lock its user out of the directory. It may append a one-time code.
+fn refuse_api_key(password: &[u8]) -> Result<(), Denied> {
+    let password = password.trim_ascii();
+    let (key, code) = password.split_at(password.len().saturating_sub(totp::DIGITS));
+    if looks_like_api_key(password)
+        || looks_like_api_key(key) && code.iter().all(u8::is_ascii_digit)
+    {
+        return Err(Denied::new(
+            "CONJ00002E Invalid credentials: the password has the form of an API key, so it was not \
+             sent to the directory; log in again with the directory password",
+        ));
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use qrcodegen::{QrCode, QrCodeEcc};
 use zeroize::Zeroizing;
 
-pub(super) const DIGITS: usize = 6;
+pub(crate) const DIGITS: usize = 6;
 const STEP_SECONDS: i64 = 30;
 /// Longest account or user name in a label, in characters. It keeps the QR code readable.
 const LABEL_CHARS_MAX: usize = 48;

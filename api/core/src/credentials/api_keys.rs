@@ -42,6 +42,14 @@ fn encode_api_key(bytes: &[u8; 32]) -> Zeroizing<String> {
     text
 }
 
+/// Whether a text has the form of an API key or a host factory token. A hexadecimal one is far more likely to be a
+/// generated password.
+pub fn looks_like_api_key(text: &[u8]) -> bool {
+    (45..=56).contains(&text.len())
+        && text.iter().all(|byte| CROCKFORD.contains(byte))
+        && !text.iter().all(u8::is_ascii_hexdigit)
+}
+
 /// The digest that is stored to compare API keys.
 pub fn api_key_digest(key: &[u8]) -> Digest {
     Digest(sha256(key))
@@ -121,6 +129,15 @@ mod tests {
             let key = new_api_key().unwrap();
             assert!((45..=60).contains(&key.len()), "{}", key.len());
             assert!(key.bytes().all(|byte| CROCKFORD.contains(&byte)));
+            assert!(looks_like_api_key(key.as_bytes()));
+        }
+    }
+
+    #[test]
+    fn long_passwords_are_not_taken_for_api_keys() {
+        for password in ["0a9f".repeat(12), "correcthorsebatterystaple".repeat(2), "zx".repeat(16)]
+        {
+            assert!(!looks_like_api_key(password.as_bytes()), "{password}");
         }
     }
 }

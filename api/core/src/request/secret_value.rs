@@ -78,6 +78,11 @@ pub fn open_setting(
     open(view, cipher, variable, version)
 }
 
+/// The number of the version that [`open_setting`] opens by default.
+pub fn setting_version(view: &View<'_>, variable: &ResourceId) -> Option<Version> {
+    view.state.secret(variable)?.versions.last_key_value().map(|(version, _)| *version)
+}
+
 /// One part of an AWS issuer's access key, such as `access_key_id`, for the permitted variable of that issuer.
 /// `None` when the issuer refers to a variable that has no value.
 pub fn open_issuer_field(

@@ -235,13 +235,14 @@ impl OutboundClient {
         identity: &ClientIdentity,
     ) -> Result<http::Response<Response>, OutboundError> {
         let (mut uri, mut headers) = (target.path.clone(), headers);
+        let plain_hop = if target.is_http { self.proxy_for(target)? } else { None };
         let stream: BoxedStream = if !target.is_http {
             let protocols: &[&[u8]] = &[b"http/1.1"];
             Box::new(self.connect_tls_with(target, authorities, protocols, identity).await?)
-        } else if let Some(hop) = self.proxy_for(target)? {
+        } else if let Some(hop) = &plain_hop {
             uri = format!("{}{}", target.origin(), target.path);
             headers.extend(hop.authorization_header());
-            self.connect_proxy(&hop).await?
+            self.connect_proxy(hop).await?
         } else {
             Box::new(self.connect(&target.host, target.port).await?)
         };
@@ -264,7 +265,12 @@ impl OutboundClient {
                 OutboundError::Url("the URL or a header is not valid in an HTTP request")
             })?;
         request.headers_mut().extend(headers);
-        let answer = sender.send_request(request).await.map_err(connection_closed)?;
+        let sending = async { sender.send_request(request).await };
+        let answer = match &plain_hop {
+            Some(hop) => Box::pin(hop.guard(target, sending)).await?,
+            None => sending.await,
+        };
+        let answer = answer.map_err(connection_closed)?;
         Ok(answer.map(|body| Response { body, _driver: driver }))
     }
 

@@ -2,15 +2,17 @@
 
 use std::fmt;
 
-use http::Request;
 use http::header::{HOST, HeaderName, HeaderValue, PROXY_AUTHORIZATION};
+use http::{Request, Response, StatusCode};
 use http_body_util::Empty;
+use hyper::body::Incoming;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
 use super::target::{BoxedStream, OutboundError, Target, parse_ca_certs};
+use crate::lockout::{AccountKind, LoginGuard, Verdict};
 
 /// An HTTP proxy for outgoing calls.
 #[derive(Clone)]
@@ -100,6 +102,35 @@ impl ProxyServer<'_> {
         Some((PROXY_AUTHORIZATION, login))
     }
 
+    /// Awaits a request that has the [`Self::authorization_header`]. Each target has its own guard, because a proxy may
+    /// also return 407 for a target that it forbids, which must not cut off the others.
+    pub(super) async fn guard(
+        &self,
+        target: &Target,
+        request: impl Future<Output = hyper::Result<Response<Incoming>>>,
+    ) -> Result<hyper::Result<Response<Incoming>>, OutboundError> {
+        let Some(login) = self.intercept.basic_auth() else { return Ok(request.await) };
+        let guard = LoginGuard::new(
+            AccountKind::Shared,
+            &[&self.host, &self.port.to_string(), &target.origin()],
+        );
+        let judge = |result: &hyper::Result<Response<Incoming>>| match result
+            .as_ref()
+            .map(Response::status)
+        {
+            Ok(status @ StatusCode::PROXY_AUTHENTICATION_REQUIRED) => {
+                Verdict::rejected(status.as_u16(), format!("it returned {status}"))
+            }
+            Ok(_) => Verdict::Accepted,
+            Err(_) => Verdict::Unknown,
+        };
+        guard.attempt(&[login.as_bytes()], request, judge).await.map_err(|rejected| {
+            self.error(&format!(
+                "{rejected}; correct the proxy's URL, or run `conclave config reload` to retry now"
+            ))
+        })
+    }
+
     /// Opens a tunnel through the proxy to a target.
     pub(super) async fn tunnel(
         &self,
@@ -119,7 +150,8 @@ impl ProxyServer<'_> {
         // Ends with this request, unless the tunnel takes the connection over.
         let mut driver = JoinSet::new();
         driver.spawn(connection.with_upgrades());
-        let answer = sender.send_request(request).await;
+        // Without the block, the request would be sent at once.
+        let answer = self.guard(target, async { sender.send_request(request).await }).await?;
         let answer = answer.map_err(|error| self.error(&error))?;
         if !answer.status().is_success() {
             return Err(self.error(&format!("it returned {}", answer.status())));

@@ -8,6 +8,7 @@ use std::time::Duration;
 pub use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
+pub use crate::ldap::search_user::SearchUser;
 use conclave_domain::digest::sha256;
 use ldap3::adapters::PagedResults;
 use ldap3::{
@@ -16,7 +17,6 @@ use ldap3::{
 };
 use rustls::ClientConfig;
 use tokio::time::Instant;
-use zeroize::Zeroizing;
 
 use crate::client::OutboundClient;
 use crate::ldap::connection::{connect, with_deadline};
@@ -145,8 +145,8 @@ pub struct LdapClient {
     pub servers: Vec<LdapServer>,
     /// The DN below which users are.
     pub base_dn: String,
-    /// Name and password for searches; `None` for anonymous ones.
-    pub search_user: Option<(String, Zeroizing<String>)>,
+    /// The account for searches; `None` for anonymous ones.
+    pub search_user: Option<SearchUser>,
     /// With at least one [`LOGIN_PLACEHOLDER`].
     pub filter_template: String,
     /// The attribute with the user's name in policy; `None` if that is the login.
@@ -283,7 +283,7 @@ impl LdapClient {
         for server in &self.servers {
             let attempt = async {
                 let session = connect(outbound, server, tls.clone()).await?;
-                self.bind_search_user(&session.ldap).await??;
+                self.bind_search_user(server, &session.ldap).await??;
                 Ok::<_, DirectoryError>(session)
             };
             match with_deadline(outbound, attempt).await {
@@ -292,6 +292,9 @@ impl LdapClient {
             }
             last.reason = format!("{server}: {}", last.reason);
             tracing::warn!(%server, why = %last.reason, "ldap_sync.directory");
+            if last.applies_to_all_servers {
+                break;
+            }
         }
         Err(last)
     }
@@ -335,11 +338,14 @@ impl LdapClient {
                 Ok(Err(error)) => last = error,
                 Err(_elapsed) => {
                     let reason = format!("no response within {} ms", timeout.as_millis());
-                    last = DirectoryError { reason, is_timeout: true };
+                    last = DirectoryError::timeout(reason);
                 }
             }
             last.reason = format!("{server}: {}", last.reason);
             tracing::warn!(%server, why = %last.reason, "authn.directory");
+            if last.applies_to_all_servers {
+                break;
+            }
         }
         (first, Err(last))
     }
@@ -354,7 +360,7 @@ impl LdapClient {
     ) -> Result<QueryOutcome, DirectoryError> {
         let filter = self.filter(request);
         let searcher = self.search_user.as_ref();
-        let searcher = searcher.map(|(name, password)| (name.clone(), sha256(password.as_bytes())));
+        let searcher = searcher.map(|user| (user.name.clone(), sha256(user.password.as_bytes())));
         let key = PoolKey {
             server: server.clone(),
             authorities: self.authorities.clone(),
@@ -428,7 +434,7 @@ impl LdapClient {
         let tls = self.tls_config(context.outbound).await?;
         let session = connect(context.outbound, &context.key.server, tls).await?;
         if bound_as == BoundAs::SearchUser {
-            self.bind_search_user(&session.ldap).await??;
+            self.bind_search_user(&context.key.server, &session.ldap).await??;
         }
         let done = operation(session.ldap.clone()).await?;
         Ok((done, session))
@@ -449,7 +455,7 @@ impl LdapClient {
                 continue;
             }
             // A firewall may have dropped the connection silently: leave time to open another one.
-            let trying = self.bind_search_user(&session.ldap);
+            let trying = self.bind_search_user(&context.key.server, &session.ldap);
             let check_timeout = REUSE_CHECK_TIMEOUT_MAX.min(context.timeout / 4);
             match tokio::time::timeout(check_timeout, trying).await {
                 Ok(Ok(logged_in)) => return logged_in.map(|()| Some(session)),
@@ -466,14 +472,21 @@ impl LdapClient {
     }
 
     /// Logs in the search user; the outer error is that of the connection.
-    async fn bind_search_user(&self, ldap: &Ldap) -> Result<Result<(), DirectoryError>, LdapError> {
-        let Some((name, password)) = &self.search_user else { return Ok(Ok(())) };
-        Ok(match ldap.clone().simple_bind(name, password).await?.rc {
-            0 => Ok(()),
-            code => Err(DirectoryError::new(format!(
-                "the search user cannot log in ({code}); check the bind DN and password"
-            ))),
-        })
+    async fn bind_search_user(
+        &self,
+        server: &LdapServer,
+        ldap: &Ldap,
+    ) -> Result<Result<(), DirectoryError>, LdapError> {
+        let Some(user) = &self.search_user else { return Ok(Ok(())) };
+        user.bind(server, ldap.clone()).await
+    }
+
+    /// Allows another login of the search user, even if its password has been rejected.
+    pub fn resume_logins(&self) {
+        let Some(user) = &self.search_user else { return };
+        for server in &self.servers {
+            user.guard(server).resume();
+        }
     }
 
     /// The filter that finds the user of a query.

@@ -111,11 +111,18 @@ pub struct DirectoryError {
     pub reason: String,
     /// Whether it timed out.
     pub is_timeout: bool,
+    /// Whether the other servers of the directory must not be tried.
+    pub(super) applies_to_all_servers: bool,
 }
 
 impl DirectoryError {
     pub(super) fn new(why: impl fmt::Display) -> Self {
-        Self { reason: why.to_string(), is_timeout: false }
+        Self { reason: why.to_string(), is_timeout: false, applies_to_all_servers: false }
+    }
+
+    /// The directory has not responded in time.
+    pub fn timeout(why: impl fmt::Display) -> Self {
+        Self { is_timeout: true, ..Self::new(why) }
     }
 }
 
@@ -127,7 +134,7 @@ impl From<LdapError> for DirectoryError {
             return Self::new(describe(source));
         }
         let is_slow = matches!(error, LdapError::Timeout { .. });
-        Self { reason: error.to_string(), is_timeout: is_slow }
+        Self { is_timeout: is_slow, ..Self::new(error) }
     }
 }
 
@@ -151,10 +158,7 @@ pub(super) async fn with_deadline<T>(
     answer: impl Future<Output = T>,
 ) -> Result<T, DirectoryError> {
     let waited = tokio::time::timeout_at(outbound.deadline(), answer).await;
-    waited.map_err(|_elapsed| DirectoryError {
-        reason: "the server does not respond".to_owned(),
-        is_timeout: true,
-    })
+    waited.map_err(|_elapsed| DirectoryError::timeout("the server does not respond"))
 }
 
 /// Connects to a server, encrypted as its `tls_mode` says.

@@ -7,3 +7,4 @@ mod groups;
 mod password_policy;
 pub mod pool;
 mod ranged_attributes;
+mod search_user;

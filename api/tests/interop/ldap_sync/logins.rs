@@ -1,15 +1,18 @@
 //! Users that LDAP Sync has created log in with `authn-ldap`.
 
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level::NEWEST;
 use http::{Method, StatusCode};
 
 use super::{LdapSyncFixture, small_directory_ldif};
 use crate::harness::TestServer;
 use crate::slapd::SEARCHER_PASSWORD;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn synchronized_user_logs_in_with_the_name_in_the_directory_or_the_full_id() {
+/// The members of `ops` may log in.
+async fn start_with_service() -> LdapSyncFixture {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     let server = &fixture.server;
+    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     fixture.add_profile("corp", &[]).await;
     fixture.run_sync("corp").await;
     let service = format!(
@@ -22,6 +25,7 @@ async fn synchronized_user_logs_in_with_the_name_in_the_directory_or_the_full_id
       ldap-authn/base_dn: dc=example,dc=org
       ldap-authn/bind_dn: cn=searcher,dc=example,dc=org
       ldap-authn/branch: ldap-sync/corp
+      ldap-authn/api_key_recheck: PT0S
   - !variable bind-password
   - !variable tls-ca-cert
   - !permit {{role: !group /ldap-sync/corp/ops, privileges: [authenticate], resource: !webservice}}
@@ -32,7 +36,48 @@ async fn synchronized_user_logs_in_with_the_name_in_the_directory_or_the_full_id
     server.set_variable("conjur/authn-ldap/corp/bind-password", SEARCHER_PASSWORD).await;
     server.set_variable("conjur/authn-ldap/corp/tls-ca-cert", &fixture.slapd.ca_pem).await;
     fixture.send(&Method::PATCH, "/authn-ldap/corp/demo", "enabled=true").await;
+    fixture
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn run_does_not_revive_the_api_key_of_a_deleted_user() {
+    let fixture = start_with_service().await;
+    let server = &fixture.server;
+    fixture.send(&Method::POST, "/policies/demo/policy/ldap-sync%2Fcorp", "- !user local").await;
+    fixture.delete_entry("uid=dan").await;
+    fixture.delete_entry("uid=ben").await;
+    fixture.run_sync("corp").await;
+    for (user, status) in [("dan", 401), ("ben", 401), ("ann", 200), ("cat", 200), ("local", 200)] {
+        let rotate = format!("/authn/demo/api_key?role=user:{user}%40ldap-sync-corp");
+        let key = fixture.send(&Method::PUT, &rotate, "").await;
+        assert_eq!(key.status, StatusCode::OK, "{user}");
+        let uri = format!("/authn/demo/{user}%40ldap-sync-corp/authenticate");
+        assert_eq!(
+            server.send(&Method::POST, &uri, &[], key.text()).await.status,
+            status,
+            "{user}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runs_do_not_repeat_a_rejected_search_password() {
+    let fixture = start_with_service().await;
+    let before = fixture.slapd.searcher_bind_count();
+    for attempts in 1..=2 {
+        fixture.server.set_variable("conjur/ldap-sync/corp/bind-password", "wrong").await;
+        for _ in 0..3 {
+            let reply = fixture.send(&Method::POST, "/ldap-sync/demo/corp", "").await;
+            assert_eq!(reply.status, StatusCode::BAD_GATEWAY);
+        }
+        assert_eq!(fixture.slapd.searcher_bind_count(), before + attempts);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn synchronized_user_logs_in_with_the_name_in_the_directory_or_the_full_id() {
+    let fixture = start_with_service().await;
+    let server = &fixture.server;
     check_logins(server).await;
     let by_attribute = "- !webservice {id: conjur/authn-ldap/corp, owner: !policy conjur/authn-ldap/corp, \
                         annotations: {ldap-authn/login_attribute: uid}}";

@@ -47,6 +47,7 @@ pub(super) fn describe(number: u16) -> DatabaseError {
         _ => (Refused, "unexpected error"),
     };
     DatabaseError::from_server(kind, number.to_string(), meaning)
+        .failed_login_if(kind == Credentials)
 }
 
 pub(super) fn disconnected(error: impl Display) -> DatabaseError {

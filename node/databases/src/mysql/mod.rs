@@ -45,18 +45,8 @@ impl MySql {
         Ok(Self { target, username: settings.username.trim().to_owned() })
     }
 
-    /// Logs in as the user of the settings, on a primary or a replica.
-    async fn log_in(&self, password: &str) -> Result<Login, DatabaseError> {
-        let mut login = self.target.log_in(&self.username, password).await?;
-        // Without this mode, a late GRANT would create a dropped user again, without a password.
-        let mode = if login.is_mariadb { ",NO_AUTO_CREATE_USER" } else { "" };
-        let session = format!(
-            "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES{mode}', autocommit = 1, \
-             lock_wait_timeout = 5, sql_select_limit = {}",
-            u64::MAX
-        );
-        login.query(&session).await?;
-        Ok(login)
+    async fn test_password(&self, password: &str) -> Result<(), DatabaseError> {
+        self.log_in(password).await?.require_primary().await
     }
 
     /// Logs in as a new user, and makes its role the default, without which it has no privileges. On MariaDB, only the
@@ -80,9 +70,16 @@ impl MySql {
 impl Driver for MySql {
     type Connection = Login;
 
-    async fn connect(&self, password: &str) -> Result<Login, DatabaseError> {
-        let mut login = self.log_in(password).await?;
-        login.require_primary().await?;
+    async fn log_in(&self, password: &str) -> Result<Login, DatabaseError> {
+        let mut login = self.target.log_in(&self.username, password).await?;
+        // Without this mode, a late GRANT would create a dropped user again, without a password.
+        let mode = if login.is_mariadb { ",NO_AUTO_CREATE_USER" } else { "" };
+        let session = format!(
+            "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES{mode}', autocommit = 1, \
+             lock_wait_timeout = 5, sql_select_limit = {}",
+            u64::MAX
+        );
+        login.query(&session).await?;
         Ok(login)
     }
 
@@ -156,8 +153,7 @@ impl Driver for MySql {
         Ok(if exists { UserState::Locked } else { UserState::Missing })
     }
 
-    async fn end_sessions(&self, name: &str, password: &str) -> Result<UserState, DatabaseError> {
-        let mut login = self.log_in(password).await?;
+    async fn end_sessions(mut login: Login, name: &str) -> Result<UserState, DatabaseError> {
         require_process(&mut login).await?;
         let state = user_state(&mut login, name).await?;
         end_all_sessions(&mut login, name).await.map(|()| state)
@@ -204,11 +200,11 @@ impl Driver for MySql {
     ) -> Result<(), DatabaseError> {
         set_password(&mut login, current, next).await?;
         login.require_primary().await?;
-        match self.connect(next).await {
+        match self.test_password(next).await {
             Err(error) if error.code().is_some_and(|code| USER_LIMIT_REACHED.contains(&code)) => {
                 // There may be room for one connection only.
                 drop(login);
-                self.connect(next).await.map(drop)
+                self.test_password(next).await
             }
             // Nobody can have logged in with the new password, so it is safe to restore the old one.
             Err(error) if error.kind() == ErrorKind::Credentials => {
@@ -217,7 +213,7 @@ impl Driver for MySql {
                 Err(error
                     .after_restoring(restored, "point the variable url at the database itself"))
             }
-            tested => tested.map(drop),
+            tested => tested,
         }
     }
 }

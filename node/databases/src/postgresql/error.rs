@@ -61,7 +61,14 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> DatabaseError {
         }
         _ => (Refused, "unexpected error"),
     };
-    DatabaseError::from_server(kind, code, meaning)
+    // The routine covers LDAP and PAM. A missing rule in `pg_hba.conf` and the outage of a pooler lock nothing.
+    let is_failed_login = *state == SqlState::INVALID_PASSWORD
+        || routine == Some("auth_failed")
+        || kind == Credentials
+            && error
+                .as_db_error()
+                .is_some_and(|one| one.message().ends_with("authentication failed"));
+    DatabaseError::from_server(kind, code, meaning).failed_login_if(is_failed_login)
 }
 
 pub(super) fn has_state(error: &DatabaseError, state: &SqlState) -> bool {

@@ -77,10 +77,8 @@ impl PostgreSql {
 impl Driver for PostgreSql {
     type Connection = Login;
 
-    async fn connect(&self, password: &str) -> Result<Login, DatabaseError> {
-        let mut login = self.target.log_in(password).await?;
-        login.ensure_writable().await?;
-        Ok(login)
+    async fn log_in(&self, password: &str) -> Result<Login, DatabaseError> {
+        self.target.log_in(password).await
     }
 
     async fn ping(login: &mut Login) -> Result<(), DatabaseError> {
@@ -166,8 +164,7 @@ impl Driver for PostgreSql {
         user.end_connections(login).await.map(|()| UserState::Locked)
     }
 
-    async fn end_sessions(&self, name: &str, password: &str) -> Result<UserState, DatabaseError> {
-        let mut login = self.target.log_in(password).await?;
+    async fn end_sessions(mut login: Login, name: &str) -> Result<UserState, DatabaseError> {
         login.accepts_standby = true;
         let Some(user) = User::find(&mut login, name).await? else { return Ok(UserState::Missing) };
         let query = format!("SELECT 1 FROM pg_roles WHERE oid = {} AND rolcanlogin", user.oid);

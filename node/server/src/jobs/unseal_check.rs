@@ -1,17 +1,16 @@
 //! Proves that this node could unseal if it restarted now, and moves its master key to the newest version of its KMS key.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_storage::seal::{MasterKey, Secret};
+use conclave_storage::seal::MasterKey;
 
 use crate::cloud::kms;
 use crate::config::{Config, KmsConfig, SecretSource, UnsealConfig};
 use crate::running_node::RunningNode;
 use crate::startup::master_key::open_with_method;
-use crate::unseal::sealing::MasterKeyError;
 use crate::unseal::{SealConfig, has_safe_login};
 
 /// The name of the job.
@@ -26,21 +25,11 @@ struct Check {
     node: Arc<RunningNode>,
     /// The ID of the master key with which the node has started.
     started_with: String,
-    rejected: Mutex<Option<RejectedPin>>,
-}
-
-/// Trying it again could lock the token. A rewrap, which logs in itself, or other settings end that.
-struct RejectedPin {
-    pin: Secret,
-    method: UnsealConfig,
-    master_id: String,
-    reason: String,
 }
 
 impl UnsealCheck {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        let check =
-            Check { started_with: node.master_key().id(), node, rejected: Mutex::default() };
+        let check = Check { started_with: node.master_key().id(), node };
         Self { check: Arc::new(check), is_first_round: true }
     }
 }
@@ -92,7 +81,7 @@ impl Check {
         {
             return hsm.pin.read_secret("PIN").map(drop);
         }
-        let master = self.open(method, &sealing, &master_id)?;
+        let master = open_with_method(method, &sealing, None)?;
         if master.id() != master_id {
             let text = format!(
                 "{method} provides master key {}, but the data directory requires {master_id}",
@@ -119,31 +108,6 @@ impl Check {
         };
         is_provided && method.method() == sealing.by()
             || *method == UnsealConfig::Shares && sealing.recovery_set().is_some()
-    }
-
-    fn open(
-        &self,
-        method: &UnsealConfig,
-        sealing: &SealConfig,
-        master_id: &str,
-    ) -> Result<MasterKey, Failure> {
-        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_hsm = matches!(method, UnsealConfig::Pkcs11(_)) && method.method() == sealing.by();
-        let pin =
-            method.source().filter(|_| is_hsm).map(|pin| pin.read_secret("PIN")).transpose()?;
-        if let Some((known, pin)) = rejected.as_ref().zip(pin.as_ref())
-            && known.pin.matches(pin.expose_secret())
-            && (&known.method, known.master_id.as_str()) == (method, master_id)
-        {
-            return Err(Failure::new(Exit::Configuration, &known.reason));
-        }
-        let opened = open_with_method(method, sealing, pin.as_ref());
-        if let Err(MasterKeyError::PinRejected(reason)) = &opened {
-            let (method, master_id, reason) =
-                (method.clone(), master_id.to_owned(), reason.clone());
-            *rejected = pin.map(|pin| RejectedPin { pin, method, master_id, reason });
-        }
-        Ok(opened?)
     }
 }
 

@@ -4,6 +4,7 @@
 use super::call::{Call, Outcome, Perform};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_operations::Reload;
+use conclave_outbound::lockout::LoginGuard;
 
 use crate::config::{Config, ConfigChange, LoadPurpose, ReloadResult};
 use crate::jobs::check_output;
@@ -58,6 +59,8 @@ fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     check(&written)?;
     let (base, mut reloaded) =
         (now.with_reloadable_values_of(&written).api_settings()?, ReloadResult::default());
+    // The reload starts the unseal check, which must find the pause ended.
+    LoginGuard::resume_all();
     node.reconfigure(Some(base), |now| {
         reloaded = now.reload_of(&written);
         Some(now.with_reloadable_values_of(&written))

@@ -132,6 +132,11 @@ impl Rotations {
         self.lock().get(resource).is_some_and(|one| one.last_trigger.is_none())
     }
 
+    /// Whether an attempt would repeat the last one, without a change or a request in between.
+    pub(crate) fn is_retry(&self, resource: &ResourceId, trigger: &RotationTrigger) -> bool {
+        self.lock().get(resource).is_some_and(|one| one.last_trigger.as_ref() == Some(trigger))
+    }
+
     /// Allows one attempt without a pause.
     pub(crate) fn resume(&self, resource: &ResourceId) {
         if let Some(one) = self.lock().get_mut(resource) {

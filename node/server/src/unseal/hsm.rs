@@ -7,6 +7,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_outbound::lockout::{AccountKind, LoginGuard, Verdict};
 use conclave_storage::seal::Secret;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
@@ -68,6 +69,8 @@ pub(super) fn seal(
     pin: &Secret,
     plain: &Secret,
 ) -> Result<Vec<u8>, HsmError> {
+    // Only an operator's command seals a key.
+    guard(config).resume();
     with_session(config, pin, |library, session| {
         require_gcm(library, session, config)?;
         let key = match find_key(session, config)? {
@@ -249,7 +252,20 @@ fn with_session<T>(
     pin: &Secret,
     work: impl FnOnce(&Pkcs11, &Session) -> Result<T, HsmError>,
 ) -> Result<T, HsmError> {
-    with_token(config, |library, slot, _| work(library, &log_in(library, slot, config, pin)?))
+    with_token(config, |library, slot, _| {
+        let login = || log_in(library, slot, config, pin);
+        let session =
+            guard(config).attempt_blocking(&[pin.expose_secret()], login, |result| match result {
+                Ok(_) => Verdict::Accepted,
+                Err(HsmError::PinRejected(reason)) => Verdict::rejected("PIN", reason),
+                Err(_) => Verdict::Unknown,
+            });
+        work(library, &session.map_err(|rejected| HsmError::PinRejected(rejected.to_string()))??)
+    })
+}
+
+fn guard(config: &Pkcs11Config) -> LoginGuard {
+    LoginGuard::new(AccountKind::Hsm, &[&config.module.to_string_lossy(), &config.token])
 }
 
 fn log_in(
@@ -283,8 +299,7 @@ fn log_in(
             ) =>
         {
             return Err(HsmError::PinRejected(format!(
-                "the token {:?} rejected the PIN ({}): correct the PIN in {}. The login is not \
-                 retried, because tokens lock after several failures",
+                "the token {:?} rejected the PIN ({}): correct the PIN in {}",
                 config.token,
                 error_text(&error),
                 config.pin

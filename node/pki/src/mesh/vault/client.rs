@@ -8,6 +8,7 @@ use conclave_api_core::pki::port::CaError;
 use conclave_api_core::services::Services;
 use conclave_outbound::client::OutboundClient;
 use conclave_outbound::client::server_call::ServerCall;
+use conclave_outbound::lockout::{AccountKind, LoginGuard, Verdict};
 use http::Method;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Map, Value, json};
@@ -143,17 +144,36 @@ impl VaultClient {
             return Ok(known);
         }
         let Some(auth) = &self.auth else { return Err(failed("the Vault token was revoked")) };
-        let (path, body) = auth.request()?;
-        let (status, answer) = self
-            .send(&services.outbound, Method::PUT, &self.namespace, &path, None, Some(&body))
-            .await?;
-        let answer = parse(status, &answer, "the login")?;
+        let answer = self.log_in(&services.outbound, auth).await?;
         let text = answer["auth"]["client_token"].as_str();
         let text = text.ok_or_else(|| failed("the Vault login returned no token"))?;
         let text = Zeroizing::new(text.to_owned());
         let life = answer["auth"]["lease_duration"].as_u64().filter(|life| *life > 0);
         self.store(&text, life.map(|life| (life, life)));
         Ok(text)
+    }
+
+    async fn log_in(&self, outbound: &OutboundClient, auth: &AuthMethod) -> Result<Value, CaError> {
+        let (path, body) = auth.request()?;
+        let login =
+            Box::pin(self.send(outbound, Method::PUT, &self.namespace, &path, None, Some(&body)));
+        let (status, answer) = if auth.can_lock() {
+            let guard =
+                LoginGuard::new(AccountKind::Shared, &[&self.address, &self.namespace, &path]);
+            let credential = Zeroizing::new(body.to_string());
+            let judge = |result: &Result<(u16, Bytes), CaError>| match result {
+                Ok((status, answer)) => Verdict::of_vault_login(*status, answer),
+                Err(_) => Verdict::Unknown,
+            };
+            guard.attempt(&[credential.as_bytes()], login, judge).await.map_err(|rejected| {
+                failed(format!(
+                    "{rejected}; correct AuthMethod, or run `conclave config reload` to retry now"
+                ))
+            })??
+        } else {
+            login.await?
+        };
+        parse(status, &answer, "the login")
     }
 
     /// `life` has the seconds that are left, and those of its whole life.

@@ -59,6 +59,12 @@ impl AuthMethod {
         })
     }
 
+    /// Whether failed logins can lock an account. The other methods present signed proofs, which Vault also rejects
+    /// while it cannot reach their issuer.
+    pub(super) fn can_lock(&self) -> bool {
+        self.kind == "approle" || BY_NAME.contains(&self.kind.as_str())
+    }
+
     /// Whether the login sends the token of this node's own Kubernetes service account.
     pub(super) fn sends_pod_token(&self) -> bool {
         let is_default = self.kind == "kubernetes"

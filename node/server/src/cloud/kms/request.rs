@@ -52,18 +52,24 @@ pub(super) async fn send<T: DeserializeOwned>(
     server: &Transport,
     call: ServerCall,
 ) -> io::Result<T> {
-    send_with(server, call, rejection).await
+    parse(exchange(server, call).await?, rejection)
+}
+
+/// Returns the response, whatever its status.
+pub(super) async fn exchange(
+    server: &Transport,
+    call: ServerCall,
+) -> io::Result<(StatusCode, Bytes)> {
+    let response = server.send(call).await.map_err(|error| no_response(&error))?;
+    let status = response.status();
+    Ok((status, response.into_body().bytes().await.map_err(|error| no_response(&error))?))
 }
 
 /// `describe` turns a response with another status than success into an error.
-pub(super) async fn send_with<T: DeserializeOwned>(
-    server: &Transport,
-    call: ServerCall,
+pub(super) fn parse<T: DeserializeOwned>(
+    (status, body): (StatusCode, Bytes),
     describe: fn(StatusCode, &str) -> io::Error,
 ) -> io::Result<T> {
-    let response = server.send(call).await.map_err(|error| no_response(&error))?;
-    let status = response.status();
-    let body = response.into_body().bytes().await.map_err(|error| no_response(&error))?;
     if !status.is_success() {
         return Err(describe(status, &String::from_utf8_lossy(&body)));
     }

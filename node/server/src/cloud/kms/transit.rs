@@ -5,6 +5,8 @@ use std::io;
 use async_trait::async_trait;
 use base64::engine::general_purpose::STANDARD;
 use conclave_operations::PrivateText;
+use conclave_outbound::client::server_call::ServerCall;
+use conclave_outbound::lockout::{AccountKind, LoginGuard, Verdict};
 use conclave_storage::seal::Secret;
 use http::StatusCode;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use super::request::{
-    as_path, decode, encode, post, read_token, send_with, set_header, unexpected,
+    as_path, decode, encode, exchange, parse, post, read_token, set_header, unexpected,
 };
 use super::service::{Kms, Wrapped};
 use crate::cloud::transport::Transport;
@@ -75,12 +77,12 @@ impl Transit<'_> {
     ) -> io::Result<T> {
         let path = format!("{}/{action}/{}", self.config.mount, as_path(name)?);
         let token = self.token().await?;
-        let response = self.send::<Response<T>>(&path, Some(&token), body).await;
+        let response = self.send::<Response<T>>(&path, &token, body).await;
         // The hourly check thus keeps a periodic token alive, and leaves no token of a login behind. Neither has to be
         // allowed.
         let is_given = matches!(self.config.login, TransitLogin::Token(_));
         let upkeep = if is_given { "auth/token/renew-self" } else { "auth/token/revoke-self" };
-        self.send::<IgnoredAny>(upkeep, Some(&token), &BTreeMap::<&str, &str>::new()).await.ok();
+        self.send::<IgnoredAny>(upkeep, &token, &BTreeMap::<&str, &str>::new()).await.ok();
         Ok(response?.data)
     }
 
@@ -95,17 +97,47 @@ impl Transit<'_> {
             }
         };
         let body = BTreeMap::from([(role.0, role.1.as_str()), (proof.0, proof.1.expose())]);
-        let login = self.send::<Login>(&format!("auth/{path}/login"), None, &body).await;
+        let call = self.request(&format!("auth/{path}/login"), None, &body)?;
+        let login = self.log_in(call, role.1, &proof.1).await;
         let failed = |error| io::Error::other(format!("cannot log in at auth/{path}: {error}"));
         Ok(login.map_err(failed)?.auth.client_token)
+    }
+
+    async fn log_in(&self, call: ServerCall, role: &str, proof: &PrivateText) -> io::Result<Login> {
+        let namespace = self.config.namespace.as_deref().unwrap_or_default();
+        let guard = LoginGuard::new(AccountKind::Shared, &[&call.url, namespace, role]);
+        // Rejected JWTs lock nothing, and Vault also rejects them while it cannot reach their issuer.
+        let can_lock = matches!(self.config.login, TransitLogin::AppRole { .. });
+        let (credential, login) =
+            ([proof.expose().as_bytes()], Box::pin(exchange(&self.server, call)));
+        let attempt = guard.attempt(&credential, login, |result| match result {
+            Ok((status, body)) if can_lock => Verdict::of_vault_login(status.as_u16(), body),
+            _ => Verdict::Unknown,
+        });
+        let response = attempt.await.map_err(|rejected| {
+            io::Error::other(format!(
+                "{rejected}; replace the secret ID in credentials_file. To retry the same one now, \
+                 run `conclave config reload`, or restart the node if it is sealed"
+            ))
+        })?;
+        parse(response?, rejection)
     }
 
     async fn send<T: DeserializeOwned>(
         &self,
         path: &str,
-        token: Option<&PrivateText>,
+        token: &PrivateText,
         body: &impl Serialize,
     ) -> io::Result<T> {
+        parse(exchange(&self.server, self.request(path, Some(token), body)?).await?, rejection)
+    }
+
+    fn request(
+        &self,
+        path: &str,
+        token: Option<&PrivateText>,
+        body: &impl Serialize,
+    ) -> io::Result<ServerCall> {
         let mut call = post(&self.server, &format!("/v1/{path}"), body)?;
         set_header(&mut call, "x-vault-request", "true")?;
         if let Some(token) = token {
@@ -114,7 +146,7 @@ impl Transit<'_> {
         if let Some(namespace) = &self.config.namespace {
             set_header(&mut call, "x-vault-namespace", namespace)?;
         }
-        send_with(&self.server, call, rejection).await
+        Ok(call)
     }
 }
 
@@ -125,7 +157,7 @@ fn rejection(status: StatusCode, body: &str) -> io::Error {
     let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     let advice = match status.as_u16() {
         403 => {
-            "; check that the credential is valid, that its policy allows the request, and that the key exists"
+            "; check that the credential is valid and not locked out, that its policy allows the request, and that the key exists"
         }
         404 => "; check the mount and the namespace",
         300..400 => "; set the endpoint to the active node or its load balancer",

@@ -297,18 +297,33 @@ impl Connector {
         }
     }
 
+    /// Allows another login with a password that was rejected.
+    pub(super) fn resume_logins(&self) {
+        if let Some(database) = self.database.get() {
+            database.resume_logins();
+        }
+        if let Some(replicas) = self.replicas.get() {
+            replicas.resume_logins();
+        }
+    }
+
     async fn database(&self) -> Result<&Arc<dyn Database>, DatabaseError> {
         self.database.get_or_try_init(|| self.open()).await
     }
 
+    /// Each version of the settings gets a login, even if the password is the same.
     async fn open(&self) -> Result<Arc<dyn Database>, DatabaseError> {
         let values = self.values(URL)?;
-        conclave_databases::open(values.engine, &values.settings()).await
+        let database = conclave_databases::open(values.engine, &values.settings()).await?;
+        database.resume_logins();
+        Ok(database)
     }
 
     async fn open_replicas(&self) -> Result<Replicas, DatabaseError> {
         let values = self.values(REPLICA_URLS)?;
-        conclave_databases::open_replicas(values.engine, &values.settings()).await
+        let replicas = conclave_databases::open_replicas(values.engine, &values.settings()).await?;
+        replicas.resume_logins();
+        Ok(replicas)
     }
 
     /// `address` is the position of the variable that says where to connect.

@@ -278,7 +278,11 @@ impl Worker {
     }
 
     fn start_sweeping(&mut self) {
+        let is_requested = !self.handle.requests().is_empty();
         if self.sweeper.begin() {
+            if is_requested {
+                self.connector.resume_logins();
+            }
             let (log, connector) = (self.log.clone(), self.connector.clone());
             let failed_roles = self.failed_roles.clone();
             self.tasks.survey.spawn(async move { survey(&log, &connector, &failed_roles).await });
@@ -309,10 +313,13 @@ impl Worker {
         };
         let [creating, revoking] = [Phase::Creating, Phase::Revoking]
             .map(|phase| state.leases().count_of_issuer(&self.key, phase));
-        let has_request =
-            creating > 0 || revoking > outage.revoking || !self.handle.requests().is_empty();
+        let is_sweep_requested = !self.handle.requests().is_empty();
+        let has_request = creating > 0 || revoking > outage.revoking || is_sweep_requested;
         if outage.backoff.is_due() || has_request && outage.backoff.is_due_for_request() {
             outage.revoking = revoking;
+            if is_sweep_requested {
+                self.connector.resume_logins();
+            }
             let connector = self.connector.clone();
             self.tasks.probe.spawn(async move { connector.probe().await });
         }

@@ -124,15 +124,16 @@ impl Rotation {
             // would invalidate what clients have just read.
             let trigger = || control.state().read(|view| trigger_for(view, &resource, now));
             let Some(due) = trigger() else { continue };
-            let inputs = due.digest();
+            let (inputs, is_retry) = (due.digest(), node.rotations.is_retry(&resource, &due));
             if node.rotations.start(&resource, due, control.uptime()) {
                 if trigger().is_none() {
                     node.rotations.finish(&resource, None, control.uptime());
                     continue;
                 }
                 let (node, control) = (node.clone(), control.clone());
-                self.running
-                    .spawn(async move { run_rotation(&node, &control, &resource, inputs).await });
+                self.running.spawn(async move {
+                    run_rotation(&node, &control, &resource, inputs, is_retry).await;
+                });
             }
         }
         Ok(())
@@ -196,9 +197,10 @@ async fn run_rotation(
     control: &Control,
     resource: &ResourceId,
     inputs: [u8; 32],
+    is_retry: bool,
 ) {
     // A panic counts as a failure, because a database's response must not be able to stop each leader in turn.
-    let trial = AssertUnwindSafe(rotate(node, control, resource)).catch_unwind();
+    let trial = AssertUnwindSafe(rotate(node, control, resource, is_retry)).catch_unwind();
     let result = match timeout(DEADLINE, trial).await {
         Ok(Ok(result)) => result,
         Ok(Err(_panic)) => Err(RotationError::new("the rotator panicked; see the log")),
@@ -262,6 +264,7 @@ async fn rotate(
     node: &RunningNode,
     control: &Control,
     resource: &ResourceId,
+    is_retry: bool,
 ) -> Result<(), RotationError> {
     let keys = node.core.keys.current().map_err(RotationError::new)?;
     let cipher = keys.cipher();
@@ -270,6 +273,9 @@ async fn rotate(
     let retired = keys.retired_ciphers(plan.possible_since().before(CLOCK_TOLERANCE));
     let passwords = plan.passwords(&cipher, &retired.collect::<Vec<_>>(), control.now());
     let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
+    if !is_retry {
+        database.resume_logins();
+    }
     let is_current = || {
         async {
             control.barrier().await && control.state().read(|view| plan.is_current(view.state))
