@@ -1,5 +1,6 @@
 //! The commands that are the same in the client and in the server's program, with their help and their dispatch.
 
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -267,9 +268,20 @@ Examples:
 
 /// Runs a command. `definition` returns all commands of the program.
 ///
+/// The future is boxed here, because each crate that awaits an `async fn` compiles it again, with all that it awaits.
+///
 /// # Errors
 /// As the command says.
-pub async fn run(
+#[inline(never)]
+pub fn run(
+    command: Command,
+    output: OutputFormat,
+    definition: fn() -> clap::Command,
+) -> Pin<Box<dyn Future<Output = Result<ExitCode, Failure>>>> {
+    Box::pin(dispatch(command, output, definition))
+}
+
+async fn dispatch(
     command: Command,
     output: OutputFormat,
     definition: fn() -> clap::Command,
