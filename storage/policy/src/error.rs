@@ -130,6 +130,9 @@ pub enum ParseRejection {
         /// The actual type.
         got: String,
     },
+    /// A statement does not say what it applies to.
+    #[error("Attribute '{0}' has no value; specify one, or use [] for an empty list")]
+    NoValue(String),
     /// Neither an address nor an address range.
     #[error("Invalid IP address or CIDR range '{0}'")]
     Cidr(String),

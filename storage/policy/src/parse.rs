@@ -10,6 +10,7 @@ use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError};
 use super::scalar::{ScalarType, infer_type};
+use super::warning_list::WarningList;
 use super::yaml::{YamlNodeId, YamlTree, YamlValue, reject};
 use super::{cidr, limits};
 
@@ -69,6 +70,21 @@ impl NodeType {
             "automatic_role" | "managed_role" => Self::AutomaticRole,
             _ => return None,
         })
+    }
+
+    /// The attributes without which a statement does nothing. Each also has a plural form.
+    const fn operands(self) -> &'static [&'static str] {
+        match self {
+            Self::Grant | Self::Revoke => &["role", "member"],
+            Self::Permit | Self::Deny => &["role", "privilege", "resource"],
+            Self::Record(_)
+            | Self::Folder
+            | Self::Delete
+            | Self::Member
+            | Self::Role
+            | Self::Resource
+            | Self::AutomaticRole => &[],
+        }
     }
 
     /// The type's name in error messages.
@@ -188,11 +204,20 @@ impl Statement {
 
 /// Parses all statements of a document.
 pub(super) fn statements(tree: &YamlTree<'_>) -> Result<Vec<Statement>, PolicyError> {
+    statements_with_warnings(tree, &mut WarningList::default())
+}
+
+/// As [`statements`], and warns about missing values that Conjur accepts.
+pub(super) fn statements_with_warnings(
+    tree: &YamlTree<'_>,
+    warnings: &mut WarningList,
+) -> Result<Vec<Statement>, PolicyError> {
     let mut statements = Vec::new();
     let Some(root) = tree.root() else { return Ok(statements) };
     let node = tree.node(root);
     let mut reader = StatementReader {
         tree,
+        warnings,
         visited: 0,
         visit_limit: visit_limit_of(tree),
         bytes_read: Cell::new(0),
@@ -239,6 +264,7 @@ const ROLE_TYPE: Option<NodeType> = Some(NodeType::Role);
 
 struct StatementReader<'r, 't> {
     tree: &'r YamlTree<'t>,
+    warnings: &'r mut WarningList,
     visited: usize,
     visit_limit: usize,
     bytes_read: Cell<usize>,
@@ -265,6 +291,10 @@ struct NodeAttributes {
     record: Option<Reference>,
     member_role: Option<Reference>,
     admin: bool,
+}
+
+fn singular(attribute: &str) -> &str {
+    attribute.strip_suffix('s').unwrap_or(attribute)
 }
 
 /// How many nodes may be visited. Never less than the tree has, if there are no aliases.
@@ -379,6 +409,7 @@ impl<'r, 't> StatementReader<'r, 't> {
             return Err(self.reject(node, ParseRejection::NoType));
         };
         let mut draft = NodeAttributes::default();
+        let mut seen = HashSet::new();
         match &tree.node(node).value {
             YamlValue::Scalar { text, is_multiline: broken, .. } => {
                 if *broken {
@@ -393,7 +424,6 @@ impl<'r, 't> StatementReader<'r, 't> {
                     | NodeType::Resource => {
                         self.read_text(node, text)?.clone_into(&mut draft.id);
                     }
-                    // An empty `!grant` is allowed and has no effect.
                     NodeType::Grant
                     | NodeType::Revoke
                     | NodeType::Permit
@@ -411,7 +441,6 @@ impl<'r, 't> StatementReader<'r, 't> {
                 return Err(self.reject(node, ParseRejection::UnexpectedSequence));
             }
             YamlValue::Mapping(pairs) => {
-                let mut seen = HashSet::with_capacity(pairs.len());
                 for &(key, value) in pairs {
                     let name = self.key(key)?;
                     if !seen.insert(name) {
@@ -419,11 +448,37 @@ impl<'r, 't> StatementReader<'r, 't> {
                         return Err(self.reject(key, rejection));
                     }
                     self.visit(value, depth + 1)?;
+                    if form.operands().contains(&singular(name)) && self.is_null(value) {
+                        return Err(self.reject(key, ParseRejection::NoValue(name.to_owned())));
+                    }
                     self.attribute(form, &mut draft, key, name, value, depth + 1)?;
                 }
             }
         }
+        self.check_operands(node, form, &seen)?;
         self.finish(node, form, draft)
+    }
+
+    /// An incomplete removal is an error, because its author would believe that the access is gone.
+    fn check_operands(
+        &mut self,
+        node: YamlNodeId,
+        form: NodeType,
+        attributes: &HashSet<&str>,
+    ) -> Result<(), PolicyError> {
+        let is_missing = |operand: &&str| !attributes.iter().any(|name| singular(name) == *operand);
+        let Some(missing) = form.operands().iter().copied().find(is_missing) else { return Ok(()) };
+        if matches!(form, NodeType::Revoke | NodeType::Deny) {
+            return Err(self.reject(node, ParseRejection::NoValue(missing.to_owned())));
+        }
+        let line = self.tree.node(node).location.line;
+        self.warnings.add(|| {
+            format!(
+                "The statement on line {line} has no effect because it has no '{missing}'. Add the \
+                 attribute, or remove the statement."
+            )
+        });
+        Ok(())
     }
 
     fn key(&self, key: YamlNodeId) -> Result<&'r str, PolicyError> {
@@ -498,6 +553,15 @@ impl<'r, 't> StatementReader<'r, 't> {
                 }
             }
             (NodeType::Record(User | Host), "restricted_to") => {
+                if self.is_null(value) {
+                    let line = self.tree.node(key).location.line;
+                    self.warnings.add(|| {
+                        format!(
+                            "Attribute 'restricted_to' on line {line} has no value, so it restricts \
+                             nothing. Specify the addresses, or use [] to allow all addresses."
+                        )
+                    });
+                }
                 for leaf in self.flatten(value, depth)? {
                     let net = cidr::parse(self.scalar("restricted_to", "CIDR", leaf)?)
                         .map_err(|rejection| self.reject(leaf, rejection))?;

@@ -37,6 +37,7 @@ use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 use super::no_effect::NoEffectWarnings;
 use super::resolve::{DesiredRecord, DesiredState, resolve};
 use super::review::Review;
+use super::warning_list::WarningList;
 use super::yaml::YamlTree;
 use super::{dynamic, parse, permit_warnings};
 
@@ -95,6 +96,7 @@ pub struct PreparedPolicy {
     mode: LoadMode,
     rules: PolicyRules,
     desired: DesiredState,
+    parser_warnings: Vec<String>,
 }
 
 impl PreparedPolicy {
@@ -115,7 +117,8 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
         return Err(PolicyError::EmptyText);
     }
     let tree = YamlTree::read(request.text)?;
-    let statements = parse::statements(&tree)?;
+    let mut warnings = WarningList::default();
+    let statements = parse::statements_with_warnings(&tree, &mut warnings)?;
     if request.mode == LoadMode::Append && statements.iter().any(parse::Statement::has_deletions) {
         return Err(PolicyError::DeletionInAppend);
     }
@@ -127,6 +130,7 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
         mode: request.mode,
         rules: request.rules,
         desired: resolve(statements, target, owner, tree.has_aliases())?,
+        parser_warnings: warnings.into_texts("attributes without a value"),
     })
 }
 
@@ -240,6 +244,7 @@ impl<'p> Comparison<'p> {
                         .check()?;
                     plan.based_on = revision;
                     plan.warnings = warnings(desired);
+                    plan.warnings.extend_from_slice(&prepared.parser_warnings);
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
                     let of_permits =
                         permit_warnings::of_load(state, planner.actor, &plan.changes, desired);
