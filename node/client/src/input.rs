@@ -1,16 +1,18 @@
 //! Reads input of commands (lines, passwords and values) from a prompt, a file or standard input. Secrets are not
 //! echoed, and need not be arguments, which other users can see in the process list.
 
-use std::io::{IsTerminal, Read, Write};
+use std::io::{IsTerminal, Read};
 use std::path::Path;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_common::text::Text;
 use conclave_domain::text::{self, EncodingError};
 use zeroize::Zeroizing;
 
+use crate::prompt::{self, Echo, LINE_BYTES_MAX};
+
 /// Maximum size of input from a file or standard input.
 const INPUT_BYTES_MAX: u64 = 16 << 20;
+const SECRET_REMEDY: &str = "enter it again, or pipe it to standard input";
 
 /// Reads a file, or standard input for `-`.
 ///
@@ -28,13 +30,20 @@ pub(crate) fn read_within_limit(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>
     let is_stdin = path == Path::new("-");
     let what = name(path);
     let mut bytes = Zeroizing::new(Vec::new());
-    let read = if is_stdin {
-        std::io::stdin().lock().take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)
+    let mut read = |source: &mut dyn Read| source.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let is_terminal = if is_stdin {
+        read(&mut std::io::stdin()).map(|_| std::io::stdin().is_terminal())
     } else {
-        std::fs::File::open(path)
-            .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
+        std::fs::File::open(path).and_then(|mut file| read(&mut file).map(|_| file.is_terminal()))
     };
-    read.context(Exit::Configuration, &what)?;
+    if is_terminal.context(Exit::Configuration, &what)?
+        && bytes.split(|byte| *byte == b'\n').any(|line| line.len() >= LINE_BYTES_MAX)
+    {
+        let text = format!(
+            "{what} is a terminal, which truncates lines at {LINE_BYTES_MAX} bytes; use a file or a pipe"
+        );
+        return Err(Failure::new(Exit::Usage, text));
+    }
     Ok((bytes.len() as u64 <= INPUT_BYTES_MAX).then_some(bytes))
 }
 
@@ -75,14 +84,12 @@ fn decode(
 /// # Errors
 /// When there is no input.
 pub fn read_line(prompt: &str) -> Result<String, Failure> {
+    let mut text = Zeroizing::new(String::new());
     if std::io::stdin().is_terminal() {
-        let mut out = std::io::stderr().lock();
-        write!(out, "{}", Text::line(prompt))
-            .and_then(|()| out.flush())
-            .context(Exit::Usage, "cannot prompt for input")?;
+        text = prompt::line(prompt, Echo::On, "enter a single line of text")?;
+    } else {
+        std::io::stdin().read_line(&mut text).context(Exit::Usage, "standard input")?;
     }
-    let mut text = String::new();
-    std::io::stdin().read_line(&mut text).context(Exit::Usage, "standard input")?;
     match text.trim() {
         "" => Err(Failure::new(
             Exit::Usage,
@@ -116,13 +123,17 @@ pub fn confirm_yes(yes: bool) -> Result<(), Failure> {
     Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
 }
 
-/// Reads a text that contains secrets from a file (`-` for standard input), or else one line from a prompt without
-/// echo.
+/// Reads a text that contains secrets from a file (`-` for standard input), or else from a prompt without echo,
+/// where several lines can be pasted.
 ///
 /// # Errors
 /// When it cannot be read, or is not text.
 pub fn read_secret_text(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<String>, Failure> {
-    decode_secret_text(file.unwrap_or(Path::new("-")), &read_value(file, prompt)?)
+    if file.is_none() && std::io::stdin().is_terminal() {
+        return not_empty(prompt::lines(prompt, Echo::Off, SECRET_REMEDY)?);
+    }
+    let path = file.unwrap_or(Path::new("-"));
+    decode_secret_text(path, &read_bytes(path)?)
 }
 
 /// As [`read_secret_line`], but a prompt asks twice, because a typing error would lock the user out.
@@ -152,19 +163,23 @@ pub(crate) fn read_value(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<
     match file {
         Some(file) => read_bytes(file),
         None if std::io::stdin().is_terminal() => {
-            Ok(Zeroizing::new(prompt_secret(prompt)?.as_bytes().to_vec()))
+            let remedy = "to store it exactly, use --file FILE or pipe it to standard input";
+            let line = not_empty(prompt::line(prompt, Echo::Off, remedy)?)?;
+            Ok(Zeroizing::new(line.as_bytes().to_vec()))
         }
         None => read_bytes(Path::new("-")),
     }
 }
 
 fn prompt_secret(prompt: &str) -> Result<Zeroizing<String>, Failure> {
-    let answer = rpassword::prompt_password(Text::line(prompt))
-        .context(Exit::Usage, "cannot prompt for input")?;
-    if answer.is_empty() {
+    not_empty(prompt::line(prompt, Echo::Off, SECRET_REMEDY)?)
+}
+
+fn not_empty(text: Zeroizing<String>) -> Result<Zeroizing<String>, Failure> {
+    if text.is_empty() {
         return Err(Failure::new(Exit::Usage, "the input is empty"));
     }
-    Ok(Zeroizing::new(answer))
+    Ok(text)
 }
 
 /// The first line of a password file, without the newline that editors add.
@@ -172,9 +187,5 @@ fn first_line(bytes: &[u8]) -> Result<Zeroizing<String>, Failure> {
     let text = text::decode(bytes)
         .map(|text| Zeroizing::new(text.into_owned()))
         .map_err(|_| Failure::new(Exit::Usage, "the input is not valid UTF-8"))?;
-    let line = text.lines().next().unwrap_or_default();
-    if line.is_empty() {
-        return Err(Failure::new(Exit::Usage, "the input is empty"));
-    }
-    Ok(Zeroizing::new(line.to_owned()))
+    not_empty(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }

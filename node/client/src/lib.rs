@@ -53,6 +53,7 @@ mod password_login;
 mod policies;
 mod policy_edits;
 pub mod progress;
+mod prompt;
 mod remaining_access;
 mod requests;
 mod resources;

@@ -118,7 +118,7 @@ fn generate() -> Result<SecretText, Failure> {
 
 fn read(file: Option<&Path>) -> Result<Vec<SecretText>, Failure> {
     let path = file.unwrap_or(Path::new("-"));
-    let text = input::decode_secret_text(path, &input::read_value(file, "Secret ID: ")?)?;
+    let text = input::read_secret_text(file, "Secret ID: ")?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let values: Vec<SecretText> = lines.map(|line| line.to_owned().into()).collect();
     if values.is_empty() {

@@ -46,10 +46,13 @@ impl ShareArg {
     pub(super) fn read(&self) -> Result<Vec<Entry>, Failure> {
         let mut entries = self.read_files()?;
         let bare = self.share.iter().filter(|file| is_prompt(file)).count();
-        let prompts = if self.is_given() { bare } else { 1 };
-        // Standard input is read to its end.
-        for _ in 0..prompts.min(if is_interactive() { usize::MAX } else { 1 }) {
+        let wanted = entries.len() + if self.is_given() { bare } else { 1 };
+        while entries.len() < wanted {
             entries.extend(read_entries(None, "Recovery share: ")?);
+            // Standard input is read to its end.
+            if !is_interactive() {
+                break;
+            }
         }
         Ok(entries)
     }

@@ -11,6 +11,7 @@ impl SingleNode {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/terminal.py");
         let lines = self.write_secret("typed", &lines.join("\n"));
         let mut command = self.command_through(&[&python.to_string_lossy(), script], args);
+        command.env("TERM", "dumb");
         let output = command.stdin(std::fs::File::open(lines).unwrap()).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(error.is_empty(), "{args:?}: {error}");
