@@ -24,6 +24,11 @@ impl RequiredId {
     pub(super) fn text(&self) -> &str {
         self.id.as_deref().or(self.id_option.as_deref()).unwrap_or_default()
     }
+
+    /// Whether the positional argument has the form `KEY=value`.
+    pub(super) fn looks_like_assignment(&self) -> bool {
+        self.id.as_ref().is_some_and(|id| id.contains('='))
+    }
 }
 
 /// A full id.

@@ -4,7 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::id::{Id, ResourceKind};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -225,6 +225,19 @@ pub(super) async fn list_kind(
         }
     }
     Ok(())
+}
+
+/// Whether a resource is visible, without sending its ID to the server.
+pub(super) async fn is_listed_under(
+    session: &Session,
+    path: Option<&str>,
+    id: &Id,
+) -> Result<bool, Failure> {
+    let route = format!("/resources/{}/{}", escape_segment(id.account().as_str()), id.kind());
+    let request = ClientRequest::new(Method::GET, route).query_opt("under", path);
+    let documents = fetch_all(&session.api, &session.token, &request, 0, None).await?;
+    let id = id.to_string();
+    Ok(documents.iter().any(|document| document["id"] == id))
 }
 
 /// Page size for long lists. Servers with a lower limit still accept exactly this number.

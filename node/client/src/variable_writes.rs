@@ -15,7 +15,10 @@ use crate::folders::key::Key;
 use crate::ids::RequiredId;
 use crate::output::{OutputFormat, print_note, shell_word, with_hint};
 use crate::session::Session;
-use crate::{input, lookup};
+use crate::{ids, input, lookup, resources};
+
+const ASSIGNMENT_REMEDY: &str = "The form KEY=VALUE is not supported: specify only the ID, and provide \
+    the value at the prompt or with --file. If \"=\" is part of the ID, use --id ID.";
 
 /// Arguments of `variable set`.
 #[derive(Debug, Args)]
@@ -31,6 +34,17 @@ pub struct SetArgs {
     /// Generate a random value of 64 hexadecimal digits. The value is not printed.
     #[arg(short, long, conflicts_with_all = ["value", "file"])]
     generate: bool,
+    /// The value from standard input, if it had to be read early.
+    #[arg(skip)]
+    piped: Option<PipedValue>,
+}
+
+struct PipedValue(Zeroizing<Vec<u8>>);
+
+impl std::fmt::Debug for PipedValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PipedValue")
+    }
 }
 
 impl SetArgs {
@@ -39,7 +53,26 @@ impl SetArgs {
         self.generate || self.value.is_some() || self.file.is_some()
     }
 
+    /// Refuses `KEY=value` unless a value is provided too. It must precede all requests and messages that contain
+    /// the ID, because nothing can be removed from the audit trail.
+    pub(super) fn refuse_assignment(&mut self) -> Result<(), Failure> {
+        if self.has_value() || !self.id.looks_like_assignment() {
+            return Ok(());
+        }
+        if !std::io::stdin().is_terminal() {
+            let value = self.take_value()?;
+            if !value.trim_ascii().is_empty() {
+                self.piped = Some(PipedValue(value));
+                return Ok(());
+            }
+        }
+        Err(Failure::new(Exit::Usage, format!("the ID contains \"=\". {ASSIGNMENT_REMEDY}")))
+    }
+
     pub(super) fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if let Some(PipedValue(value)) = self.piped.take() {
+            return Ok(value);
+        }
         if self.generate {
             return generate();
         }
@@ -70,8 +103,15 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
+    args.refuse_assignment()?;
+    // Standard input may have been meant for another command, such as the `read` of a loop.
+    let may_be_assignment = args.piped.is_some();
     let value = args.take_value()?;
     let session = Session::open().await?;
+    if may_be_assignment && !is_listed(&session, args.id.text()).await? {
+        let message = format!("the variable was not found. {ASSIGNMENT_REMEDY}");
+        return Err(Failure::new(Exit::NotFound, message));
+    }
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
     let (version, is_changed) = update(&session, &id, &value).await?;
     let document =
@@ -86,6 +126,20 @@ pub(super) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), F
         // Scripts match the output of Conjur's command line.
         "Value added".to_owned()
     })
+}
+
+/// Whether a variable is visible. Nothing that follows the `=` in its ID is sent to the server.
+async fn is_listed(session: &Session, text: &str) -> Result<bool, Failure> {
+    let (account, kind) = (session.api.account(), ResourceKind::Variable);
+    let meanings = [ids::of_kind(account, kind, text), ids::literal(account, kind, text)];
+    for id in meanings.into_iter().flatten() {
+        let key = id.identifier().split('=').next().unwrap_or_default();
+        let folder = key.rsplit_once('/').map(|(folder, _)| folder);
+        if resources::is_listed_under(session, folder, &id).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn generate() -> Result<Zeroizing<Vec<u8>>, Failure> {
