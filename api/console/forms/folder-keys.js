@@ -2,16 +2,16 @@
 
 import { link } from '../lib/address.js';
 import { changes, useAction } from '../lib/api.js';
-import { join, notice, storeValue } from '../lib/folders.js';
-import { Submit, formError, useDraft } from '../lib/form.js';
+import { join, notice } from '../lib/folders.js';
+import { Submit, formError } from '../lib/form.js';
 import { writesRefused } from '../lib/health.js';
 import { CopyButton, EmptyState, Icon, Result, Tag, Time, Trouble, counted, soft } from '../lib/parts.js';
 import { useValues } from '../lib/revealed.js';
-import { readText, writeValue } from '../lib/secrets.js';
+import { fetchVersion, readText, valueBody } from '../lib/secrets.js';
 import { addsSecrets, stage } from '../lib/session.js';
 import { h, html, useLayoutEffect, useRef, useState } from '../lib/ui.js';
 import { CopySecrets, DeleteSecrets } from './folder-dialogs.js';
-import { NO_VALUE, ValueField } from './secret-fields.js';
+import { ValueField, useValueDraft } from './secret-fields.js';
 
 /** @param {FolderKey} key */
 const isReadable = (key) => key.can_read && Boolean(key.version) && !key.is_dynamic;
@@ -72,12 +72,12 @@ export function FolderKeys({ path, folder, siblings }) {
 /** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, isWritable: boolean, children?: import('../lib/ui.js').Children}} props */
 function Row({ path, of: key, values, isWritable, children }) {
   const name = join(path, key.name);
-  const [editing, setEditing] = useState(/** @type {{current?: string} | undefined} */ (undefined));
+  const [editing, setEditing] = useState(/** @type {{version: number, current?: string} | undefined} */ (undefined));
   const action = useAction();
   const editButton = useRef(/** @type {HTMLElement | null} */ (null));
   // What the user has typed outlives the session, but the stored value must not.
   useLayoutEffect(() => {
-    if (stage.value !== 'in') setEditing((open) => open && {});
+    if (stage.value !== 'in') setEditing((open) => open && { version: open.version });
   }, [stage.value]);
   async function text() {
     const value = await readText(name, 0);
@@ -86,8 +86,9 @@ function Row({ path, of: key, values, isWritable, children }) {
   }
   const edit = () =>
     action.run(async () => {
-      const current = isReadable(key) ? await readText(name, 0) : undefined;
-      setEditing({ current: typeof current === 'string' ? current : undefined });
+      const version = await fetchVersion(name);
+      const current = isReadable(key) ? await readText(name, version) : undefined;
+      setEditing({ version, current: typeof current === 'string' ? current : undefined });
     });
   function close() {
     setEditing(undefined);
@@ -100,7 +101,7 @@ function Row({ path, of: key, values, isWritable, children }) {
   }
   return html`<tr>
     <th scope="row"><div>${children}<a href=${link('secret', name)}>${key.name}</a></div></th>
-    <td>${editing ? h(Editor, { path, of: key, current: editing.current, close }) : value()}${action.error && h(Trouble, { error: action.error })}</td>
+    <td>${editing ? html`${values.view(name)}${h(Editor, { path, of: key, ...editing, close })}` : value()}${action.error && h(Trouble, { error: action.error })}</td>
     <td class="soft">${key.updated_at && html`v${key.version} · ${h(Time, { at: key.updated_at, isRelative: true })}`}</td>
     <td><div>
       ${isReadable(key) && [values.button([name], key.name), h(CopyButton, { text, label: key.name })]}
@@ -112,10 +113,10 @@ function Row({ path, of: key, values, isWritable, children }) {
   </tr>`;
 }
 
-/** @param {{path: string, of: FolderKey, current?: string, close: () => void}} props */
-function Editor({ path, of: key, current, close }) {
+/** @param {{path: string, of: FolderKey, version: number, current?: string, close: () => void}} props */
+function Editor({ path, of: key, version, current, close }) {
   const name = join(path, key.name);
-  const [value, update, discard] = useDraft(`value ${name}`, { ...NO_VALUE, text: current ?? '' });
+  const { value, update, discard, save, overwrite } = useValueDraft(name, version, current);
   const action = useAction();
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
   useLayoutEffect(() => {
@@ -131,9 +132,8 @@ function Editor({ path, of: key, current, close }) {
   function submit(event) {
     event.preventDefault();
     void action.run(async () => {
-      if (!value.file && value.text === current) return finish();
-      // The route for single values works in every folder, but rejects blank ones.
-      await (value.file || value.text.trim() ? writeValue(name, value.file?.bytes ?? value.text) : storeValue(name, value.text, true));
+      if (!value.file && value.text === current && !overwrite) return finish();
+      await save(value.file ? valueBody(value) : value.text);
       changes.values.value += 1;
       notice.value = { path, text: `Saved ${key.name}.` };
       return finish();
@@ -146,7 +146,7 @@ function Editor({ path, of: key, current, close }) {
   }
   return html`<form ref=${form} onSubmit=${submit} onKeyDown=${onKeyDown}>
     ${h(ValueField, { label: `Value of ${key.name}`, mayBeEmpty: current !== undefined, value, onChange: update })}
-    ${action.error && h(Result, { of: action })}
+    ${action.error && h(Result, { of: action })}${overwrite}
     <div class="actions">${h(Submit, { action, text: 'Save' })}<button type="button" onClick=${finish}>Cancel</button></div>
   </form>`;
 }

@@ -1,8 +1,9 @@
 // The fields for the path and the value of a secret.
 
-import { get, part, useAction, useLoaded } from '../lib/api.js';
-import { Field, formError } from '../lib/form.js';
+import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
+import { Field, formError, useDraft } from '../lib/form.js';
 import { Icon, Result, counted } from '../lib/parts.js';
+import { fetchVersion, replaceValue } from '../lib/secrets.js';
 import { account, session } from '../lib/session.js';
 import { h, html, useEffect, useRef, useState } from '../lib/ui.js';
 
@@ -10,6 +11,28 @@ const FILE_MIB_MAX = 16;
 
 /** @type {SecretInput} */
 export const NO_VALUE = { text: '', file: undefined };
+
+/**
+ * The draft of a new value. It keeps the version on which it is based, because the page follows other people's changes.
+ * @param {string} name @param {number} version
+ */
+export function useValueDraft(name, version, text = '') {
+  const [value, update, discard] = useDraft(`value ${name}`, { ...NO_VALUE, text, base: version });
+  const [conflict, setConflict] = useState(/** @type {{base: number, current: number, isAccepted?: boolean} | undefined} */ (undefined));
+  const open = conflict?.base === value.base ? conflict : undefined;
+  /** @param {string | BufferSource} body */
+  async function save(body) {
+    if (await replaceValue(name, open?.isAccepted ? open.current : value.base, body)) return setConflict(undefined);
+    const current = await fetchVersion(name);
+    setConflict({ base: value.base, current });
+    changes.values.value += 1;
+    throw formError(`${name} changed to version ${current} while you were editing, so your value was not saved. Review that version before you overwrite it.`);
+  }
+  const overwrite = open && html`<label class="check callout warn">
+    <input type="checkbox" checked=${Boolean(open.isAccepted)} onChange=${() => setConflict({ ...open, isAccepted: !open.isAccepted })} />Overwrite version ${open.current}
+  </label>`;
+  return { value, update: (/** @type {Partial<typeof value>} */ fields) => update({ base: value.base, ...fields }), discard, save, overwrite };
+}
 
 /** 192 bits in hexadecimal, which needs no escaping in a URL or a shell. */
 const generate = () => Array.from(crypto.getRandomValues(new Uint8Array(24)), (byte) => byte.toString(16).padStart(2, '0')).join('');

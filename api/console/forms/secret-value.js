@@ -1,14 +1,14 @@
 // Shows, compares, restores and updates the value of a secret.
 
 import { go, link } from '../lib/address.js';
-import { useAction } from '../lib/api.js';
+import { changes, useAction } from '../lib/api.js';
 import { Diff } from '../lib/diff.js';
-import { Field, FormDialog, Submit, download, useDraft } from '../lib/form.js';
+import { Field, FormDialog, Submit, download, formError } from '../lib/form.js';
 import { Command, Icon, Result, local, quoted, soft } from '../lib/parts.js';
 import { useRevealed } from '../lib/revealed.js';
-import { readText, readValue, valueBody, writeValue } from '../lib/secrets.js';
-import { h, html, useRef } from '../lib/ui.js';
-import { NO_VALUE, ValueField } from './secret-fields.js';
+import { fetchVersion, readText, readValue, replaceValue, valueBody } from '../lib/secrets.js';
+import { h, html, useRef, useState } from '../lib/ui.js';
+import { ValueField, useValueDraft } from './secret-fields.js';
 
 /** @param {SecretVersion} version */
 const stateOf = ({ destroyed, deleted }) => (destroyed ? ' (destroyed)' : deleted ? ' (deleted)' : '');
@@ -75,10 +75,14 @@ export function Value({ name, version, versions, refresh, restore }) {
     ${h(Result, { of: action })} ${h(Command, { text: `conclave secret get ${quoted(name)}${version ? ` --version ${version}` : ''}` })}`;
 }
 
-/** @param {{name: string, version: number, saved: (message: string) => void, close: () => void}} props */
-export function RestoreVersion({ name, version, saved, close }) {
+/** @param {{name: string, version: number, newest: number, saved: (message: string) => void, close: () => void}} props */
+export function RestoreVersion({ name, version, newest, saved, close }) {
+  const [base] = useState(newest);
   async function submit() {
-    await writeValue(name, await readValue(name, version));
+    if (!(await replaceValue(name, base, await readValue(name, version)))) {
+      changes.values.value += 1;
+      throw formError(`${name} has changed since version ${base}, so nothing was restored. Close this dialog and review the current version.`);
+    }
     saved(`Restored the value of version ${version}.`);
   }
   return h(
@@ -88,9 +92,11 @@ export function RestoreVersion({ name, version, saved, close }) {
   );
 }
 
-/** @param {{name: string, saved: () => void, isResultHidden: boolean}} props */
-export function NewValue({ name, saved, isResultHidden }) {
-  const [value, update, discard] = useDraft(`value ${name}`, NO_VALUE);
+/** @param {{name: string, newest: number, saved: () => void, isResultHidden: boolean}} props */
+export function NewValue({ name, newest, saved, isResultHidden }) {
+  // The user can type again before the page has loaded the version that this form wrote.
+  const [written, setWritten] = useState(0);
+  const { value, update, discard, save, overwrite } = useValueDraft(name, Math.max(newest, written));
   const latest = useRef(value);
   latest.current = value;
   const action = useAction();
@@ -98,16 +104,19 @@ export function NewValue({ name, saved, isResultHidden }) {
   function submit(event) {
     event.preventDefault();
     void action.run(async () => {
-      await writeValue(name, valueBody(value));
+      await save(valueBody(value));
+      const base = await fetchVersion(name).catch(() => value.base);
+      setWritten(base);
       // Keeps what was typed during the request.
       if (latest.current.text === value.text && latest.current.file === value.file) discard();
+      else if (latest.current.text || latest.current.file) update({ base });
       saved();
       return 'Value saved.';
     });
   }
   return html`<form onSubmit=${submit}>
       ${h(ValueField, { label: 'New value (whitespace is kept)', value, onChange: (input) => (input.text || input.file ? update(input) : discard()) })}
-      ${h(Submit, { action, text: 'Save' })}
+      ${overwrite}${h(Submit, { action, text: 'Save' })}
     </form>
     ${h(Result, { of: isResultHidden ? { ...action, said: '' } : action })} ${h(Command, { text: `conclave secret set ${quoted(name)} -f FILE` })}`;
 }

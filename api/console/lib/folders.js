@@ -76,9 +76,8 @@ export function toBase64(content) {
   return btoa(binary);
 }
 
-/** Stores one value, and creates its secret if necessary. @param {string} name @param {Uint8Array | string} value */
-export const storeValue = (name, value, overwrite = false) =>
-  changeFolder(parentOf(name), { values: { [baseName(name)]: toBase64(value) }, base64: true, overwrite });
+/** Stores a first value, and creates its secret if necessary. @param {string} name @param {Uint8Array | string} value */
+export const storeValue = (name, value) => changeFolder(parentOf(name), { values: { [baseName(name)]: toBase64(value) }, base64: true });
 
 /** Such as "Imported 3 secrets; 1 unchanged." @param {string} verb @param {FolderChangeResult} result */
 export function summarize(verb, { keys }, where = '') {

@@ -1,6 +1,6 @@
 // Requests and rules that the pages and forms for secrets share.
 
-import { asRefusal, part, send } from './api.js';
+import { get, part, send } from './api.js';
 import { formError } from './form.js';
 import { account } from './session.js';
 
@@ -23,22 +23,18 @@ export async function readText(name, version) {
   }
 }
 
-/** @param {string} name @param {string | BufferSource} body */
-export const writeValue = (name, body) => send(valuePath(name), { method: 'POST', body });
+/** Includes deleted and destroyed versions; 0 if there is none. @param {Resource} secret */
+export const newestVersion = (secret) => secret.secrets?.at(-1)?.version ?? 0;
+
+/** @param {string} name */
+export const fetchVersion = async (name) => newestVersion(await get(`/resources/${part(account.value)}/variable/${part(name)}`));
 
 /**
- * Returns false if the secret already has another value. The server decides this atomically, and accepts a repeated request.
- * @param {string} name @param {string | BufferSource} body
+ * Returns false if `version` is no longer the current one. The server decides this atomically, and accepts a repeated request.
+ * @param {string} name @param {number} version 0 for a secret without a value @param {string | BufferSource} body
  */
-export async function writeFirstValue(name, body) {
-  try {
-    await send(valuePath(name), { method: 'POST', body, query: { as_version: 1 } });
-    return true;
-  } catch (error) {
-    if (asRefusal(error).message.includes('is not greater than the current version')) return false;
-    throw error;
-  }
-}
+export const replaceValue = async (name, version, body) =>
+  (await send(valuePath(name), { method: 'POST', body, query: { expected_version: version }, also: [409] })).ok;
 
 /** Rejects what the server would reject, before anything is created. @param {SecretInput} input */
 export function valueBody({ text, file }) {

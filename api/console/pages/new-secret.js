@@ -7,7 +7,7 @@ import { baseName, crumbsAbove, getFolder, isFolderPath, parentOf, storeValue } 
 import { Field, Submit, formError, useDebounced, useDraft } from '../lib/form.js';
 import { IdLink, PageHeader, Result, Trouble, Waiting } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
-import { secretId, valueBody, writeFirstValue } from '../lib/secrets.js';
+import { replaceValue, secretId, valueBody } from '../lib/secrets.js';
 import { session } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
@@ -52,7 +52,7 @@ export function NewSecret({ address: { query } }) {
       });
     }
     update({ attempted: name, declared: name });
-    if (!(await writeFirstValue(name, body))) {
+    if (!(await replaceValue(name, 0, body))) {
       update({ attempted: '', declared: '' });
       change.refresh();
       throw formError(`${name} already has a different value, which was not changed.`);

@@ -10,7 +10,7 @@ import { LeaseCard } from '../lib/leases.js';
 import { About, Card, Command, CopyButton, EmptyState, PageHeader, Time, annotation, isDynamic, local, quoted, shown } from '../lib/parts.js';
 import { Readers } from '../lib/readers.js';
 import { NEEDS, Records, findRecords } from '../lib/records.js';
-import { hasPolicyPrivilege } from '../lib/secrets.js';
+import { hasPolicyPrivilege, newestVersion } from '../lib/secrets.js';
 import { account, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
@@ -45,7 +45,7 @@ export function Secret({ address }) {
 
   /** @param {Resource} secret */
   const valueCards = (secret) => html`${h(Card, { title: 'Value' }, value(secret))}
-    ${h(Card, { title: 'Update value' }, secret.privileges?.includes('update') ? h(NewValue, { name, saved, isResultHidden: Boolean(lastSave.message) }) : missing('update', 'change'))}`;
+    ${h(Card, { title: 'Update value' }, secret.privileges?.includes('update') ? h(NewValue, { key: name, name, newest: newestVersion(secret), saved, isResultHidden: Boolean(lastSave.message) }) : missing('update', 'change'))}`;
 
   /** @param {Resource} secret */
   const show = (secret) => html`<p role="status" class=${lastSave.message && 'callout good'}>${lastSave.message}</p>
@@ -56,7 +56,7 @@ export function Secret({ address }) {
       ${seesAudit && h(Card, { title: 'Recent activity', isWide: true }, h(Activity, { id: secret.id }))}
       ${h(Card, { title: 'Details', isWide: true }, h(Details, { secret }))}
     </div>
-    ${dialog === 'restore' && h(RestoreVersion, { name, version, saved, close })}`;
+    ${dialog === 'restore' && h(RestoreVersion, { name, version, newest: newestVersion(secret), saved, close })}`;
 
   const needs = html`The secret <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`;
   return html`${h(

@@ -412,8 +412,14 @@ pub(super) fn operations() -> Vec<Operation> {
                 Number,
                 "The version number to assign, which must be greater than the current version",
             )
+            .query(
+                "expected_version",
+                Number,
+                "Store the value only if this is the current version, or 0 if there is no version",
+            )
             .accepts(Bytes, "The secret value, which is stored unmodified")
             .responds(201, Empty, "The value was stored")
+            .responds(409, Text, "The current version does not match `expected_version`")
             .errors([403, 404, 405, 422]),
         operation("secrets.destroy", "Permanently remove the values of a secret")
             .query("version", Number, "The version to destroy. Defaults to all versions")

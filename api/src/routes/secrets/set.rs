@@ -9,8 +9,10 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
-use conclave_domain::id::ResourceKind;
-use conclave_domain::records::Version;
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::outcome::{Rejection, reason};
+use conclave_domain::records::{Availability, Fingerprint, Version};
+use conclave_domain::state::State;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
@@ -30,11 +32,17 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             authorize::require_privilege(view.state, caller.as_subject(), "update", &resource)
         })
         .await?;
-    let version = call.number("as_version", 1..=IMPORTED_VERSION_MAX)?.map(Version);
+    let mut version = call.number("as_version", 1..=IMPORTED_VERSION_MAX)?.map(Version);
+    let expected = call.number("expected_version", 0..=u32::MAX - 1)?;
+    if version.is_some() && expected.is_some() {
+        return Err(ApiError::InvalidArgument(
+            "as_version and expected_version cannot be combined; remove one of them".to_owned(),
+        ));
+    }
     let bytes_max = call.services.settings().body_bytes_max;
     let mut value = call.take_body(bytes_max).await?;
-    // An import must be able to copy the empty values that a folder can have.
-    if version.is_none() || resource.kind() != ResourceKind::Variable {
+    // Imports and editors must be able to write the empty values that a folder can have.
+    if (version.is_none() && expected.is_none()) || resource.kind() != ResourceKind::Variable {
         check_value(resource.kind(), &value)?;
     }
     if is_dynamic(&call.services.settings(), call.version().view().state, &resource) {
@@ -50,12 +58,58 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let secret = Secret::new(std::mem::take(&mut *value));
     let (sealed, fingerprint) = seal_value(&cipher, permit.resource(), &secret)?;
     let actor = Actor::Role(permit.role().clone());
+    if let Some(expected) = expected {
+        if !call.is_view_confirmed() {
+            call.write_barrier().await?;
+        }
+        if matches!(call.previous_reply(&id)?, Some(Ok(_))) {
+            return Ok(ApiResponse::empty(StatusCode::CREATED));
+        }
+        let next = version_after(call.version().view().state, &resource, expected, fingerprint);
+        version = Some(next.ok_or_else(|| conflict(&resource, expected))?);
+    }
     let command = match version {
         Some(version) => Command::ImportSecret { resource, version, value: sealed, fingerprint },
         None => Command::SetSecret { resource, value: sealed, fingerprint },
     };
-    call.propose(id, actor, command).await??;
+    let reply = call.propose(id, actor, command).await?;
+    if let (Some(expected), Some(version), Err(Rejection::Invalid(cause))) = (expected, version, &reply)
+        // Replies at older feature levels have only a text.
+        && cause.stored_text() == reason::version_not_greater(version.0, permit.resource()).stored_text()
+    {
+        return Err(conflict(permit.resource(), expected));
+    }
+    reply?;
     Ok(ApiResponse::empty(StatusCode::CREATED))
+}
+
+/// The version that a conditional write must claim; `None` if the condition fails. The log rejects the claim if another
+/// value has taken that number meanwhile, which makes the check atomic.
+fn version_after(
+    state: &State,
+    resource: &ResourceId,
+    expected: u32,
+    fingerprint: Fingerprint,
+) -> Option<Version> {
+    let newest = state.secret(resource).and_then(|secret| secret.versions.last_key_value());
+    let current = newest.map_or(0, |(version, _)| version.0);
+    let is_same = newest.is_some_and(|(_, record)| {
+        record.availability() == Availability::Available
+            && record.fingerprint.is_same_value(fingerprint)
+    });
+    match (current.checked_sub(expected)?, is_same) {
+        // An unchanged value or a repeated request adds no version.
+        (0 | 1, true) => Some(Version(current)),
+        (0, false) => Some(Version(current + 1)),
+        _ => None,
+    }
+}
+
+fn conflict(resource: &ResourceId, expected: u32) -> ApiError {
+    let text = format!(
+        "{resource} is not at the expected version {expected}; review the current value and try again"
+    );
+    ApiError::Plain(StatusCode::CONFLICT, text)
 }
 
 fn check_value(kind: ResourceKind, value: &Zeroizing<Vec<u8>>) -> Result<(), ApiError> {

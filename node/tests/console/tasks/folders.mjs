@@ -252,4 +252,58 @@ async function testDevelopers(browser) {
   });
 }
 
-await inBrowser(testTasks, testImportErrors, testDevelopers);
+async function testConflicts(browser) {
+  const open = async (address) => browser.openAs(admin, address, { meetsErrors: true });
+  await store('race', { URL: 'initial', KEY: 'initial', OLD: 'initial' });
+
+  await test('the editor of a folder overwrites a concurrent change only on request', async () => {
+    const page = await open('#/folder/race');
+    await button(page, 'Edit URL').click();
+    await page.getByLabel('Value of URL').waitFor();
+    await store('race', { URL: 'theirs' });
+    await row(page, 'Keys', 'v2').waitFor();
+    await page.getByLabel('Value of URL').fill('');
+    await button(page, 'Save').click();
+    await sees(page, 'changed to version 2');
+    assert.equal(await read('race/URL'), 'theirs');
+    await button(page, 'Show values').click();
+    await row(page, 'Keys', 'theirs').waitFor();
+    await browser.check(page, 'conflict');
+
+    await page.getByLabel('Overwrite version 2').check();
+    await store('race', { URL: 'theirs again' });
+    await button(page, 'Save').click();
+    await page.getByLabel('Overwrite version 3').check();
+    await button(page, 'Save').click();
+    await sees(page, 'Saved URL.');
+    assert.equal(await read('race/URL'), '');
+    await page.context().close();
+  });
+  await test('a draft keeps its version when the user leaves the page and returns', async () => {
+    const page = await open('#/secret/race/KEY');
+    await page.getByLabel('New value').fill('mine');
+    await visit(page, 'folder/race');
+    await store('race', { KEY: 'theirs' });
+    await visit(page, 'secret/race/KEY');
+    await button(page, 'Save').click();
+    await sees(page, 'changed to version 2');
+    assert.equal(await read('race/KEY'), 'theirs');
+    await page.getByLabel('Overwrite version 2').check();
+    await button(page, 'Save').click();
+    await sees(page, 'Value saved.');
+    assert.equal(await read('race/KEY'), 'mine');
+    await page.context().close();
+  });
+  await test('restoring a version does not overwrite a concurrent change', async () => {
+    await store('race', { OLD: 'second' });
+    const page = await open('#/secret/race/OLD?version=1');
+    await button(page, 'Restore version 1').click();
+    await store('race', { OLD: 'theirs' });
+    await button(page, 'Restore').click();
+    await sees(page, 'nothing was restored');
+    assert.equal(await read('race/OLD'), 'theirs');
+    await page.context().close();
+  });
+}
+
+await inBrowser(testTasks, testImportErrors, testDevelopers, testConflicts);
