@@ -4,9 +4,10 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, RwLock};
 
+use crate::damage::DamageAlarm;
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 use crate::failpoint::FailPoints;
@@ -34,6 +35,8 @@ struct Inner {
     points: FailPoints,
     /// Log index of the newest durable snapshot; the log may be purged up to it.
     snapshot_index: AtomicU64,
+    snapshot_replacement: RwLock<()>,
+    alarm: Arc<DamageAlarm>,
     _lock: Option<File>,
 }
 
@@ -79,8 +82,15 @@ impl Datadir {
         points: FailPoints,
         lock: Option<File>,
     ) -> Result<Self, StorageError> {
-        let snapshot_index = AtomicU64::new(0);
-        let datadir = Self(Arc::new(Inner { root, disk, points, snapshot_index, _lock: lock }));
+        let datadir = Self(Arc::new(Inner {
+            alarm: Arc::new(DamageAlarm::new(Arc::clone(&disk), &root)),
+            root,
+            disk,
+            points,
+            snapshot_index: AtomicU64::new(0),
+            snapshot_replacement: RwLock::default(),
+            _lock: lock,
+        }));
         datadir.check_format()?;
         Ok(datadir)
     }
@@ -140,6 +150,16 @@ impl Datadir {
     /// The fail points for everything in this directory.
     pub fn fail_points(&self) -> &FailPoints {
         &self.0.points
+    }
+
+    /// Where damage to the files in this directory is reported.
+    pub fn alarm(&self) -> &Arc<DamageAlarm> {
+        &self.0.alarm
+    }
+
+    /// Locked for writing while a snapshot replaces an identical one, whose readers must not find files missing.
+    pub(crate) fn snapshot_replacement(&self) -> &RwLock<()> {
+        &self.0.snapshot_replacement
     }
 
     /// `log/`: vote and entries.

@@ -15,6 +15,15 @@ use crate::rocks::RocksEngine;
 /// Bytes read at a time when a whole file is read.
 const READ_BYTES: usize = 1 << 20;
 
+/// The table files of a database that must be verified.
+#[derive(Debug, Clone, Copy)]
+pub enum Tables<'a> {
+    /// All of them.
+    All,
+    /// At least those with these names.
+    Named(&'a [String]),
+}
+
 /// A file system with databases on it.
 pub trait Disk: Send + Sync + 'static {
     /// Opens the database in a directory; creates it if missing.
@@ -29,6 +38,12 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// As [`Disk::open_engine`].
     fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+
+    /// Verifies the checksum of every block of rows in the tables of a database that is not open for writing.
+    ///
+    /// # Errors
+    /// As [`Disk::open_engine`].
+    fn verify_tables(&self, folder: &Path, tables: Tables<'_>) -> Result<(), StorageError>;
 
     /// Opens a file for reading and writing; `None` if it does not exist.
     ///
@@ -120,6 +135,11 @@ pub trait DiskFile: Send + Sync {
 }
 
 impl dyn Disk {
+    /// Fails if a directory that is in use is missing or empty.
+    pub(crate) fn ensure_not_deleted(&self, folder: &Path) -> Result<(), StorageError> {
+        if self.list_dir(folder)?.is_empty() { Err(StorageError::deleted(folder)) } else { Ok(()) }
+    }
+
     /// Reads a small file whole; `None` if it does not exist.
     ///
     /// # Errors
@@ -215,6 +235,13 @@ impl Disk for RealDisk {
 
     fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         crate::rocks::read_key(folder, key)
+    }
+
+    fn verify_tables(&self, folder: &Path, tables: Tables<'_>) -> Result<(), StorageError> {
+        match tables {
+            Tables::All => crate::table_check::verify_all(folder),
+            Tables::Named(names) => crate::table_check::verify_named(folder, names),
+        }
     }
 
     fn open_file(&self, path: &Path) -> Result<Option<Box<dyn DiskFile>>, StorageError> {

@@ -1,4 +1,4 @@
-//! The error type of the storage crate. These errors stop the node; their texts say what to do.
+//! The error type of the storage crate. Its texts say what to do.
 
 use std::path::{Path, PathBuf};
 
@@ -45,6 +45,17 @@ pub enum StorageError {
     Corrupt {
         /// What is damaged.
         what: String,
+        /// What is wrong with it.
+        detail: String,
+    },
+    /// The snapshot is damaged, but the databases are not.
+    #[error(
+        "snapshot {path} is damaged: {detail}. The databases have passed verification: check the \
+         disk, delete that directory, and start the node again"
+    )]
+    DamagedSnapshot {
+        /// Its directory.
+        path: PathBuf,
         /// What is wrong with it.
         detail: String,
     },
@@ -112,6 +123,10 @@ impl StorageError {
     /// An operating-system error on a path.
     pub fn io(action: &'static str, path: &Path, source: std::io::Error) -> Self {
         Self::Io { action, path: path.to_owned(), source }
+    }
+
+    pub(crate) fn deleted(folder: &Path) -> Self {
+        Self::corrupt(folder.display().to_string(), "its files were deleted while they were in use")
     }
 
     /// Damage found in `what`.

@@ -3,7 +3,8 @@
 //!
 //! Modules, in reading order:
 //!
-//! - [`error`]: [`StorageError`], the error type. Any of these errors stops the node.
+//! - [`error`]: [`StorageError`], the error type.
+//! - [`damage`]: stops a node whose own files are damaged. `watched_engine`, [`snapshot`] and [`integrity`] report to it.
 //! - [`disk`] and [`engine`]: the traits for a file system and a database. [`rocks`] is the real
 //!   database; [`sim_disk`] is a simulated disk that can lose unsynced writes.
 //! - [`failpoint`]: named fail points around every durable step, and seeded bugs; compiled in only
@@ -29,11 +30,13 @@ pub mod audit;
 mod background;
 pub mod backup;
 mod compaction_pacer;
+pub mod damage;
 pub mod datadir;
 pub mod disk;
 pub mod engine;
 pub mod error;
 pub mod failpoint;
+pub mod integrity;
 pub mod keys;
 pub mod log;
 mod log_size;
@@ -49,6 +52,8 @@ mod encoding;
 mod random;
 pub mod sim_disk;
 mod synced_mark;
+mod table_check;
+mod watched_engine;
 mod write_behind;
 
 pub use applied_mark::AppliedMark;

@@ -38,6 +38,7 @@ use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::marker::{DiskCheck, DiskState, LogProgress, Marker, StorageId, open_count};
 use crate::synced_mark::SyncedMark;
+use crate::watched_engine::watched;
 
 /// What opening the log found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +84,7 @@ impl LogStore {
         let folder = datadir.log_dir();
         datadir.disk().create_dir(&folder)?;
         datadir.disk().sync_dir(datadir.root())?;
-        let engine = open_engine(datadir.disk(), &folder)?;
+        let engine = watched(open_engine(datadir.disk(), &folder)?, datadir.alarm());
         // A killed process may have left unsynced writes in the page cache. Sync them before anyone can
         // read them.
         engine.sync()?;

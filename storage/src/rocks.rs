@@ -136,7 +136,7 @@ self_cell::self_cell!(
 impl EngineSnapshot for RocksSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let value = self.borrow_dependent().get(key);
-        value.map_err(|error| storage_error(&self.borrow_owner().folder, &error))
+        value.map_err(|error| read_error(&self.borrow_owner().folder, &error))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
@@ -164,7 +164,7 @@ impl RocksEngine {
             }
             rows.next();
         }
-        rows.status().map_err(|error| storage_error(&self.folder, &error))
+        rows.status().map_err(|error| read_error(&self.folder, &error))
     }
 }
 
@@ -174,7 +174,7 @@ impl Engine for RocksEngine {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        self.db.get(key).map_err(|error| storage_error(&self.folder, &error))
+        self.db.get(key).map_err(|error| read_error(&self.folder, &error))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
@@ -205,6 +205,11 @@ impl Engine for RocksEngine {
         self.check_running()?;
         let synced = if self.has_wal { self.db.flush_wal(true) } else { self.db.flush() };
         synced.map_err(|error| self.stop(&error))?;
+        // Syncing a deleted file succeeds, but makes nothing durable.
+        if matches!(self.folder.join("CURRENT").try_exists(), Ok(false)) {
+            self.stopped.store(true, Ordering::Release);
+            return Err(StorageError::deleted(&self.folder));
+        }
         self.syncs.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -293,7 +298,7 @@ fn start_background_threads() -> Result<(), rocksdb::Error> {
     })
 }
 
-fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
+pub(crate) fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     // These come first, because the call returns a new set of options.
     let mut options = Options::default().get_options_from_string(EXTRA_OPTIONS)?;
     options.create_if_missing(true);
@@ -348,9 +353,23 @@ fn memtable_bytes(mib: Range<usize>) -> usize {
     (mib.start << 20) + (mib.len() << 20) / 256 * usize::from(share)
 }
 
+/// For a read, a bad sector or a lost file is damage too. RocksDB passes on only the text of the system's error.
+pub(crate) fn read_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
+    const LOST: [&str; 3] = ["Input/output error", "I/O error", "No such file or directory"];
+    let text = error.to_string();
+    if LOST.iter().any(|reason| text.ends_with(reason)) {
+        return corruption(folder, error);
+    }
+    storage_error(folder, error)
+}
+
+fn corruption(folder: &Path, error: &rocksdb::Error) -> StorageError {
+    StorageError::corrupt(format!("database {}", folder.display()), error.to_string())
+}
+
 fn storage_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
     if error.kind() == ErrorKind::Corruption {
-        return StorageError::corrupt(format!("database {}", folder.display()), error.to_string());
+        return corruption(folder, error);
     }
     StorageError::Database { path: folder.to_owned(), message: error.to_string() }
 }

@@ -14,7 +14,7 @@ use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Tables};
 use crate::encoding::{Reader, put_bytes};
 use crate::engine::{
     Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
@@ -224,6 +224,11 @@ impl Disk for SimDisk {
             return Ok(None);
         };
         Ok(read_rows(bytes)?.get(key).cloned())
+    }
+
+    /// A simulated database has no table files.
+    fn verify_tables(&self, _folder: &Path, _tables: Tables<'_>) -> Result<(), StorageError> {
+        Ok(())
     }
 
     fn open_file(&self, path: &Path) -> Result<Option<Box<dyn DiskFile>>, StorageError> {

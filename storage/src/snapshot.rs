@@ -1,6 +1,7 @@
 //! Snapshots: a checkpoint of the state in a directory, with a manifest that has the SHA-256 of every
 //! file. They are exported in chunks, and an import can be resumed. A snapshot gets its final name only
-//! when it is complete and durable.
+//! when it is complete and durable, and its tables have passed their block checksums. The hashes alone would only
+//! prove that a copy equals its source.
 //!
 //! ```text
 //! snapshots/building/            an unfinished checkpoint; removed at start
@@ -10,8 +11,8 @@
 //! ```
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_domain::digest::sha256;
@@ -19,7 +20,7 @@ use conclave_domain::digest::sha256;
 use crate::applied_mark::AppliedMark;
 use crate::background::at_low_priority;
 use crate::datadir::Datadir;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile, Tables};
 use crate::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
 
@@ -134,6 +135,8 @@ pub struct SnapshotFiles {
     manifest: Manifest,
     datadir: Datadir,
     superseded: AtomicBool,
+    /// Whether it was found at startup. Earlier releases hashed tables without verifying them.
+    is_inherited: bool,
 }
 
 impl SnapshotFiles {
@@ -156,35 +159,69 @@ impl SnapshotFiles {
     /// [`CHUNK_BYTES_MAX`]) from `offset`, fewer at the end of the file.
     ///
     /// # Errors
-    /// [`StorageError::Io`]; [`StorageError::InvalidOperation`] for a file that is not in the manifest.
+    /// [`StorageError::Io`]; [`StorageError::InvalidOperation`] for a file that is not in the manifest;
+    /// [`StorageError::Corrupt`], which stops the node.
     pub fn read_chunk(
         &self,
         file: usize,
         offset: u64,
         len: usize,
     ) -> Result<Vec<u8>, StorageError> {
-        let path = self.data_path(file)?;
-        let Some(open) = self.datadir.disk().open_file(&path)? else {
-            return Err(StorageError::corrupt(
-                "a snapshot",
-                format!("{} is missing", path.display()),
-            ));
-        };
-        let mut chunk = vec![0; len.min(CHUNK_BYTES_MAX)];
-        let read = open.read_at(offset, &mut chunk)?;
-        chunk.truncate(read);
-        Ok(chunk)
+        let file = self.manifest.files.get(file).ok_or_else(|| {
+            StorageError::InvalidOperation("file not found in the snapshot".to_owned())
+        })?;
+        let left = usize::try_from(file.len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        self.access(|disk, data| {
+            let mut chunk = vec![0; len.min(left).min(CHUNK_BYTES_MAX)];
+            if open_file(disk, data, &file.name)?.read_at(offset, &mut chunk)? < chunk.len() {
+                return Err(damaged_file(data, &file.name, "is truncated"));
+            }
+            Ok(chunk)
+        })
     }
 
-    /// Checks every file against the manifest.
+    /// Checks every file against the manifest, and every table against its block checksums.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] naming the file.
+    /// [`StorageError::Corrupt`] naming the file, which stops the node.
     pub fn verify(&self) -> Result<(), StorageError> {
-        for file in &self.manifest.files {
-            verify_file(self.datadir.disk(), &self.folder.join(DATA).join(&file.name), file)?;
+        at_low_priority(|| self.access(|disk, data| verify_contents(disk, data, &self.manifest)))
+    }
+
+    /// Ensures that bytes with the manifest's hashes can be read.
+    pub(crate) fn verify_if_inherited(&self) -> Result<(), StorageError> {
+        if self.is_inherited { self.verify() } else { Ok(()) }
+    }
+
+    pub(crate) fn verify_hashes(&self) -> Result<(), StorageError> {
+        self.access(|disk, data| verify_hashes(disk, data, &self.manifest))
+    }
+
+    /// Checks the hash of the chunks that were read from a file.
+    pub(crate) fn check_hash(
+        &self,
+        file: &ManifestFile,
+        read: Context,
+    ) -> Result<(), StorageError> {
+        self.access(|_, data| check_hash(data, file, read.finish().as_ref()))
+    }
+
+    pub(crate) fn ensure_not_deleted(&self) -> Result<(), StorageError> {
+        self.access(<dyn Disk>::ensure_not_deleted)
+    }
+
+    /// Every read of its files goes through here, so that damage is reported while the node depends on them.
+    fn access<T>(
+        &self,
+        read: impl FnOnce(&dyn Disk, &Path) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let _in_place =
+            self.datadir.snapshot_replacement().read().unwrap_or_else(PoisonError::into_inner);
+        let result = read(self.datadir.disk(), &self.data_dir());
+        if self.superseded.load(Ordering::Acquire) {
+            return result;
         }
-        Ok(())
+        self.datadir.alarm().watch(result)
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
@@ -193,14 +230,6 @@ impl SnapshotFiles {
 
     pub(crate) fn supersede(&self) {
         self.superseded.store(true, Ordering::Release);
-    }
-
-    fn data_path(&self, file: usize) -> Result<PathBuf, StorageError> {
-        let file = self.manifest.files.get(file);
-        let file = file.ok_or_else(|| {
-            StorageError::InvalidOperation("file not found in the snapshot".to_owned())
-        })?;
-        Ok(self.folder.join(DATA).join(&file.name))
     }
 }
 
@@ -240,23 +269,27 @@ pub(crate) fn finish_build(
     let points = datadir.fail_points();
     let folder = datadir.snapshots_dir().join(BUILDING);
     let data = folder.join(DATA);
-    let mut files = Vec::new();
+    let (mut files, mut new_tables) = (Vec::new(), Vec::new());
     for name in disk.list_dir(&data)? {
         // RocksDB's own log and lock files are not part of the data.
         if name.starts_with("LOG") || name == "LOCK" {
             disk.remove(&data.join(&name))?;
             continue;
         }
-        let path = data.join(&name);
-        let (len, sha256) = match earlier.binary_search_by(|file| file.name.cmp(&name)) {
-            Ok(at) if earlier[at].is_immutable() => (earlier[at].len, earlier[at].sha256),
-            Ok(_) | Err(_) => at_low_priority(|| hash_file(disk, &path))?,
+        let file = match earlier.binary_search_by(|file| file.name.cmp(&name)) {
+            Ok(at) if earlier[at].is_immutable() => earlier[at].clone(),
+            Ok(_) | Err(_) => {
+                let file = at_low_priority(|| hash_file(disk, &data, &name))?;
+                new_tables.extend(file.is_immutable().then_some(name));
+                file
+            }
         };
-        if let Some(file) = disk.open_file(&path)? {
-            file.sync()?;
-        }
-        files.push(ManifestFile { name, len, sha256 });
+        open_file(disk, &data, &file.name)?.sync()?;
+        files.push(file);
     }
+    // After the hashing, so that the manifest cannot have the hash of a damaged table.
+    let tables = if earlier.is_empty() { Tables::All } else { Tables::Named(&new_tables) };
+    at_low_priority(|| disk.verify_tables(&data, tables))?;
     disk.sync_dir(&data)?;
     let manifest = Manifest { mark, files };
     disk.write_new(&folder.join(MANIFEST), &manifest.encode())?;
@@ -274,12 +307,21 @@ fn rename_to_final(
 ) -> Result<SnapshotFiles, StorageError> {
     let disk = datadir.disk();
     let folder = datadir.snapshots_dir().join(manifest.dir_name());
+    let replacing = (!disk.list_dir(&folder)?.is_empty())
+        .then(|| datadir.snapshot_replacement().write().unwrap_or_else(PoisonError::into_inner));
     disk.remove(&folder)?;
     disk.rename(scratch, &folder)?;
+    drop(replacing);
     disk.sync_dir(&datadir.snapshots_dir())?;
     datadir.set_durable_snapshot(manifest.mark.index);
     let datadir = datadir.clone();
-    Ok(SnapshotFiles { folder, manifest, datadir, superseded: AtomicBool::new(false) })
+    Ok(SnapshotFiles {
+        folder,
+        manifest,
+        datadir,
+        superseded: AtomicBool::new(false),
+        is_inherited: false,
+    })
 }
 
 /// The newest complete snapshot; removes everything else in the directory except unfinished imports.
@@ -301,7 +343,13 @@ pub(crate) fn newest(datadir: &Datadir) -> Result<Option<SnapshotFiles>, Storage
         };
         datadir.set_durable_snapshot(manifest.mark.index);
         let superseded = AtomicBool::new(false);
-        newest = Some(SnapshotFiles { folder, manifest, datadir: datadir.clone(), superseded });
+        newest = Some(SnapshotFiles {
+            folder,
+            manifest,
+            datadir: datadir.clone(),
+            superseded,
+            is_inherited: true,
+        });
     }
     Ok(newest)
 }
@@ -423,7 +471,7 @@ impl SnapshotImport {
     ///
     /// # Errors
     /// [`StorageError::InvalidOperation`] if chunks are missing; [`StorageError::Corrupt`] if a
-    /// file does not match the manifest, and then the import is removed.
+    /// file is damaged. The import is then removed, and the node keeps running.
     pub fn finish(self) -> Result<Arc<SnapshotFiles>, StorageError> {
         if let Some((file, offset)) = self.next {
             return Err(StorageError::InvalidOperation(format!(
@@ -432,16 +480,18 @@ impl SnapshotImport {
         }
         let disk = self.datadir.disk();
         let data = self.folder.join(DATA);
+        if let Err(mut fault) = verify_contents(disk, &data, &self.manifest) {
+            disk.remove(&self.folder)?;
+            if let StorageError::Corrupt { what, detail } = &mut fault {
+                // A local path would point to the wrong machine.
+                "the snapshot".clone_into(what);
+                *detail = detail.replace(&format!("{}/", data.display()), "");
+            }
+            return Err(fault);
+        }
+        // Files received by an earlier process may not be synced yet.
         for file in &self.manifest.files {
-            let path = data.join(&file.name);
-            if let Err(fault) = verify_file(disk, &path, file) {
-                disk.remove(&self.folder)?;
-                return Err(fault);
-            }
-            // Files received by an earlier process may not be synced yet.
-            if let Some(open) = disk.open_file(&path)? {
-                open.sync()?;
-            }
+            open_file(disk, &data, &file.name)?.sync()?;
         }
         disk.sync_dir(&data)?;
         disk.sync_dir(&self.folder)?;
@@ -471,24 +521,35 @@ fn is_file_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
-fn verify_file(disk: &dyn Disk, path: &Path, file: &ManifestFile) -> Result<(), StorageError> {
-    let (len, sha256) = hash_file(disk, path)?;
-    if len == file.len && sha256 == file.sha256 {
-        return Ok(());
-    }
-    Err(StorageError::corrupt(
-        format!("snapshot file {}", path.display()),
-        "its SHA-256 does not match",
-    ))
+fn verify_contents(disk: &dyn Disk, data: &Path, manifest: &Manifest) -> Result<(), StorageError> {
+    verify_hashes(disk, data, manifest)?;
+    disk.verify_tables(data, Tables::All)
 }
 
-fn hash_file(disk: &dyn Disk, path: &Path) -> Result<(u64, [u8; 32]), StorageError> {
-    let Some(file) = disk.open_file(path)? else {
-        return Err(StorageError::corrupt(
-            format!("snapshot file {}", path.display()),
-            "it is missing",
-        ));
-    };
+fn verify_hashes(disk: &dyn Disk, data: &Path, manifest: &Manifest) -> Result<(), StorageError> {
+    for file in &manifest.files {
+        check_hash(data, file, &hash_file(disk, data, &file.name)?.sha256)?;
+    }
+    Ok(())
+}
+
+fn check_hash(data: &Path, file: &ManifestFile, found: &[u8]) -> Result<(), StorageError> {
+    if found == file.sha256 {
+        return Ok(());
+    }
+    Err(damaged_file(data, &file.name, "does not match its SHA-256"))
+}
+
+fn damaged_file(data: &Path, name: &str, problem: &str) -> StorageError {
+    StorageError::corrupt(format!("snapshot {}", data.display()), format!("file {name} {problem}"))
+}
+
+fn open_file(disk: &dyn Disk, data: &Path, name: &str) -> Result<Box<dyn DiskFile>, StorageError> {
+    disk.open_file(&data.join(name))?.ok_or_else(|| damaged_file(data, name, "is missing"))
+}
+
+fn hash_file(disk: &dyn Disk, data: &Path, name: &str) -> Result<ManifestFile, StorageError> {
+    let file = open_file(disk, data, name)?;
     let mut context = Context::new(&SHA256);
     let mut len = 0;
     file.for_each_chunk(|offset, chunk| {
@@ -498,5 +559,5 @@ fn hash_file(disk: &dyn Disk, path: &Path) -> Result<(u64, [u8; 32]), StorageErr
     })?;
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(context.finish().as_ref());
-    Ok((len, sha256))
+    Ok(ManifestFile { name: name.to_owned(), len, sha256 })
 }

@@ -390,12 +390,13 @@ impl StateStore {
         generation.engine().checkpoint(&data)?;
         points.hit("snapshot.build.checkpointed")?;
         // Entries may have been applied meanwhile, so read the mark from the checkpoint itself.
-        let mark = datadir.disk().read_key(&data, &[Table::Mark as u8])?;
+        let mark = datadir.alarm().watch(datadir.disk().read_key(&data, &[Table::Mark as u8]))?;
         let mark =
             mark.ok_or_else(|| StorageError::corrupt("a checkpoint", "it has no applied mark"))?;
         let mark = AppliedMark::decode(&mark)?;
         let mut hashed = generation.hashed_files.lock().unwrap_or_else(PoisonError::into_inner);
-        let sealed = Arc::new(snapshot::finish_build(datadir, mark, &hashed)?);
+        let sealed =
+            Arc::new(datadir.alarm().watch(snapshot::finish_build(datadir, mark, &hashed))?);
         hashed.clone_from(&sealed.manifest().files);
         self.set_newest_snapshot(&sealed);
         self.0.snapshots_built.fetch_add(1, Ordering::Release);
@@ -443,7 +444,7 @@ impl StateStore {
             let text = format!("cannot install the snapshot at {index}: the state is at {applied}");
             return Err(StorageError::InvalidOperation(text));
         }
-        snapshot.verify()?;
+        snapshot.verify_hashes()?;
         let number = self.current().generation.number + 1;
         let folder = generation_folder(datadir, number);
         disk.remove(&folder)?;

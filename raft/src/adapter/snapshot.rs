@@ -1,5 +1,6 @@
 //! Sends snapshots between nodes, on a separate connection: first the manifest, then the bytes that
 //! the receiver does not have yet. Storage verifies every file before the snapshot is installed.
+//! The receiver only refuses a damaged snapshot. The sender then verifies its own copy, and stops if that is the cause.
 //!
 //! ```text
 //! sender                                    receiver
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_storage::{Manifest, SnapshotFiles, StateStore};
+use conclave_storage::{SnapshotFiles, StateStore, StorageError};
 use openraft::Snapshot;
 
 use super::convert;
@@ -80,11 +81,6 @@ pub(crate) async fn send_snapshot(
                 .await
                 .map_err(|error| sender.broken(error.to_string()))?
                 .map_err(|fault| sender.broken(fault.to_string()))?;
-        if chunk.is_empty() {
-            return Err(
-                sender.broken("a snapshot file is shorter than its manifest specifies".into())
-            );
-        }
         next = Some((file, offset + chunk.len() as u64));
         sender.send(&SnapshotFrame::Chunk { file, offset, bytes: chunk.into() }).await?;
     }
@@ -94,6 +90,16 @@ pub(crate) async fn send_snapshot(
     let bytes = usize::try_from(files.manifest().total_bytes()).unwrap_or(usize::MAX);
     let last =
         sender.receive(INSTALL_MAX + transfer_time_max(bytes.min(SEND_BUFFER_BYTES))).await?;
+    // Earlier refusals, as for a full disk, do not depend on the contents, and are too frequent for this.
+    if let SnapshotFrame::Refused { text, .. } = last {
+        let own = Arc::clone(files);
+        run_blocking(move || own.verify())
+            .await
+            .map_err(|error| sender.broken(error.to_string()))?
+            .map_err(|fault| sender.broken(fault.to_string()))?;
+        let reason = format!("the sender's copy is intact, so check {peer}, which reports: {text}");
+        return Err(CallError::Refused { peer: peer.to_string(), reason });
+    }
     sender.end(last)
 }
 
@@ -174,8 +180,6 @@ pub(crate) async fn receive_snapshot(
         let text = "the sender is not allowed to act as leader".to_owned();
         return Err(SnapshotFrame::Refused { refusal: Refusal::Forbidden, text });
     }
-    // Check the manifest here, because invalid data from a peer must not stop this node.
-    Manifest::decode(&manifest).map_err(|fault| refused_frame(&fault.to_string()))?;
     let importer = store.clone();
     let mut import = run_disk_work(move || importer.import_snapshot(&manifest)).await?;
     let next_chunk = import.next_chunk().map(|(file, offset)| (len_u32(file), offset));
@@ -201,10 +205,15 @@ pub(crate) async fn receive_snapshot(
 }
 
 async fn run_disk_work<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, conclave_storage::StorageError> + Send + 'static,
+    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
 ) -> Result<T, SnapshotFrame> {
     match run_blocking(work).await {
         Ok(Ok(value)) => Ok(value),
+        // The error's own text would advise rebuilding the receiver.
+        Ok(Err(StorageError::Corrupt { detail, .. })) => Err(refused_frame(&format!(
+            "the snapshot from the leader is damaged and was discarded: {detail}. If this repeats, \
+             run `conclave cluster transfer-leader`, and check the former leader's log and disk"
+        ))),
         Ok(Err(fault)) => Err(refused_frame(&fault.to_string())),
         Err(error) => Err(refused_frame(&error.to_string())),
     }

@@ -9,6 +9,7 @@ use crate::datadir::Datadir;
 use crate::engine::Profile;
 use crate::error::StorageError;
 use crate::snapshot::ManifestFile;
+use crate::watched_engine::watched;
 use crate::write_behind::WriteBehind;
 
 /// An open generation. Dropping the last reference removes its directory if it is obsolete.
@@ -38,7 +39,7 @@ impl Generation {
     pub(super) fn open(datadir: &Datadir, number: u64) -> Result<Self, StorageError> {
         let folder = generation_folder(datadir, number);
         datadir.disk().create_dir(&folder)?;
-        let engine = datadir.disk().open_engine(&folder, Profile::State)?;
+        let engine = watched(datadir.disk().open_engine(&folder, Profile::State)?, datadir.alarm());
         let engine = Some(Arc::new(WriteBehind::new(engine, &folder)));
         let obsolete = AtomicBool::new(false);
         let hashed_files = Mutex::default();
@@ -63,11 +64,11 @@ pub(crate) fn generation_name(number: u64) -> String {
     format!("{number:020}")
 }
 
-pub(super) fn generation_folder(datadir: &Datadir, number: u64) -> PathBuf {
+pub(crate) fn generation_folder(datadir: &Datadir, number: u64) -> PathBuf {
     datadir.state_dir().join(generation_name(number))
 }
 
-pub(super) fn read_current_generation(datadir: &Datadir) -> Result<Option<u64>, StorageError> {
+pub(crate) fn read_current_generation(datadir: &Datadir) -> Result<Option<u64>, StorageError> {
     let path = datadir.state_dir().join(CURRENT_FILE);
     let Some(bytes) = datadir.disk().read_file(&path, 64)? else {
         // CURRENT is written before the first generation is created.

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use conclave_domain::digest::sha256;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
+use crate::crash::copy_snapshot;
 use crate::fixtures::{create_account_and_variable, real_datadir, records, set_secret};
 
 fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
@@ -166,6 +168,44 @@ fn flipped_bit_in_table_file_is_detected() {
         Ok(store) => store.state_hash().expect_err("damage must be noticed"),
     };
     assert!(matches!(fault, StorageError::Corrupt { .. }), "{fault}");
+}
+
+#[test]
+fn table_that_was_damaged_before_its_first_snapshot_gets_into_none() {
+    for has_earlier_snapshot in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let datadir = real_datadir(folder.path());
+        let store = StateStore::open(&datadir).unwrap();
+        create_account_and_variable(&store);
+        if has_earlier_snapshot {
+            store.build_snapshot().unwrap();
+        }
+        store.apply(&(4..2000).map(set_secret).collect::<Vec<_>>()).unwrap();
+        store.sync().unwrap();
+        let table = files(&datadir.state_dir().join(format!("{:020}", 1)), "sst").pop().unwrap();
+        flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);
+        assert!(matches!(store.build_snapshot(), Err(StorageError::Corrupt { .. })));
+        assert!(folder.path().join("damaged").exists());
+    }
+}
+
+#[test]
+fn received_table_with_the_hash_of_its_damage_is_refused_without_harm() {
+    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let sender = StateStore::open(&real_datadir(one.path())).unwrap();
+    create_account_and_variable(&sender);
+    let snapshot = sender.build_snapshot().unwrap();
+    let mut manifest = snapshot.manifest().clone();
+    let table = files(&snapshot.dir().join("data"), "sst").pop().unwrap();
+    flip_bit(&table, 100);
+    let listed = manifest.files.iter_mut().find(|file| table.ends_with(&file.name)).unwrap();
+    listed.sha256 = sha256(&fs::read(&table).unwrap());
+
+    let receiver = real_datadir(two.path());
+    let copied = copy_snapshot(&receiver, &snapshot, &manifest.encode());
+    assert!(matches!(copied, Err(StorageError::Corrupt { .. })));
+    assert!(!two.path().join("damaged").exists());
+    assert!(StateStore::open(&receiver).unwrap().current_snapshot().is_none());
 }
 
 #[test]

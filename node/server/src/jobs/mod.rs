@@ -20,6 +20,7 @@ mod certificate_loading;
 mod certificate_renewal;
 mod cipher;
 mod clock;
+mod data_directory;
 mod disk_space;
 mod elections;
 mod expiry;
@@ -88,6 +89,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, audit_shipping::AuditShipping::new),
         row(node, backups::Backups::new),
         row(node, cipher::OpenCipher),
+        row(node, |_| data_directory::DataDirectory),
         row(node, disk_space::WatchDiskSpace),
         row(node, elections::Elections::new),
         row(node, move |node| expiry::Expiry::new(node, cas_for_expiry.clone())),

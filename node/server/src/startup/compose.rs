@@ -26,6 +26,7 @@ use conclave_raft::metrics::RaftMetrics;
 use conclave_raft::resume::MarkFile;
 use conclave_raft::transport::{Quic, QuicSettings, Tls};
 use conclave_raft::{Identity, RaftHandle, apply_committed};
+use conclave_storage::integrity::verify_after_damage;
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use tokio::net::TcpListener;
@@ -77,6 +78,9 @@ impl Core {
             &folder.cluster_certificate(master)?,
         )?;
         let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
+        let unopened = datadir.clone();
+        let verified = tokio::task::spawn_blocking(move || verify_after_damage(&unopened));
+        verified.await.context(Exit::Fault, "storage")?.context(Exit::Fault, "storage")?;
         // Opening verifies every record, which can take long and must not block the runtime.
         let (for_log, for_state) = (datadir.clone(), datadir.clone());
         let (is_follower, limit) = (node.role == SeedRole::Follower, config.reads.max_staleness);
@@ -122,15 +126,15 @@ impl Core {
         raft_config.known_members =
             node.known_members.iter().filter_map(KnownMemberRecord::to_known).collect();
         let (fault_told, fault) = watch::channel(None);
+        let stop = move |text: &str| drop(fault_told.send_replace(Some(text.to_owned())));
+        datadir.alarm().on_damage(stop.clone());
         let parts = conclave_raft::NodeParts {
             config: raft_config,
             log: log.clone(),
             state: state.clone(),
             mark_file,
             transport: Arc::new(quic),
-            on_fatal_error: Arc::new(move |text: &str| {
-                fault_told.send_replace(Some(text.to_owned()));
-            }),
+            on_fatal_error: Arc::new(stop),
             check_command: Arc::new(codec::validate),
         };
         let raft = runtime.spawn(RaftHandle::start(parts)).await.context(Exit::Fault, "raft")?;

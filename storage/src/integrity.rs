@@ -1,0 +1,48 @@
+//! Checks of a whole data directory, for damage that ordinary reads would not find.
+
+use crate::datadir::Datadir;
+use crate::disk::Tables;
+use crate::error::StorageError;
+use crate::snapshot;
+use crate::state::StateStore;
+use crate::state::generation::{generation_folder, read_current_generation};
+
+/// If an earlier run has found damage, verifies every block of the databases and the snapshot. The stores must not
+/// be open yet. A node whose disk has only failed temporarily can therefore start again, and no other.
+///
+/// # Errors
+/// [`StorageError::Corrupt`] or [`StorageError::DamagedSnapshot`] if the damage persists; errors of the disk.
+pub fn verify_after_damage(datadir: &Datadir) -> Result<(), StorageError> {
+    if !datadir.alarm().has_saved_finding()? {
+        return Ok(());
+    }
+    tracing::warn!("storage.verifying: this node has stopped because of damaged data");
+    let state = read_current_generation(datadir)?.map(|number| generation_folder(datadir, number));
+    for folder in state.into_iter().chain([datadir.log_dir()]) {
+        // The stores decide whether a missing database has held anything that is needed.
+        if !datadir.disk().list_dir(&folder)?.is_empty() {
+            datadir.disk().verify_tables(&folder, Tables::All)?;
+        }
+    }
+    if let Some(snapshot) = snapshot::newest(datadir)? {
+        let verified = snapshot.verify();
+        if let Err(StorageError::Corrupt { detail, .. }) = verified {
+            return Err(StorageError::DamagedSnapshot { path: snapshot.dir().to_owned(), detail });
+        }
+        verified?;
+    }
+    datadir.alarm().remove_saved_finding()
+}
+
+/// Stops a node whose log, state or snapshot was deleted. Its open files would keep working until it exits.
+///
+/// # Errors
+/// [`StorageError::Corrupt`], [`StorageError::Io`].
+pub fn check_directories(state: &StateStore) -> Result<(), StorageError> {
+    // The version keeps its generation from being removed.
+    let (datadir, version) = (state.datadir(), state.current());
+    for folder in [datadir.log_dir(), generation_folder(datadir, version.generation_number())] {
+        datadir.alarm().watch(datadir.disk().ensure_not_deleted(&folder))?;
+    }
+    state.current_snapshot().map_or(Ok(()), |snapshot| snapshot.ensure_not_deleted())
+}
