@@ -56,6 +56,12 @@ pub enum BackupError {
     /// It is damaged or was changed.
     #[error("the backup is damaged: {0}. Use another copy of it, or another backup")]
     Damaged(String),
+    /// The file is as it was written, but the data in it cannot be read.
+    #[error(
+        "the backup contains damaged data: {0}. Use an earlier backup, or one that another member \
+         created"
+    )]
+    DamagedContents(String),
     /// Another master key sealed it.
     #[error(
         "the backup was created on node {node} with master key {sealed_by}, but the given \
@@ -75,6 +81,19 @@ pub enum BackupError {
     /// An error of the local storage.
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+impl BackupError {
+    /// Converts an error from reading the unpacked data, which would advise rebuilding the node.
+    pub fn in_contents(error: StorageError) -> Self {
+        if let StorageError::Corrupt { what, detail } = &error {
+            Self::DamagedContents(format!("{what}: {detail}"))
+        } else if let StorageError::DecryptionFailed { what } = &error {
+            Self::DamagedContents(format!("cannot decrypt {what}"))
+        } else {
+            Self::Storage(error)
+        }
+    }
 }
 
 /// The plaintext header of a backup.
@@ -227,6 +246,8 @@ pub struct BackupWriter {
     preamble_read: usize,
     snapshot: Arc<SnapshotFiles>,
     position: (usize, u64),
+    /// Of the current file, up to the position.
+    hash: Context,
     /// Bytes not yet sealed.
     bytes_left: u64,
     bytes: u64,
@@ -269,6 +290,7 @@ impl BackupWriter {
             preamble_read: 0,
             snapshot,
             position: (0, 0),
+            hash: Context::new(&SHA256),
             bytes_left: left,
         })
     }
@@ -281,9 +303,11 @@ impl BackupWriter {
     /// The next block; `None` at the end. Reads from the disk.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] if the snapshot does not match its manifest; [`StorageError::Io`].
+    /// [`StorageError::Corrupt`] if the snapshot is damaged, so that the backup is never completed;
+    /// [`StorageError::Io`].
     pub fn next_block(&mut self) -> Result<Option<Vec<u8>>, StorageError> {
         if let Some(header) = self.header.take() {
+            self.snapshot.verify_if_inherited()?;
             return Ok(Some(header));
         }
         if self.bytes_left == 0 {
@@ -298,15 +322,14 @@ impl BackupWriter {
         while chunk.len() < room {
             let (file, offset) = self.position;
             let piece = self.snapshot.read_chunk(file, offset, room - chunk.len())?;
-            let len = self.snapshot.manifest().files.get(file).map_or(0, |file| file.len);
-            let end = offset + piece.len() as u64;
-            if (piece.is_empty() && len > offset) || end > len {
-                return Err(StorageError::corrupt(
-                    "a snapshot",
-                    "the length of a file has changed",
-                ));
+            let listed = &self.snapshot.manifest().files[file];
+            self.hash.update(&piece);
+            self.position.1 += piece.len() as u64;
+            if self.position.1 == listed.len {
+                let hash = std::mem::replace(&mut self.hash, Context::new(&SHA256));
+                self.snapshot.check_hash(listed, hash)?;
+                self.position = (file + 1, 0);
             }
-            self.position = if end == len { (file + 1, 0) } else { (file, end) };
             chunk.extend_from_slice(&piece);
         }
         self.bytes_left -= room as u64;
@@ -410,7 +433,8 @@ impl<R: Read> BackupReader<R> {
     }
 
     /// Reads the rest of the backup and compares each file with the manifest; returns the size of the
-    /// backup. `read` is called with the number of bytes read, for progress reports.
+    /// backup. `read` is called with the number of bytes read, for progress reports. This proves only that
+    /// the backup equals its snapshot; [`Self::install`] also reads the data.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -431,7 +455,7 @@ impl<R: Read> BackupReader<R> {
     }
 
     /// Reads the rest of the backup into an empty state. On return the snapshot is verified, installed
-    /// and durable.
+    /// and durable. Returns the size of the backup.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -439,14 +463,15 @@ impl<R: Read> BackupReader<R> {
         &mut self,
         state: &StateStore,
         mut read: impl FnMut(usize),
-    ) -> Result<(), BackupError> {
+    ) -> Result<u64, BackupError> {
         let mut import = state.import_snapshot(&self.contents.manifest.encode())?;
         self.read_files(|file, offset, bytes| {
             read(bytes.len());
             import.write_chunk(file, offset, bytes)
         })?;
-        let snapshot = import.finish()?;
-        Ok(state.install_snapshot(&snapshot)?)
+        let installed = import.finish().and_then(|snapshot| state.install_snapshot(&snapshot));
+        installed.map_err(BackupError::in_contents)?;
+        Ok(self.chunks.bytes)
     }
 }
 

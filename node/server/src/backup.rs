@@ -46,6 +46,7 @@ const BLOCKS_BUFFERED: usize = 8;
 const BLOCK_BYTES_MAX: u32 = 1 << 20;
 /// How long to wait for the next block.
 const BLOCK_DEADLINE: Duration = Duration::from_mins(1);
+const INTERRUPTED: &str = "the node did not complete the backup (see its log)";
 /// The last line of a complete backup.
 const END: &[u8] = br#"{"answer":"done"}"#;
 
@@ -258,7 +259,7 @@ pub async fn receive(
     let mut bytes = 0;
     loop {
         let next = tokio::time::timeout(BLOCK_DEADLINE, read_block(&mut stream, &mut block)).await;
-        next.map_err(|_late| timed_out(BLOCK_DEADLINE))?.context(Exit::Unavailable, "backup")?;
+        next.map_err(|_late| timed_out(BLOCK_DEADLINE))?.context(Exit::Unavailable, INTERRUPTED)?;
         if block.is_empty() {
             break;
         }
@@ -412,27 +413,12 @@ impl OpenBackup {
         let sealing = seal_config_in(reader.header()).ok();
         Ok(Self { path, info: describe(reader.header(), &reader), reader, sealing, shares })
     }
-
-    /// Reads the whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.
-    ///
-    /// # Errors
-    /// As [`open`].
-    pub fn verify(
-        mut self,
-        mut on_progress: impl FnMut(&BackupInfo, usize),
-    ) -> Result<BackupInfo, Failure> {
-        let bytes = self.reader.verify(|bytes| on_progress(&self.info, bytes));
-        Ok(BackupInfo {
-            bytes: bytes.map_err(|error| backup_failure(&self.path, &error))?,
-            ..self.info
-        })
-    }
 }
 
 /// The failure for a backup that cannot be used, with its exit code.
 pub fn backup_failure(path: &Path, error: &BackupError) -> Failure {
     let exit = match error {
-        BackupError::Damaged(_) => Exit::Failed,
+        BackupError::Damaged(_) | BackupError::DamagedContents(_) => Exit::Failed,
         BackupError::Storage(_) => Exit::Fault,
         BackupError::NotABackup
         | BackupError::TooNew { .. }

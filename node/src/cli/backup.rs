@@ -15,7 +15,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::admin::client as admin;
 use conclave_server::backup::{self, BackupInfo, BackupKey, OpenBackup};
-use conclave_server::backup_store::{load_key, verify_deeply};
+use conclave_server::backup_store::{load_key, verify as verify_contents};
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
 use conclave_server::jobs::UNSEAL_CHECK;
@@ -51,9 +51,9 @@ Examples:
     Create(CreateArgs),
     /// Verify the integrity of a backup and show its details. No running node is required.
     #[command(after_help = "\
-The command authenticates every chunk and checks the hash of every file in the backup. It exits with code 1
-if the backup is damaged, and with code 3 if the file cannot be read, is not a backup, or requires a
-different master key.
+The command unpacks the backup in the temporary directory (TMPDIR), reads all of its data, and decrypts every
+value. It exits with code 1 if the backup is damaged, and with code 3 if the file cannot be read, is not a
+backup, or requires a different master key.
 
 Examples:
   conclave backup verify --config n1.toml conclave-2026-11-22.backup
@@ -105,7 +105,7 @@ pub struct VerifyArgs {
     master_key_file: Option<PathBuf>,
     #[command(flatten)]
     share: ShareArg,
-    /// Also unpack the backup into the temporary directory (TMPDIR), and decrypt every value.
+    /// Accepted for compatibility. The backup is always unpacked, and every value is decrypted.
     #[arg(long)]
     deep: bool,
     /// The backup file.
@@ -393,13 +393,25 @@ fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
         BackupKey::Master(&master)
     };
     let mut bytes = Progress::in_mebibytes("MiB read");
-    let verified = backup::open(&args.file, key)?
-        .verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
+    let backup = backup::open(&args.file, key)?;
+    let verified = verify_contents(backup, &scratch_parent(&args.file), |found, more| {
+        bytes.advance_bytes(found.state_bytes, more);
+    });
     bytes.finish();
-    if args.deep && verified.is_ok() {
-        verify_deeply(backup::open(&args.file, key)?, &std::env::temp_dir())?;
-    }
-    verified
+    verified.map_err(|failure| {
+        if failure.exit != Exit::Fault {
+            return failure;
+        }
+        let advice = "The backup was not verified. To unpack it elsewhere, set TMPDIR.";
+        Failure::with_text(failure.exit, &Text::lines(failure.message.lines()).then(advice))
+    })
+}
+
+/// A container often has no writable temporary directory.
+fn scratch_parent(file: &Path) -> PathBuf {
+    let candidates = [std::env::temp_dir(), file.with_file_name(".")];
+    let writable = candidates.into_iter().find(|parent| tempfile::tempfile_in(parent).is_ok());
+    writable.unwrap_or_else(std::env::temp_dir)
 }
 
 fn info_text(info: &BackupInfo) -> Text {

@@ -1,5 +1,7 @@
 //! Tests of scheduled backups to a directory, and of restoring from it.
 
+mod damaged_contents;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::SystemTime;

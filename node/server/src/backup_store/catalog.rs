@@ -8,16 +8,35 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
 use conclave_operations::results::StoredBackup;
+use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketStore;
 use super::directory::DirectoryStore;
-use super::name::{BackupName, DATA, MANIFEST};
+use super::name::{BackupName, DAMAGED, DATA, MANIFEST};
 use super::selection::{Selection, previous};
 use super::store::Store;
 use crate::backup::{BackupInfo, BackupKey, OpenBackup};
 use crate::config::StoreConfig;
 
 const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+
+/// The contents of a backup's `.json` file.
+#[derive(Serialize, Deserialize)]
+struct Description {
+    #[serde(flatten)]
+    info: BackupInfo,
+    #[serde(default)]
+    contents_verified: bool,
+}
+
+/// What is known about the data in a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    Readable,
+    /// Releases before 0.3.0 verified only that a backup equals its source.
+    Unknown,
+    Damaged,
+}
 
 /// The backups in a store. All methods block.
 pub struct Catalog {
@@ -132,13 +151,37 @@ impl Catalog {
         Ok(backup)
     }
 
-    /// The backups that have both objects, oldest first.
+    /// The complete backups that are not known to be damaged, oldest first.
     fn verified(&self) -> Result<Vec<BackupName>, Failure> {
         let objects = self.objects()?;
-        let names = objects.iter().filter_map(|object| BackupName::parse(object, MANIFEST));
-        let mut names: Vec<_> = names.filter(|name| objects.contains(&name.object(DATA))).collect();
-        names.sort();
+        let mut names = complete(&objects);
+        names.retain(|name| !objects.contains(&name.object(DAMAGED)));
         Ok(names)
+    }
+
+    /// The complete backups up to `newest` with its timeline and this key, oldest first.
+    pub(super) fn series(
+        &self,
+        newest: &BackupName,
+        key_id: &str,
+    ) -> Result<Vec<(BackupName, Condition)>, Failure> {
+        let objects = self.objects()?;
+        let names = complete(&objects).into_iter().filter(|name| {
+            (&name.cluster, &name.timeline) == (&newest.cluster, &newest.timeline)
+                && name.at <= newest.at
+        });
+        let described = names.filter_map(|name| {
+            let found = self.description(&name).filter(|found| found.info.master_key == key_id)?;
+            let condition = if objects.contains(&name.object(DAMAGED)) {
+                Condition::Damaged
+            } else if found.contents_verified {
+                Condition::Readable
+            } else {
+                Condition::Unknown
+            };
+            Some((name, condition))
+        });
+        Ok(described.collect())
     }
 
     /// Backups from the future are ignored, so that a wrong clock can neither stop nor displace later ones.
@@ -160,6 +203,10 @@ impl Catalog {
     }
 
     pub(super) fn describe(&self, name: &BackupName) -> Option<BackupInfo> {
+        self.description(name).map(|description| description.info)
+    }
+
+    fn description(&self, name: &BackupName) -> Option<Description> {
         let manifest = self.store.get(&name.object(MANIFEST)).ok()?;
         serde_json::from_reader(io::BufReader::new(manifest.take(MANIFEST_BYTES_MAX))).ok()
     }
@@ -169,15 +216,33 @@ impl Catalog {
         name: &BackupName,
         info: &BackupInfo,
     ) -> Result<(), Failure> {
-        let json = serde_json::to_vec_pretty(info).context(Exit::Failed, "backup description")?;
-        let stored =
-            self.store.put(&name.object(MANIFEST), json.len() as u64, &mut json.as_slice());
+        let description = Description { info: info.clone(), contents_verified: true };
+        let json =
+            serde_json::to_vec_pretty(&description).context(Exit::Failed, "backup description")?;
+        self.put(&name.object(MANIFEST), &json)
+    }
+
+    /// The backup stays, because the fault may have been in the download or on this node's disk.
+    pub(super) fn mark_damaged(&self, name: &BackupName, why: &Failure) -> Result<(), Failure> {
+        self.put(&name.object(DAMAGED), format!("{why}\n").as_bytes())
+    }
+
+    fn put(&self, object: &str, mut content: &[u8]) -> Result<(), Failure> {
+        let stored = self.store.put(object, content.len() as u64, &mut content);
         stored.map_err(|error| self.failure("write to", &error))
     }
 
     pub(super) fn failure(&self, action: &str, error: &io::Error) -> Failure {
         Failure::new(Exit::Unavailable, format!("cannot {action} {}: {error}", self.location))
     }
+}
+
+/// The backups that have both their data and their description, oldest first.
+fn complete(objects: &BTreeSet<String>) -> Vec<BackupName> {
+    let names = objects.iter().filter_map(|object| BackupName::parse(object, MANIFEST));
+    let mut names: Vec<_> = names.filter(|name| objects.contains(&name.object(DATA))).collect();
+    names.sort();
+    names
 }
 
 #[cfg(test)]

@@ -24,4 +24,4 @@ pub use key::load_key;
 pub use selection::Selection;
 pub(crate) use upload::{BACKUP_JOB, back_up, count_expired, inspect_newest, record_failure};
 pub(crate) use verify::read_everything;
-pub use verify::verify_deeply;
+pub use verify::verify;

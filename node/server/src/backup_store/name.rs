@@ -16,6 +16,8 @@ use crate::running_node::RunningNode;
 pub(super) const DATA: &str = ".backup";
 /// The extension of its description, which is written only after the backup has been verified.
 pub(super) const MANIFEST: &str = ".json";
+/// The extension of the note that a later verification has failed.
+pub(super) const DAMAGED: &str = ".damaged";
 
 const DAY_MS: i64 = 86_400_000;
 

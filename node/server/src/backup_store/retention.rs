@@ -7,35 +7,47 @@ use conclave_common::exit::Failure;
 use conclave_control::Retention;
 use conclave_domain::time::{LogIndex, Timestamp};
 
-use super::catalog::Catalog;
-use super::name::{BackupName, DATA, MANIFEST, day_of, prefix, start_of_day};
+use super::catalog::{Catalog, Condition};
+use super::name::{BackupName, DAMAGED, DATA, MANIFEST, day_of, prefix, start_of_day};
 use crate::config::BackupConfig;
 
 const UNFINISHED_TTL: Duration = Duration::from_hours(24);
 
 /// Only backups with the same timeline and key count or are deleted, so that
 /// neither a replaced site nor a member with the wrong key can displace the backups that the operator needs.
+/// A backup displaces others only if its condition is among the `counted` ones.
 pub(super) fn expired(
     catalog: &Catalog,
     config: &BackupConfig,
     newest: &BackupName,
     key_id: &str,
     time: &Retention,
+    counted: &[Condition],
 ) -> Result<Vec<BackupName>, Failure> {
     let all = catalog.verified_of(&newest.cluster, &newest.timeline, Timestamp(i64::MAX))?;
-    let mut own: Vec<_> = all.iter().filter(|name| name.at <= newest.at).cloned().collect();
-    own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
+    let series = catalog.series(newest, key_id)?;
+    let own = series.iter().filter(|(_, condition)| counted.contains(condition));
+    let own: Vec<_> = own.map(|(name, _)| name.clone()).collect();
     let (mut days, mut expired) = (BTreeSet::new(), Vec::new());
     let first_day = day_of(time.now) + 1 - i64::from(config.keep_days);
     let cutoff = time.cutoff(time.now.since(start_of_day(first_day)));
     let scheduled = one_per_interval(&own, config);
-    for (position, name) in own.iter().rev().enumerate() {
+    let mut position = 0;
+    for (name, condition) in series.iter().rev() {
         let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
         // A backup from clocks that were set back must not displace the real one of that day.
         let marked = time.time_of_backdated(LogIndex(name.index), name.at);
         let true_day = marked.or_else(|| later_time_of_older_state(&all, name)).map(day_of);
-        let is_daily = days.insert((day_of(name.at), true_day)) && is_recent;
-        if position >= config.keep && !scheduled.contains(name) && !is_daily && name != newest {
+        let day = (day_of(name.at), true_day);
+        let is_daily = !days.contains(&day) && is_recent;
+        let is_among_newest = if counted.contains(condition) {
+            days.insert(day);
+            position += 1;
+            position <= config.keep || scheduled.contains(name)
+        } else {
+            scheduled.len() < config.keep || scheduled.first().is_some_and(|oldest| *oldest < name)
+        };
+        if !is_among_newest && !is_daily && name != newest {
             expired.push(name.clone());
         }
     }
@@ -61,13 +73,13 @@ pub(super) fn prune(
     time: &Retention,
 ) -> Result<(), Failure> {
     let (store, mut results) = (&catalog.store, Vec::new());
-    for name in expired(catalog, config, newest, key_id, time)? {
+    for name in expired(catalog, config, newest, key_id, time, &[Condition::Readable])? {
         results.push(
             store.delete(&name.object(DATA)).and_then(|()| store.delete(&name.object(MANIFEST))),
         );
     }
     let (objects, abandoned) = (catalog.objects()?, time.now.before(UNFINISHED_TTL));
-    for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA)] {
+    for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA), (DAMAGED, DATA)] {
         for name in objects.iter().filter_map(|object| BackupName::parse(object, present)) {
             if name.cluster == newest.cluster
                 && name.at < abandoned
@@ -116,7 +128,7 @@ mod tests {
             let info = json!({
                 "cluster_id": name.cluster, "node": "n1", "node_id": 1, "index": 1, "made_at": "",
                 "state_bytes": 1, "files": 1, "master_key": key, "unseal": "key", "root_key": "",
-                "program": "", "bytes": 1,
+                "program": "", "bytes": 1, "contents_verified": true,
             });
             [DATA, MANIFEST].map(|extension| write(name.object(extension), &info.to_string()))
         };
@@ -178,5 +190,35 @@ mod tests {
             BackupConfig { every: Duration::from_hours(1), keep: 4, keep_days: 0, ..config };
         prune(&catalog, &hourly, &duplicate(17), "key", &time).unwrap();
         assert_eq!(catalog.objects().unwrap(), expected);
+    }
+
+    #[test]
+    fn only_readable_backups_displace_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StoreConfig::Directory(dir.path().to_owned());
+        let catalog = Catalog::open(&store).unwrap();
+        let every = Duration::from_hours(1);
+        let config =
+            BackupConfig { store, key_file: "unused".into(), every, keep: 2, keep_days: 30 };
+        let at = |hour: i64| BackupName {
+            at: Timestamp((480_000 + hour) * 3_600_000),
+            index: 1,
+            cluster: "ab".repeat(16),
+            timeline: "ab".repeat(4),
+        };
+        for hour in [1, 2, 3, 25, 26, 27, 28] {
+            let info = json!({
+                "cluster_id": "", "node": "n1", "node_id": 1, "index": 1, "made_at": "",
+                "state_bytes": 1, "files": 1, "master_key": "key", "root_key": "", "program": "",
+                "bytes": 1, "contents_verified": hour % 2 == 0,
+            });
+            for extension in [DATA, MANIFEST] {
+                std::fs::write(dir.path().join(at(hour).object(extension)), info.to_string())
+                    .unwrap();
+            }
+        }
+        let time = Retention::without_marks(at(28).at);
+        let found = expired(&catalog, &config, &at(28), "key", &time, &[Condition::Readable]);
+        assert_eq!(found.unwrap(), [at(25), at(1)]);
     }
 }

@@ -11,21 +11,24 @@ use conclave_operations::results::NewBackup;
 use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, Condition};
 use super::directory::{ensure_space, ensure_store_space};
 use super::key::load_key;
 use super::mount::ensure_mounted;
-use super::name::{BackupName, DATA, day_of, timeline_of};
+use super::name::{BackupName, DATA, timeline_of};
 use super::retention::{expired, prune};
-use super::verify::verify_deeply;
+use super::verify::verify;
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::backup::{self, BackupInfo, BackupKey, Blocks};
+use crate::backup::{self, BackupInfo, BackupKey, Blocks, backup_failure};
 use crate::config::{BackupConfig, NodeConfig};
 use crate::running_node::RunningNode;
 use crate::running_node::settings::SettingsView;
 
 /// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
 static SCRATCH: Mutex<&str> = Mutex::new("backup-check");
+
+/// How many backups of earlier releases are verified after each new one, which must not be delayed for long.
+const EARLIER_BACKUPS_PER_RUN: usize = 3;
 
 /// The name of the job that keeps the schedule.
 pub(crate) const BACKUP_JOB: &str = "backups";
@@ -134,7 +137,9 @@ pub(crate) async fn count_expired(
         let Some(newest) = catalog.verified_of(&cluster, &timeline, time.now)?.pop() else {
             return Ok(0);
         };
-        Ok(expired(&catalog, &config, &newest, &key, &time)?.len())
+        // The unverified ones will probably count soon.
+        let counted = [Condition::Readable, Condition::Unknown];
+        Ok(expired(&catalog, &config, &newest, &key, &time, &counted)?.len())
     };
     node.core.control.blocking(count).await
 }
@@ -160,13 +165,14 @@ impl Upload {
         let skipped =
             self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
         catalog.mark_verified(name, &self.info)?;
+        let earlier = self.verify_earlier();
         let pruned =
             retention.context(Exit::Unavailable, "no old backups were deleted").and_then(|known| {
                 known.map_or(Ok(()), |(limits, time)| {
                     prune(catalog, &limits, name, &self.key.id(), &time)
                 })
             });
-        let warning = skipped.or(pruned.err().map(|failure| failure.message));
+        let warning = skipped.or(earlier.and(pruned).err().map(|failure| failure.message));
         tracing::info!(%name, bytes = self.info.bytes, warning, "backup.verified");
         Ok(Uploaded { name: self.name, info: self.info, warning })
     }
@@ -177,24 +183,63 @@ impl Upload {
         self.catalog.store.put(&self.name.object(DATA), self.info.bytes, &mut content)
     }
 
-    /// Returns a warning if there was no space to unpack the backup, which is no reason to discard it.
+    /// Returns a warning if there was no space to unpack the backup. That is no reason to discard it, because this
+    /// node has verified the tables of the snapshot, and the hashes prove that the backup has the same ones.
     fn verify(&self) -> Result<Option<String>, Failure> {
-        let (catalog, name, data) = (&self.catalog, &self.name, &self.node.data);
-        catalog.open_backup(name, BackupKey::Master(&self.key))?.verify(|_, _| ())?;
-        let previous = catalog.verified_of(&name.cluster, &name.timeline, name.at)?.pop();
-        if previous.is_some_and(|previous| day_of(previous.at) == day_of(name.at)) {
+        let Unpacked::NoSpace(error) = self.unpack(&self.name, &self.info)? else {
             return Ok(None);
+        };
+        let mut backup = self.catalog.open_backup(&self.name, BackupKey::Master(&self.key))?;
+        backup.reader.verify(drop).map_err(|error| backup_failure(&backup.path, &error))?;
+        Ok(Some(format!("deep verification was skipped: {error}")))
+    }
+
+    /// Verifies the newest backups whose condition is unknown, and returns the first failure.
+    fn verify_earlier(&self) -> Result<(), Failure> {
+        let (catalog, mut result, mut left) = (&self.catalog, Ok(()), EARLIER_BACKUPS_PER_RUN);
+        for (name, condition) in catalog.series(&self.name, &self.key.id())?.iter().rev() {
+            if *condition != Condition::Unknown || left == 0 {
+                continue;
+            }
+            let Some(info) = catalog.describe(name) else { continue };
+            match self.unpack(name, &info) {
+                Ok(Unpacked::NoSpace(_)) => {}
+                Ok(Unpacked::Readable) => {
+                    catalog.mark_verified(name, &info)?;
+                    left -= 1;
+                }
+                Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+                Err(failure) => {
+                    if failure.exit == Exit::Failed {
+                        tracing::warn!(%name, %failure, "backup.damaged");
+                        catalog.mark_damaged(name, &failure)?;
+                        left -= 1;
+                    }
+                    result = result.and(Err(failure));
+                }
+            }
         }
+        result
+    }
+
+    fn unpack(&self, name: &BackupName, info: &BackupInfo) -> Result<Unpacked, Failure> {
+        let data = &self.node.data;
         let reserved = SCRATCH.lock().unwrap_or_else(PoisonError::into_inner);
         let scratch = data.join(*reserved);
         // A crash may have left an earlier copy.
         fs::remove_dir_all(&scratch).ok();
         // The snapshot and the database that is created from it exist at the same time.
-        if let Err(error) = ensure_space(data, 2 * self.info.bytes, data, self.node.disk_reserve) {
-            return Ok(Some(format!("deep verification was skipped: {error}")));
+        let needed = info.bytes.saturating_mul(2);
+        if let Err(error) = ensure_space(data, needed, data, self.node.disk_reserve) {
+            return Ok(Unpacked::NoSpace(error));
         }
         fs::create_dir_all(&scratch).context(Exit::Fault, scratch.display())?;
-        verify_deeply(catalog.open_backup(name, BackupKey::Master(&self.key))?, &scratch)
-            .map(|()| None)
+        verify(self.catalog.open_backup(name, BackupKey::Master(&self.key))?, &scratch, |_, _| ())?;
+        Ok(Unpacked::Readable)
     }
+}
+
+enum Unpacked {
+    Readable,
+    NoSpace(io::Error),
 }

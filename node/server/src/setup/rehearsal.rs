@@ -7,6 +7,7 @@ use conclave_domain::mfa;
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::Sealed;
 use conclave_domain::state::State;
+use conclave_storage::backup::BackupError;
 use conclave_storage::seal::Secret;
 use conclave_storage::{Datadir, FailPoints, StateStore};
 use zeroize::Zeroizing;
@@ -37,7 +38,8 @@ pub fn examine(config: &Config, passphrase: &Secret) -> Result<Contents, Failure
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
     let datadir = datadir.context(Exit::Fault, "data directory")?;
     let store = StateStore::open(&datadir).context(Exit::Fault, "storage")?;
-    let (cipher, values) = read_everything(&store, &root_key).context(Exit::Failed, DAMAGED)?;
+    let read = read_everything(&store, &root_key).map_err(BackupError::in_contents);
+    let (cipher, values) = read.context(Exit::Failed, DAMAGED)?;
     store.read(|view| {
         let mut contents = Contents { values, accounts: 0, logins: Vec::new() };
         for (account, _) in view.state.accounts() {

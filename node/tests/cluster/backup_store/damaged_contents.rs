@@ -1,0 +1,91 @@
+//! Tests of backups that are exact copies of damaged data, as 0.2.0 could write them.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use conclave_domain::digest::sha256;
+use conclave_server::backup_store::load_key;
+use conclave_storage::backup::{BackupKeys, BackupOrigin, BackupReader, BackupWriter};
+use conclave_storage::seal::MasterKey;
+use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::{Datadir, FailPoints, SnapshotImport};
+use serde_json::Value;
+
+use super::{
+    CREATE, EXIT_FAILED, KEY, SECRET, STORE, assert_error, files, files_of, json, list, path,
+    start_with_one_backup,
+};
+use crate::fixture::{LOOPBACK_NAMES, Machine};
+
+/// Flips a bit in the largest table of a backup, and makes all of its hashes match again.
+fn damage_contents(file: &Path, key: &MasterKey) {
+    let mut reader = BackupReader::open(fs::File::open(file).unwrap(), key).unwrap();
+    let mut manifest = reader.contents().manifest.clone();
+    let mut contents = vec![Vec::new(); manifest.files.len()];
+    let read = reader.read_files(|number, _, bytes| {
+        contents[number].extend_from_slice(bytes);
+        Ok(())
+    });
+    read.unwrap();
+    let (listed, table) =
+        manifest.files.iter_mut().zip(&mut contents).max_by_key(|(listed, _)| listed.len).unwrap();
+    let middle = table.len() / 2;
+    table[middle] ^= 1;
+    listed.sha256 = sha256(table);
+
+    // A simulated disk does not look into the files.
+    let datadir =
+        Datadir::on_disk(Arc::new(SimDisk::new(1)), Path::new("/node"), FailPoints::new());
+    let mut import = SnapshotImport::begin(&datadir.unwrap(), &manifest.encode()).unwrap();
+    while let Some((number, offset)) = import.next_chunk() {
+        import.write_chunk(number, offset, &contents[number]).unwrap();
+    }
+    let header = reader.header().clone();
+    let origin = BackupOrigin {
+        cluster: header.cluster,
+        made_at: header.made_at,
+        node: header.node,
+        node_id: reader.contents().node_id,
+        program_version: "0.2.0".to_owned(),
+        master_key_source: header.master_key_source,
+    };
+    let keys = BackupKeys::generate(&reader.contents().root_key).unwrap();
+    let mut writer = BackupWriter::new(origin, import.finish().unwrap(), &keys, key).unwrap();
+    let blocks: Vec<_> = std::iter::from_fn(|| writer.next_block().unwrap()).collect();
+    fs::write(file, blocks.concat()).unwrap();
+}
+
+#[tokio::test]
+async fn backup_of_damaged_data_is_not_verified_and_displaces_no_other() {
+    let cluster = start_with_one_backup("keep = 2").await;
+    let (node, admin) = (cluster.leader().await, cluster.admin().await);
+    let (store, key) = (path(&cluster, STORE), path(&cluster, KEY));
+    let good = files_of(&list(node).await[0]);
+    admin.set_secret(SECRET, &"x".repeat(200_000)).await;
+    let bad = files_of(&json(node, &CREATE).await);
+    let file = format!("{store}/{}", bad[0]);
+    damage_contents(Path::new(&file), &load_key(Path::new(&key)).unwrap());
+    for [_, name] in [&good, &bad] {
+        let file = format!("{store}/{name}");
+        let mut description: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        description.as_object_mut().unwrap().remove("contents_verified");
+        fs::write(file, description.to_string()).unwrap();
+    }
+
+    for command in ["verify", "rehearse"] {
+        let output = node.operator_cli(&["backup", command, &file]).await;
+        assert_error(&output, EXIT_FAILED, "earlier backup");
+    }
+    let machine = Machine::new(LOOPBACK_NAMES);
+    let restore = ["restore", "--from", &store, "--backup-key-file", &key];
+    assert_error(&machine.cli(&restore).await, EXIT_FAILED, &format!("--name {}", good[0]));
+
+    let newest = json(node, &CREATE).await;
+    assert!(newest["warning"].as_str().unwrap().contains(&bad[0]), "{newest}");
+    let listed: Vec<_> = list(node).await.iter().map(files_of).collect();
+    assert_eq!(listed, [good.clone(), files_of(&newest)]);
+    assert!(files(&cluster).contains(&bad[0]));
+    machine.cli(&[&restore[..], &["--name", &good[0]]].concat()).await.assert_success();
+    admin.set_secret(SECRET, "still served").await;
+}
