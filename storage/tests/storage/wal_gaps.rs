@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use conclave_storage::disk::{Disk, DiskFile, RealDisk};
+use conclave_storage::disk::{Disk, DiskFile, RealDisk, Tables};
 use conclave_storage::engine::{Engine, Profile};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
@@ -81,6 +81,10 @@ fn gap_in_write_ahead_log_is_refused_with_rebuild_advice() {
 struct SharedEngineDisk(Arc<Mutex<Option<Arc<dyn Engine>>>>);
 
 impl Disk for SharedEngineDisk {
+    fn verify_tables(&self, folder: &Path, tables: Tables<'_>) -> Result<(), StorageError> {
+        RealDisk.verify_tables(folder, tables)
+    }
+
     fn open_engine(
         &self,
         folder: &Path,

@@ -81,8 +81,9 @@ async fn backup_of_damaged_data_is_not_verified_and_displaces_no_other() {
     let restore = ["restore", "--from", &store, "--backup-key-file", &key];
     assert_error(&machine.cli(&restore).await, EXIT_FAILED, &format!("--name {}", good[0]));
 
-    let newest = json(node, &CREATE).await;
-    assert!(newest["warning"].as_str().unwrap().contains(&bad[0]), "{newest}");
+    let created = node.operator_cli(&[&CREATE[..], &["--output=json"]].concat()).await;
+    let newest: Value = serde_json::from_str(created.assert_success()).unwrap();
+    assert!(created.stderr.contains(&bad[0]), "{}", created.stderr);
     let listed: Vec<_> = list(node).await.iter().map(files_of).collect();
     assert_eq!(listed, [good.clone(), files_of(&newest)]);
     assert!(files(&cluster).contains(&bad[0]));

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use reqwest::Method;
 
 use super::{SECRET, client, init, path, run, start};
@@ -43,6 +44,15 @@ fn flip_bit(path: &Path) {
     file.write_all_at(&[byte[0] ^ 1], middle).unwrap();
 }
 
+/// Makes new members need the snapshot of a stopped node.
+fn purge_log(machine: &Machine) {
+    let datadir = Datadir::open(&machine.path("data"), FailPoints::new()).unwrap();
+    let snapshot = StateStore::open(&datadir).unwrap().current_snapshot().unwrap();
+    let (log, _) = LogStore::open(&datadir).unwrap();
+    log.purge_upto(snapshot.mark().index, &snapshot.mark().log_id).unwrap();
+    log.close().unwrap();
+}
+
 fn log(machine: &Machine) -> String {
     fs::read_to_string(machine.path("server.log")).unwrap()
 }
@@ -77,9 +87,11 @@ async fn node_with_a_damaged_table_writes_no_backup() {
 
 #[tokio::test]
 async fn damaged_snapshot_stops_its_sender_and_not_its_receiver() {
-    // The log keeps half of this size, so that a new member needs the snapshot.
-    let leader = Machine::new(&format!("{LOOPBACK_NAMES}\n[raft]\nsnapshot_every_mib = 3"));
-    let (mut sender, admin) = start_with_snapshot(&leader).await;
+    let leader = Machine::new(LOOPBACK_NAMES);
+    let (server, admin) = start_with_snapshot(&leader).await;
+    drop(server);
+    purge_log(&leader);
+    let mut sender = start(&leader).await;
     let new = Machine::new(LOOPBACK_NAMES);
     let (name, seed) = (new.name(), path(&new, "seed"));
     run(&leader, &["cluster", "seed", "--role=follower", "--name", &name, "--out", &seed]).await;
