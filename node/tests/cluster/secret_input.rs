@@ -35,7 +35,8 @@ impl Terminal {
         let device = File::from(ioctl_tiocgptpeer(&emulator, flags).unwrap());
         let modes = format!("{:?}", tcgetattr(&device).unwrap());
         let child = tokio::process::Command::new("setsid")
-            .arg("-c")
+            // Tests that run in the background inherit an ignored SIGINT.
+            .args(["-c", "env", "--default-signal=INT"])
             .arg(command.get_program())
             .args(command.get_args())
             .env_clear()
