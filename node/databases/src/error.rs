@@ -95,7 +95,7 @@ impl DatabaseError {
     }
 
     pub(crate) fn rejected(rejected: &Rejected) -> Self {
-        let text = format!("{rejected}, unless you set its variable again");
+        let text = format!("{rejected}, unless you change it or request a sweep or rotation");
         Self { code: Some(rejected.code.clone()), ..Self::new(ErrorKind::Credentials, text) }
     }
 

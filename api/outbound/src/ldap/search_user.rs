@@ -18,7 +18,7 @@ pub struct SearchUser {
     pub name: String,
     /// Its password.
     pub password: Zeroizing<String>,
-    /// The version of the variable with the password. Storing a rejected password again makes every node retry it.
+    /// The version of the variable with the password. Changing back to a rejected password makes every node retry it.
     pub version: Option<Version>,
 }
 
@@ -44,7 +44,7 @@ impl SearchUser {
             },
             Err(rejected) => Err(DirectoryError {
                 reason: format!(
-                    "{rejected}; to retry now, set the variable bind-password again or run \
+                    "{rejected}; to retry now, change the variable bind-password or run \
                      `conclave config reload`"
                 ),
                 is_timeout: false,

@@ -85,7 +85,7 @@ async fn user_name_is_read_from_the_login_attribute() {
             "another's key",
             alice,
             fixture.server.api_key("demo/bob").as_str(),
-            "rejected the password",
+            "not sent to the directory",
         ),
         ("no password", alice, "", "no password"),
         ("a blank", alice, " ", "no password"),

@@ -12,7 +12,7 @@ use crate::slapd::SEARCHER_PASSWORD;
 const PASSWORD: &str = "alice-Secret1!";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rejected_search_password_is_sent_once_until_it_is_set_again() {
+async fn rejected_search_password_is_sent_once_until_its_variable_changes() {
     let fixture = LdapFixture::new().await;
     fixture.set_variable("corp", "bind-password", "next-4711").await;
     for reply in join_all((0..12).map(|_| fixture.login("corp", "alice", PASSWORD))).await {
@@ -25,6 +25,7 @@ async fn rejected_search_password_is_sent_once_until_it_is_set_again() {
     let change = vec![Mod::Replace("userPassword", HashSet::from(["next-4711"]))];
     let mut root = fixture.slapd.connect_as_root().await;
     root.modify("cn=searcher,dc=example,dc=org", change).await.unwrap().success().unwrap();
+    fixture.set_variable("corp", "bind-password", "other").await;
     fixture.set_variable("corp", "bind-password", "next-4711").await;
     assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, StatusCode::OK);
 }

@@ -71,11 +71,11 @@ async fn ssh_keys_are_added_and_removed_as_in_the_directory() {
     assert_eq!(fixture.run_sync("corp").await["outcome"], "applied");
     assert_eq!(fixture.public_keys(ann).await, [ssh_key("own", "own"), renewed.clone()]);
     assert_eq!(fixture.run_sync("corp").await["outcome"], "unchanged");
-    // A disabled user loses the imported keys and gets them back with the entry.
+    // A disabled user publishes no keys and gets them back with the entry.
     let filter = ("user_filter", "(&(objectClass=posixAccount)(!(uid=ann)))");
     fixture.set_annotations("corp", &[filter]).await;
     assert_eq!(fixture.run_sync("corp").await["outcome"], "applied");
-    assert_eq!(fixture.public_keys(ann).await, [ssh_key("own", "own")]);
+    assert_eq!(fixture.public_keys(ann).await, [""; 0]);
     assert_eq!(fixture.run_sync("corp").await["outcome"], "unchanged");
     fixture.set_annotations("corp", &[("user_filter", "(objectClass=posixAccount)")]).await;
     assert_eq!(fixture.run_sync("corp").await["outcome"], "applied");

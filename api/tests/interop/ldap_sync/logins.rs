@@ -13,6 +13,8 @@ async fn start_with_service() -> LdapSyncFixture {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     let server = &fixture.server;
     server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
+    // Admits the node, whose audit records travel with a load.
+    server.append_audit_records(&[]);
     fixture.add_profile("corp", &[]).await;
     fixture.run_sync("corp").await;
     let service = format!(
@@ -64,8 +66,8 @@ async fn run_does_not_revive_the_api_key_of_a_deleted_user() {
 async fn runs_do_not_repeat_a_rejected_search_password() {
     let fixture = start_with_service().await;
     let before = fixture.slapd.searcher_bind_count();
-    for attempts in 1..=2 {
-        fixture.server.set_variable("conjur/ldap-sync/corp/bind-password", "wrong").await;
+    for (attempts, password) in [(1, "wrong"), (2, "also wrong")] {
+        fixture.server.set_variable("conjur/ldap-sync/corp/bind-password", password).await;
         for _ in 0..3 {
             let reply = fixture.send(&Method::POST, "/ldap-sync/demo/corp", "").await;
             assert_eq!(reply.status, StatusCode::BAD_GATEWAY);
