@@ -111,7 +111,7 @@ impl RaftNode {
         self.ask_read_index(id, Priority::Normal, self.config.read_timeout).await.ok_or(no_leader)
     }
 
-    /// `None` if that node does not confirm its leadership in time.
+    /// `None` if that node does not confirm its leadership in time. The index also limits this node's staleness.
     pub(crate) async fn ask_read_index(
         &self,
         leader: u64,
@@ -119,11 +119,16 @@ impl RaftNode {
         within: Duration,
     ) -> Option<u64> {
         let peer = self.peer(leader).ok()?;
+        let (timeline, asked_at) = (self.fence.current(), Instant::now());
         let answer = tokio::select! {
             biased;
             answer = self.call_peer(&peer, priority, &Request::ReadIndex, within) => answer,
             () = self.wait_leader_change(leader) => return None,
         };
-        if let Ok(Response::ReadIndex { index }) = answer { Some(index) } else { None }
+        let Ok(Response::ReadIndex { index }) = answer else { return None };
+        if self.fence.current() == timeline {
+            self.staleness.record_read_index(index, asked_at);
+        }
+        Some(index)
     }
 }

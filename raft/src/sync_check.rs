@@ -30,11 +30,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
         let is_urgent = checks.is_empty() && node.staleness.contact_age().is_none();
         let leader = node.leader().filter(|id| has_heard && *id != node.config.node_id);
         checks.extend(leader.map(move |leader| async move {
-            let (timeline, asked_at) = (node.fence.current(), Instant::now());
-            let index = node.ask_read_index(leader, Priority::High, CHECK_TIMEOUT).await;
-            if let Some(index) = index.filter(|_| node.fence.current() == timeline) {
-                node.staleness.record_read_index(index, asked_at);
-            }
+            node.ask_read_index(leader, Priority::High, CHECK_TIMEOUT).await;
         }));
         let interval = if is_urgent { FIRST_CHECK_INTERVAL } else { CHECK_INTERVAL };
         let mut round = pin!(cadence.next_round(interval));
