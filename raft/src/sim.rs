@@ -5,8 +5,12 @@
 //! task syncs the log. The time is tokio's paused clock; the simulator provides the network as a
 //! [`crate::Transport`]; the disk is the storage crate's `SimDisk`.
 
-use bytes::Bytes;
+use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use openraft::ChangeMembers;
+
+use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::start::{NodeParts, StartError};
 use crate::timeline::fence::untag;
@@ -26,6 +30,14 @@ pub fn seed(seed: Option<u64>) {
 /// As [`RaftHandle::start`].
 pub async fn start(parts: NodeParts, tweaks: Tweaks) -> Result<RaftHandle, StartError> {
     RaftHandle::start_with(parts, Some(tweaks)).await
+}
+
+/// Replaces several voters in one change, as a switch of sites does.
+///
+/// # Errors
+/// As [`RaftHandle::promote`].
+pub async fn set_voters(leader: &RaftHandle, voters: BTreeSet<u64>) -> Result<u64, ChangeError> {
+    leader.0.change(ChangeMembers::ReplaceAllVoters(voters), true).await
 }
 
 /// The kind of a call, for networks that treat them differently.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_raft::{CallError, ChangeError, NodeRole};
+use conclave_raft::{CallError, ChangeError, NodeRole, sim};
 use futures::FutureExt;
 
 use crate::support::{TestCluster, next_tag};
@@ -74,11 +74,13 @@ async fn cluster_accepts_writes_after_a_failed_transfer() {
 #[tokio::test]
 async fn interrupted_change_of_voters_is_completed() {
     let mut cluster = TestCluster::start(1).await;
-    let id = cluster.add(NodeRole::Follower).await;
+    // A change of only one voter needs no joint configuration.
+    let [id, other] =
+        [cluster.add(NodeRole::Follower).await, cluster.add(NodeRole::Follower).await];
     let leader = cluster.node(1).handle();
     let (before, mut changes) = (leader.members().log_index.unwrap(), leader.watch_members());
     // The first poll submits the joint configuration, and nobody is left to submit the final one.
-    assert!(leader.promote(id, Duration::ZERO).now_or_never().is_none());
+    assert!(sim::set_voters(leader, [1, id, other].into()).now_or_never().is_none());
     let completed = changes.wait_for(|_| leader.members().log_index >= Some(before + 2));
     drop(tokio::time::timeout(Duration::from_secs(20), completed).await.unwrap().unwrap());
     assert!(leader.members().members[&id].voter);

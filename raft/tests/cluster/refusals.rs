@@ -205,14 +205,21 @@ async fn removed_member_and_stolen_certificate_are_refused_and_reported() {
     let collector = Arc::new(Collector::default());
     cluster.node(leader).handle().set_service(collector.clone());
     let removed = (1..=3).find(|id| *id != leader).unwrap();
+    cluster.node(removed).handle().read_barrier().await.unwrap();
     cluster.node(leader).handle().remove_member(removed).await.unwrap();
+    let closed = collector.wait(Some(removed), RefusedOperation::Connect).await;
+    assert!(closed.reason.contains("is not a member") && !closed.maybe_outdated, "{closed:?}");
     let refused = |result: Result<Vec<u8>, CallError>| match result {
         Err(CallError::Unreachable { reason, .. } | CallError::Broken { reason, .. }) => reason,
         other => panic!("was let in: {other:?}"),
     };
     // Its certificate is still valid, but its key is not in the member list any more.
-    let call = cluster.node(removed).handle().call(leader, 9, Vec::new(), Duration::from_secs(2));
-    drop(refused(call.await));
+    let call =
+        || cluster.node(removed).handle().call(leader, 9, Vec::new(), Duration::from_secs(2));
+    // The first call may still find the connection that the leader has closed.
+    drop(refused(call().await));
+    collector.0.lock().unwrap().clear();
+    drop(refused(call().await));
     let noted = collector.wait(Some(removed), RefusedOperation::Connect).await;
     assert!(noted.reason.contains("is not a member") && noted.maybe_outdated, "{noted:?}");
 
