@@ -11,7 +11,7 @@ const BUG_SEEDS_MAX: u64 = 60;
 /// The number of coverage counters of the journal workload.
 const JOURNAL_SITUATIONS: usize = 27;
 /// The same for the jobs workload.
-const JOB_SITUATIONS: usize = 9;
+const JOB_SITUATIONS: usize = 10;
 
 /// Each bug of sites, its invariant, and the seed at which the search starts because its scenario suits the bug.
 const SITE_BUGS: [(&str, &str, u64); 10] = [

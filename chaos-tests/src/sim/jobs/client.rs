@@ -7,8 +7,8 @@ use std::time::Duration;
 use conclave_common::clock::format_time;
 use conclave_control::{Change, Control};
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::command::{Actor, Command, LoadMode};
-use conclave_domain::records::{Digest, NewApiKey, Sealed};
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode, codec};
+use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed};
 use conclave_domain::time::LogIndex;
 use tokio::time::sleep;
 
@@ -37,13 +37,31 @@ async fn load_policy(cluster: &Cluster, control: &Control, number: u64) {
     let Ok(command) = control.state().read(|view| load.plan(view.state, admin, no_key)) else {
         return;
     };
-    let change = Change::from(command).by(Actor::Role(admin.clone()), String::new());
+    let (actor, at) = (Actor::Role(admin.clone()), control.clock().local_time());
     let before = control.state().applied_index();
-    if let Ok((index, _)) = control.commit(change.at(control.clock().local_time())).await {
+    let acknowledged = if number.is_multiple_of(3) {
+        let request_id = RequestId(u128::from(number).to_be_bytes());
+        let envelope = Envelope { request_id, actor, at, client_ip: String::new(), body: command };
+        let repetition = propose_twice(control, codec::encode(&envelope)).await;
+        // A load that was rejected has no entry in the journal.
+        repetition.filter(|index| entry_of_load(control, before, *index) != *index)
+    } else {
+        let change = Change::from(command).by(actor, String::new()).at(at);
+        control.commit(change).await.ok().map(|(index, _)| index)
+    };
+    if let Some(index) = acknowledged {
         let entry = entry_of_load(control, before, index);
         cluster.findings.count("repeated loads", entry != index);
         cluster.loads.borrow_mut().push(entry);
     }
+}
+
+/// Acts as if the first reply had been lost, which the faults alone rarely achieve.
+async fn propose_twice(control: &Control, command: Vec<u8>) -> Option<u64> {
+    control.raft().propose(command.clone()).await.ok()?;
+    sleep(Duration::from_millis(200)).await;
+    let index = control.raft().propose(command).await.ok()?.index;
+    control.raft().wait_applied(index, Duration::from_secs(1)).await.is_ok().then_some(index)
 }
 
 /// A proposal that was repeated is acknowledged with the index of the repetition, which is younger and holds no data.
