@@ -174,10 +174,10 @@ async fn start_server() -> TestServer {
 async fn every_route_refuses_and_records_requests_without_a_token() {
     let server = start_server().await;
     for route in ROUTES.iter() {
-        let before = server.audit_records().len();
+        let before = server.spooled().len();
         let body = if route.auth == Auth::Login { body_of(route.name, "") } else { "" };
         let reply = server.send(&route.method, path_of(route.name), &[], body).await;
-        let recorded = server.audit_records().len() - before;
+        let recorded = server.audit_records_after(before).len();
         if route.name.starts_with("connect.") {
             let text = "Connect must be enabled in order to use this endpoint";
             assert_eq!((reply.status.as_u16(), reply.text()), (500, text.into()), "{route:?}");
@@ -214,10 +214,10 @@ async fn every_route_refuses_and_records_roles_without_privileges() {
         let token = server.auth_header(who).await;
         let headers = [("authorization", token.as_str()), V2];
         for route in conjur_routes().filter(|route| route.auth != Auth::Open) {
-            let before = server.audit_records().len();
+            let before = server.spooled().len();
             let body = body_of(route.name, "- !group h\n");
             let reply = server.send(&route.method, path_of(route.name), &headers, body).await;
-            let records = server.audit_records().split_off(before);
+            let records = server.audit_records_after(before);
             assert_eq!(records.len(), 1, "{who} {route:?}: {records:?}");
             let allowed = OPEN_TO_ANY_TOKEN.contains(&route.name)
                 || OPEN_TO_ANYBODY.contains(&route.name)
@@ -243,7 +243,7 @@ async fn every_route_serves_and_records_the_account_owner() {
     let server = start_server().await;
     let token = server.auth_header("demo/admin").await;
     for route in conjur_routes().filter(|route| route.auth == Auth::Token) {
-        let before = server.audit_records().len();
+        let before = server.spooled().len();
         let headers = [("authorization", token.as_str()), V2];
         // Replacing the policy with the same text keeps it for the next routes.
         let body = body_of(route.name, if takes_any_text(route) { POLICY } else { "" });
@@ -257,7 +257,7 @@ async fn every_route_serves_and_records_the_account_owner() {
             continue;
         }
         assert!(reply.status.is_success(), "{route:?}: {} {}", reply.status, reply.text());
-        let records = server.audit_records().split_off(before);
+        let records = server.audit_records_after(before);
         assert!(!records.is_empty(), "{route:?}");
         assert!(records.iter().all(|record| record["result"] == "success"), "{route:?}");
         assert!(!format!("{records:?}").contains("canary"), "{route:?}");
@@ -350,7 +350,7 @@ async fn long_names_in_requests_cannot_forge_syslog_records() {
     let longest = "%00".repeat(19_000);
     let token = server.auth_header("demo/admin").await;
     let id = "r".repeat(255);
-    let before = server.audit_records().len();
+    let before = server.spooled().len();
     for route in conjur_routes().filter(|route| route.auth != Auth::Open) {
         let path = path_of(route.name);
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
@@ -370,7 +370,7 @@ async fn long_names_in_requests_cannot_forge_syslog_records() {
             }
         }
     }
-    let records = server.audit_records().split_off(before);
+    let records = server.audit_records_after(before);
     let mut longest = 0;
     for (number, record) in (1..).zip(&records) {
         let text = record.to_string();

@@ -194,11 +194,11 @@ async fn listed_requests_are_refused_and_recorded_and_change_nothing() {
             case.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         headers.extend(header.map(|value| ("authorization", value)));
         let before = server.state.state_hash().unwrap().hash;
-        let records = server.audit_records().len();
+        let records = server.spooled().len();
         let reply = server
             .send_from(&case.peer, &case.method, &case.uri, &headers, case.body.clone())
             .await;
-        let fresh = server.audit_records().split_off(records);
+        let fresh = server.audit_records_after(records);
         let mut problem = |what: String| {
             let text: String = case.text.chars().take(160).collect();
             problems.push(format!("negative.txt:{}: {text}\n    {what}", case.line));

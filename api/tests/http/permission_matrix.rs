@@ -433,10 +433,10 @@ async fn permission_matrix_equals_the_reviewed_table() {
                         }
                     }
                 }
-                let records = server.audit_records().len();
+                let records = server.spooled().len();
                 let headers = [("authorization", token.as_str()), ("accept", accept)];
                 let reply = server.send(&method, &uri, &headers, body.clone()).await;
-                assert!(server.audit_records().len() > records, "{name} {uri}: no audit record");
+                assert!(server.spooled().len() > records, "{name} {uri}: no audit record");
                 if let Some((method, uri)) = &after {
                     server.send(method, uri, &by_admin, "").await;
                 }

@@ -156,10 +156,10 @@ async fn run_scenario(name: &str, text: &str, problems: &mut Vec<String>) {
         settings.request_time_max = Duration::from_mins(1);
     });
     for step in parse_steps(text) {
-        let before = server.audit_records().len();
+        let before = server.spooled().len();
         let reply = send_step(&server, &step).await;
         let left: Vec<String> =
-            server.audit_records()[before..].iter().map(format_record).collect();
+            server.audit_records_after(before).iter().map(format_record).collect();
         let location = format!("{name}.txt:{}: {}\n{}", step.line, step.title, step.request);
         for (mark, expected) in &step.expected {
             if *mark == '@' {

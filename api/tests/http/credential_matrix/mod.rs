@@ -234,11 +234,11 @@ impl Cell {
 
 async fn observe(fixture: &Fixture<'_>, presented: &Presented, route: &Route) -> Observed {
     let server = &fixture.server;
-    let records_before = server.audit_records().len();
+    let bytes_before = server.spooled().len();
     let held_back = server.consensus.commit_at_barrier.lock().unwrap().len() as u64;
     let index_before = server.state.applied_index() + held_back;
     let reply = presented.send(fixture, route).await;
-    let records = server.audit_records().split_off(records_before);
+    let records = server.audit_records_after(bytes_before);
     Observed { reply, records, has_written: server.state.applied_index() > index_before }
 }
 

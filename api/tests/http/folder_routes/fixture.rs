@@ -53,11 +53,11 @@ impl Shop {
         let server = &self.server;
         let token = server.auth_header(&format!("demo/{user}")).await;
         let headers = [&[("authorization", token.as_str())][..], headers].concat();
-        let (records, index) = (server.audit_records().len(), server.state.applied_index());
+        let (records, index) = (server.spooled().len(), server.state.applied_index());
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let body = body.map(Value::to_string).unwrap_or_default();
         let reply = server.send(&method, uri, &headers, body).await;
-        let records = server.audit_records().split_off(records);
+        let records = server.audit_records_after(records);
         assert!(!format!("{records:?}").contains("s3cret"), "{records:?}");
         let summary = |record: &Value| {
             let parts = [&record["operation"], &record["result"], &record["subject"]["resource"]];

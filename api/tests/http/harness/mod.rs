@@ -338,21 +338,28 @@ impl TestServer {
 
     /// All audit records so far.
     pub(crate) fn audit_records(&self) -> Vec<Value> {
+        self.audit_records_after(0)
+    }
+
+    /// The audit records that follow this many bytes of [`Self::spooled`].
+    pub(crate) fn audit_records_after(&self, bytes: usize) -> Vec<Value> {
+        self.spooled()[bytes..].lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// The complete lines of the spool.
+    pub(crate) fn spooled(&self) -> String {
         let mut files: Vec<_> = std::fs::read_dir(self.spool_dir.path())
             .unwrap()
             .map(|entry| entry.unwrap().path())
             .collect();
         files.sort();
-        files
-            .iter()
-            .flat_map(|path| {
-                let bytes = std::fs::read(path).unwrap();
-                // A request that outlives its client may be writing the last line.
-                let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-                let complete = lines.filter(|line| line.ends_with(b"\n"));
-                complete.map(|line| serde_json::from_slice(line).unwrap()).collect::<Vec<_>>()
-            })
-            .collect()
+        let read = |path| {
+            let mut bytes = std::fs::read(path).unwrap();
+            // A request that outlives its client may be writing the last line.
+            bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
+            String::from_utf8(bytes).unwrap()
+        };
+        files.iter().map(read).collect()
     }
 }
 

@@ -183,13 +183,13 @@ impl Kv {
 
     /// The operation, result and resource of each audit record of a request.
     pub(super) async fn audit(&self, user: &str, request: &str, body: &str) -> Vec<String> {
-        let before = self.audit_records().len();
+        let before = self.spooled().len();
         self.call(user, request, body).await;
         let summary = |record: &Value| {
             let parts = [&record["operation"], &record["result"], &record["subject"]["resource"]];
             parts.map(|part| part.as_str().unwrap_or("-").replace("demo:variable:", "")).join(" ")
         };
-        self.audit_records()[before..].iter().map(summary).collect()
+        self.audit_records_after(before).iter().map(summary).collect()
     }
 }
 
