@@ -283,8 +283,7 @@ impl LdapClient {
         for server in &self.servers {
             let attempt = async {
                 let session = connect(outbound, server, tls.clone()).await?;
-                self.bind_search_user(server, &session.ldap).await??;
-                Ok::<_, DirectoryError>(session)
+                self.log_in(server, session).await
             };
             match with_deadline(outbound, attempt).await {
                 Ok(Ok(session)) => return Ok(session),
@@ -432,9 +431,9 @@ impl LdapClient {
             return Ok((done, session));
         }
         let tls = self.tls_config(context.outbound).await?;
-        let session = connect(context.outbound, &context.key.server, tls).await?;
+        let mut session = connect(context.outbound, &context.key.server, tls).await?;
         if bound_as == BoundAs::SearchUser {
-            self.bind_search_user(&context.key.server, &session.ldap).await??;
+            session = self.log_in(&context.key.server, session).await?;
         }
         let done = operation(session.ldap.clone()).await?;
         Ok((done, session))
@@ -471,7 +470,17 @@ impl LdapClient {
         Ok(None)
     }
 
-    /// Logs in the search user; the outer error is that of the connection.
+    /// Logs in the search user on a new connection.
+    async fn log_in(
+        &self,
+        server: &LdapServer,
+        session: LdapConnection,
+    ) -> Result<LdapConnection, DirectoryError> {
+        let Some(user) = self.search_user.clone() else { return Ok(session) };
+        user.bind_to_the_end(server.clone(), session).await
+    }
+
+    /// Logs in the search user again; the outer error is that of the connection.
     async fn bind_search_user(
         &self,
         server: &LdapServer,

@@ -1,18 +1,23 @@
 //! The account with which Conclave searches a directory, and its login.
 
+use std::time::Duration;
+
 use conclave_domain::records::Version;
 use ldap3::{Ldap, LdapError, LdapResult};
 use zeroize::Zeroizing;
 
-use crate::ldap::connection::{DirectoryError, LdapServer};
+use crate::ldap::connection::{DirectoryError, LdapConnection, LdapServer};
 use crate::lockout::{AccountKind, LoginGuard, Verdict};
 
 /// `constraintViolation`, with which some directories report a lockout, and `invalidCredentials`.
 const REJECTIONS: [u32; 2] = [19, 49];
 /// Marks a rejection by Active Directory, which counts the failures at all its servers together.
 const DOMAIN_REJECTION: &str = "AcceptSecurityContext";
+/// Some directories delay their rejections, for longer than a request waits.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The account for searches.
+#[derive(Clone)]
 pub struct SearchUser {
     /// Its bind DN.
     pub name: String,
@@ -26,6 +31,20 @@ impl SearchUser {
     /// Each server has its own, because a replica that is being rebuilt rejects every password.
     pub(super) fn guard(&self, server: &LdapServer) -> LoginGuard {
         LoginGuard::new(AccountKind::Shared, &[&server.to_string(), &self.name])
+    }
+
+    /// Logs in, and records the verdict even if the caller stops waiting.
+    pub(super) async fn bind_to_the_end(
+        self,
+        server: LdapServer,
+        session: LdapConnection,
+    ) -> Result<LdapConnection, DirectoryError> {
+        let login =
+            async move { self.bind(&server, session.ldap.clone()).await?.map(|()| session) };
+        let result = tokio::spawn(tokio::time::timeout(VERDICT_TIMEOUT, login)).await;
+        result
+            .map_err(DirectoryError::new)?
+            .map_err(|_| DirectoryError::timeout("the server does not respond"))?
     }
 
     /// Logs in; the outer error is that of the connection.

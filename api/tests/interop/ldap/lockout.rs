@@ -5,9 +5,11 @@ use std::collections::HashSet;
 use futures::future::join_all;
 use http::{Method, StatusCode};
 use ldap3::Mod;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::LdapFixture;
-use crate::slapd::SEARCHER_PASSWORD;
+use crate::slapd::{SEARCHER_PASSWORD, Slapd};
 
 const PASSWORD: &str = "alice-Secret1!";
 
@@ -51,4 +53,26 @@ async fn replaced_api_key_is_not_sent_to_the_directory() {
     assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, StatusCode::OK);
     let bind = "BIND dn=\"cn=alice,ou=people,dc=example,dc=org\" method=";
     assert_eq!(fixture.slapd.log().matches(bind).count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejection_that_arrives_after_the_request_has_timed_out_still_counts() {
+    let slapd = tokio::task::spawn_blocking(Slapd::start).await.unwrap();
+    let fixture =
+        LdapFixture::with_directory(slapd, |settings| settings.ldap.plain_allowed = true).await;
+    let url = fixture.slapd.start_tls_url();
+    let (host, port) = url.trim_end_matches('/').rsplit_once(':').unwrap();
+    let port: u16 = port.parse().unwrap();
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let uri = format!("{host}:{}", relay.local_addr().unwrap().port());
+    fixture.add_service("slow", &[("uri", &uri), ("connect_type", "plain")], "wrong").await;
+
+    let login = || fixture.login("slow", "alice", PASSWORD);
+    assert_eq!(login().await.status, StatusCode::GATEWAY_TIMEOUT);
+    let mut client = relay.accept().await.unwrap().0;
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    copy_bidirectional(&mut client, &mut server).await.ok();
+    // The relay forwards nothing more, so only the recorded rejection can prevent another timeout.
+    assert_eq!(login().await.status, StatusCode::BAD_GATEWAY);
+    assert_eq!(fixture.slapd.searcher_bind_count(), 1);
 }
