@@ -38,7 +38,7 @@ impl CreateArgs {
 }
 
 pub(super) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result<(), Failure> {
-    args.set.refuse_assignment()?;
+    args.set.refuse_new_assignment()?;
     let session = Session::open().await?;
     let id = ids::of_kind(session.api.account(), ResourceKind::Variable, args.set.id.text())?;
     if id.identifier().ends_with('/') {

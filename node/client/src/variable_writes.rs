@@ -66,7 +66,18 @@ impl SetArgs {
                 return Ok(());
             }
         }
-        Err(Failure::new(Exit::Usage, format!("the ID contains \"=\". {ASSIGNMENT_REMEDY}")))
+        Err(assignment_failure())
+    }
+
+    /// The same for a new secret, whose ID cannot be looked up. In a loop over the lines of a file, standard input has
+    /// the remaining assignments and comments.
+    pub(super) fn refuse_new_assignment(&mut self) -> Result<(), Failure> {
+        self.refuse_assignment()?;
+        let piped = self.piped.as_ref().map(|PipedValue(value)| value.trim_ascii());
+        if piped.is_some_and(|text| text.contains(&b'=') || text.starts_with(b"#")) {
+            return Err(assignment_failure());
+        }
+        Ok(())
     }
 
     pub(super) fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
@@ -126,6 +137,10 @@ pub(super) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), F
         // Scripts match the output of Conjur's command line.
         "Value added".to_owned()
     })
+}
+
+fn assignment_failure() -> Failure {
+    Failure::new(Exit::Usage, format!("the ID contains \"=\". {ASSIGNMENT_REMEDY}"))
 }
 
 /// Whether a variable is visible. Nothing that follows the `=` in its ID is sent to the server.

@@ -184,6 +184,9 @@ async fn value_in_the_place_of_an_id_is_neither_sent_nor_printed() {
         }
     }
     // In a loop over the lines of a file, standard input has the remaining lines.
+    for rest in ["NEXT=line", "# The end"] {
+        pipe(rest, "secret create shop/DB=hunter3").await.assert_exit_code(Exit::Usage as i32);
+    }
     let output = pipe("NEXT=line", "secret set shop/DB=hunter3/x").await;
     output.assert_exit_code(Exit::NotFound as i32);
     assert!(!output.stderr.contains("hunter3"), "{}", output.stderr);
