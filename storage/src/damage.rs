@@ -53,6 +53,20 @@ impl DamageAlarm {
         result
     }
 
+    /// The same for its snapshot. The databases may be intact, so the error's own advice could destroy good data.
+    pub(crate) fn watch_snapshot<T>(
+        &self,
+        result: Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        if let Err(StorageError::Corrupt { what, detail }) = &result {
+            self.raise(format!(
+                "{what} is damaged: {detail}. Keep the data directory, check the disk, and start \
+                 the node again; it then verifies its data and reports what to do"
+            ));
+        }
+        self.watch(result)
+    }
+
     fn raise(&self, finding: String) {
         let mut state = self.lock();
         if state.finding.is_some() {

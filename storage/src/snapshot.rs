@@ -221,7 +221,7 @@ impl SnapshotFiles {
         if self.superseded.load(Ordering::Acquire) {
             return result;
         }
-        self.datadir.alarm().watch(result)
+        self.datadir.alarm().watch_snapshot(result)
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {

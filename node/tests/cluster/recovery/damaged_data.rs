@@ -104,6 +104,7 @@ async fn damaged_snapshot_stops_its_sender_and_not_its_receiver() {
 
     let _receiver = new.start();
     assert_eq!(sender.exit_code().await, EXIT_FAULT);
+    assert!(log(&leader).contains("Keep the data directory"), "{}", log(&leader));
     assert!(!log(&new).contains("rebuild this node"), "{}", log(&new));
     assert_eq!(leader.start().exit_code().await, EXIT_FAULT);
     let snapshot = table.ancestors().nth(2).unwrap();
