@@ -121,6 +121,7 @@ def slow_nodes_stay_in_service():
                 connection = http.client.HTTPSConnection("127.0.0.1", port, context=tls, timeout=30)
                 connection.request("POST", LOGIN, KEY)
                 assert connection.getresponse().status == 200, (shipped, delay)
+                assert "config :" not in (scratch / f"{shipped.name}.log").read_text(), f"{shipped} has warnings"
                 in_service = {row["# pxname"] for row in rows if row["status"].startswith("UP")}
                 assert (in_service == {"slow"}) == (delay > 2), (shipped, delay, in_service)
 
