@@ -141,7 +141,7 @@ fn each_staging_bug_violates_atomicity() {
 
 #[test]
 fn site_seeds_switch_and_promote_without_a_violation() {
-    let report = sim::run(Sites, 11, 30, None).expect("the simulation runs");
+    let report = sim::run(Sites, 11, 40, None).expect("the simulation runs");
     assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
     for situation in [
         "crashes during a switch",
