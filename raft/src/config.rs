@@ -220,7 +220,7 @@ impl Config {
             // A restarted leader has to win an election again: its state database may be older
             // than what it had served before, and only a quorum knows what was committed.
             enable_leader_restore: Some(false),
-            // A leader without a majority pauses its heartbeats from time to time, so that the
+            // A leader without a majority pauses all its messages from time to time, so that the
             // nodes that still hear it can elect another. Must be longer than the lease plus the
             // longest election timeout.
             quorum_loss_probe_interval: Some(election_max * 2),
