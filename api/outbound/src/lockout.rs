@@ -4,17 +4,24 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::pending;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_domain::digest::sha256;
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout};
 
 /// By default, Active Directory forgets failed logins after 30 minutes, and Vault after 15.
 const PAUSE: Duration = Duration::from_mins(35);
 const PAUSE_GROWTH: u32 = 4;
 /// For this long after a successful login, further ones need not wait for each other.
 const ACCEPTED_FOR: Duration = Duration::from_secs(1);
+/// How long a login continues after its caller has stopped waiting. Some servers delay their rejections.
+pub const LATE_VERDICT_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a login without a response delays the next one, unless [`LoginGuard::with_turn`] says otherwise.
+const TURN: Duration = Duration::from_secs(20);
 /// Beyond this number, the credential that was used longest ago is forgotten.
 const CREDENTIALS_MAX: usize = 4096;
 
@@ -79,7 +86,7 @@ impl Verdict {
     ///
     /// 403 is not a rejection. It is the response for an account that is already locked, whatever the credential, and
     /// does not prolong the lock.
-    pub fn of_vault_login(status: u16, body: &[u8]) -> Self {
+    pub(crate) fn of_vault_login(status: u16, body: &[u8]) -> Self {
         if (200..300).contains(&status) {
             return Self::Accepted;
         }
@@ -129,27 +136,46 @@ impl fmt::Display for Rejected {
 pub struct LoginGuard {
     kind: AccountKind,
     account: Digest,
+    turn: Duration,
 }
 
 impl LoginGuard {
     /// `account` identifies the server and the user. Guards for the same account share their rejections.
     pub fn new(kind: AccountKind, account: &[&str]) -> Self {
-        Self { kind, account: digest(account) }
+        Self { kind, account: digest(account), turn: TURN }
+    }
+
+    /// Limits how long a login delays the next one, for a connection that may be dead although its server is not.
+    pub(crate) fn with_turn(self, turn: Duration) -> Self {
+        Self { turn, ..self }
     }
 
     /// Runs `login` unless its credential is being withheld. Concurrent logins wait for the verdict on the first.
-    pub async fn attempt<T>(
+    ///
+    /// The server counts a failure even if nobody waits for it, so a login that has begun outlives this future. `login`
+    /// must therefore own its connection, and the caller's timeout belongs around this call.
+    pub async fn attempt<T: Send + 'static>(
         &self,
         credential: &[&[u8]],
-        login: impl Future<Output = T>,
-        judge: impl FnOnce(&T) -> Verdict,
+        login: impl Future<Output = T> + Send + 'static,
+        judge: fn(&T) -> Verdict,
     ) -> Result<T, Rejected> {
-        let credential = self.find(credential);
-        let turn = credential.turn.lock().await;
+        let (guard, credential) = (*self, self.find(credential));
+        let turn = credential.turn.clone().lock_owned().await;
         credential.check()?;
-        let _turn = (!credential.was_just_accepted()).then_some(turn);
-        let result = login.await;
-        credential.record(self.kind, judge(&result)).map(|()| result)
+        let turn = (!credential.was_just_accepted()).then_some(turn);
+        let login = Box::pin(async move {
+            let mut judged = pin!(async move {
+                let result = login.await;
+                credential.record(guard.kind, judge(&result)).map(|()| result)
+            });
+            if let Ok(result) = timeout(guard.turn, &mut judged).await {
+                return result;
+            }
+            drop(turn);
+            judged.await
+        });
+        StartedLogin { login, is_finished: false }.finish().await
     }
 
     /// Like [`Self::attempt`], for a caller that excludes concurrent logins itself.
@@ -168,6 +194,18 @@ impl LoginGuard {
     /// Allows another attempt with each credential of this account.
     pub fn resume(&self) {
         lock(&CREDENTIALS).retain(|(account, _), _| *account != self.account);
+    }
+
+    /// Limits the current pauses of this account that follow a rejection with `code`.
+    pub fn shorten_pauses(&self, code: &str, limit: Duration) {
+        let own = (self.account, [0; 32])..=(self.account, [u8::MAX; 32]);
+        for (_, entry) in lock(&CREDENTIALS).range(own) {
+            if let Some(Err(rejected)) = &mut *lock(&entry.credential.last)
+                && rejected.code == code
+            {
+                rejected.pause = rejected.pause.min(limit);
+            }
+        }
     }
 
     /// Allows another attempt with every credential except the PINs of HSMs.
@@ -192,9 +230,35 @@ impl LoginGuard {
     }
 }
 
+/// Continues in a task of its own if it is dropped early.
+struct StartedLogin<T: Send + 'static> {
+    login: Pin<Box<dyn Future<Output = T> + Send>>,
+    is_finished: bool,
+}
+
+impl<T: Send + 'static> StartedLogin<T> {
+    async fn finish(&mut self) -> T {
+        let result = self.login.as_mut().await;
+        self.is_finished = true;
+        result
+    }
+}
+
+impl<T: Send + 'static> Drop for StartedLogin<T> {
+    fn drop(&mut self) {
+        if !self.is_finished
+            && !std::thread::panicking()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let login = std::mem::replace(&mut self.login, Box::pin(pending()));
+            runtime.spawn(async move { timeout(LATE_VERDICT_TIMEOUT, login).await });
+        }
+    }
+}
+
 #[derive(Default)]
 struct Credential {
-    turn: tokio::sync::Mutex<()>,
+    turn: Arc<tokio::sync::Mutex<()>>,
     /// When it was last accepted, or why it was rejected.
     last: Mutex<Option<Result<Instant, Rejected>>>,
 }
@@ -248,19 +312,46 @@ mod tests {
 
     const LOGIN_TIME: Duration = Duration::from_millis(100);
 
-    async fn is_sent(guard: LoginGuard, password: &str) -> bool {
-        let mut is_sent = false;
-        let login = async {
-            is_sent = true;
+    async fn is_sent(guard: LoginGuard, password: &'static str) -> bool {
+        let (sender, mut sent) = tokio::sync::oneshot::channel();
+        let login = async move {
+            sender.send(()).unwrap();
             sleep(LOGIN_TIME).await;
+            password
         };
-        let judge = |(): &()| match password {
+        let judge = |password: &&'static str| match *password {
             "right" => Verdict::Accepted,
             "outage" => Verdict::Unknown,
             _ => Verdict::rejected(1, "rejected"),
         };
         guard.attempt(&[password.as_bytes()], login, judge).await.ok();
-        is_sent
+        sent.try_recv().is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejection_counts_after_the_caller_has_left() {
+        let guard = LoginGuard::new(AccountKind::Shared, &["late"]);
+        timeout(LOGIN_TIME / 2, is_sent(guard, "wrong")).await.unwrap_err();
+        assert!(!is_sent(guard, "wrong").await);
+
+        guard.resume();
+        let brief = guard.with_turn(LOGIN_TIME / 4);
+        timeout(LOGIN_TIME / 2, is_sent(brief, "wrong")).await.unwrap_err();
+        sleep(LOGIN_TIME).await;
+        assert!(!is_sent(guard, "wrong").await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn login_without_a_response_delays_the_next_only_by_its_turn() {
+        let guard = LoginGuard::new(AccountKind::Shared, &["silent"]);
+        for (first, turn) in [(guard, TURN), (guard.with_turn(LOGIN_TIME), LOGIN_TIME)] {
+            let (start, credential) = (Instant::now(), [b"right".as_slice()]);
+            let silent = first.attempt(&credential, pending::<()>(), |()| Verdict::Unknown);
+            timeout(LOGIN_TIME, silent).await.unwrap_err();
+            assert!(is_sent(guard, "right").await);
+            assert_eq!(start.elapsed(), turn + LOGIN_TIME);
+            guard.resume();
+        }
     }
 
     #[tokio::test(start_paused = true)]

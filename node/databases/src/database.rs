@@ -74,6 +74,9 @@ pub trait Database: Send + Sync {
     /// Allows another login with a password that the server has rejected. Open connections remain in use regardless.
     fn resume_logins(&self);
 
+    /// For a pending revocation: shortens the pause after a rejected password, if that cannot lock the account.
+    fn expedite_logins(&self);
+
     /// Creates the user unless it exists, and tests that new users of its role can log in. It never unlocks a user.
     /// After an error, the user may exist.
     fn create_user<'a>(&'a self, user: &'a NewUser<'a>)

@@ -4,6 +4,9 @@ use std::fmt::Display;
 
 use conclave_outbound::lockout::{Rejected, Verdict};
 
+/// PostgreSQL has checked the password itself, and it counts no failures. LDAP and PAM, which do, have another code.
+pub(crate) const REJECTION_WITHOUT_LOCKOUT: &str = "28P01";
+
 /// What a failure means for the next attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -95,7 +98,13 @@ impl DatabaseError {
     }
 
     pub(crate) fn rejected(rejected: &Rejected) -> Self {
-        let text = format!("{rejected}, unless you change it or request a sweep or rotation");
+        let exception = match rejected.code.as_str() {
+            REJECTION_WITHOUT_LOCKOUT => ", except to revoke a lease",
+            _ => "",
+        };
+        let text = format!(
+            "{rejected}{exception}; to retry now, run `conclave lease sweep ISSUER` or request a rotation"
+        );
         Self { code: Some(rejected.code.clone()), ..Self::new(ErrorKind::Credentials, text) }
     }
 

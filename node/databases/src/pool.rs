@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::database::{Database, IsCurrent, NewUser, Passwords, RoleReport, UserState};
 use crate::driver::{Driver, Request};
-use crate::error::{DatabaseError, ErrorKind};
+use crate::error::{DatabaseError, ErrorKind, REJECTION_WITHOUT_LOCKOUT};
 
 /// How many steps run at a time in one [`Database`]. Each may briefly open a second connection, such as a test login.
 pub const CONNECTIONS_MAX: usize = 4;
@@ -21,6 +21,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 const CHANGE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Connections that were idle for longer are not reused, because a firewall may have dropped them silently.
 const IDLE_MAX: Duration = Duration::from_secs(90);
+/// See [`Database::expedite_logins`].
+const EXPEDITED_PAUSE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Pool<D: Driver> {
     driver: Arc<D>,
@@ -68,7 +70,8 @@ impl<D: Driver> Pool<D> {
     }
 
     async fn log_in(&self, password: &str) -> Result<D::Connection, DatabaseError> {
-        let login: BoxFuture<'_, _> = Box::pin(async move { self.driver.log_in(password).await });
+        let (driver, owned) = (self.driver.clone(), Zeroizing::new(password.to_owned()));
+        let login: BoxFuture<'static, _> = Box::pin(async move { driver.log_in(&owned).await });
         let judge = |result: &Result<D::Connection, DatabaseError>| {
             result.as_ref().map_or_else(DatabaseError::verdict, |_| Verdict::Accepted)
         };
@@ -147,6 +150,10 @@ pub(crate) async fn within<T>(
 impl<D: Driver> Database for Pool<D> {
     fn resume_logins(&self) {
         self.guard.resume();
+    }
+
+    fn expedite_logins(&self) {
+        self.guard.shorten_pauses(REJECTION_WITHOUT_LOCKOUT, EXPEDITED_PAUSE);
     }
 
     fn create_user<'a>(
@@ -265,7 +272,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use conclave_outbound::lockout::AccountKind;
-    use futures::future::try_join_all;
+    use futures::future::{FutureExt, try_join_all};
     use tokio::time::sleep;
 
     use super::*;
@@ -274,6 +281,8 @@ mod tests {
     struct Fake {
         password: Mutex<String>,
         logins: AtomicUsize,
+        login_time: Duration,
+        rejection_code: &'static str,
         offered: Mutex<Vec<String>>,
         /// The password that another attempt restores right after the first login.
         restored: Mutex<Option<String>>,
@@ -284,14 +293,18 @@ mod tests {
 
         fn log_in(&self, password: &str) -> impl Request<()> {
             self.logins.fetch_add(1, Relaxed);
-            let rejected =
-                DatabaseError::new(ErrorKind::Credentials, "rejected").failed_login_if(true);
+            let rejected = DatabaseError::from_server(
+                ErrorKind::Credentials,
+                self.rejection_code.into(),
+                "rejected",
+            )
+            .failed_login_if(true);
             let mut stored = self.password.lock().unwrap();
             let is_accepted = *stored == password;
             if let Some(old) = self.restored.lock().unwrap().take_if(|_| is_accepted) {
                 *stored = old;
             }
-            ready(is_accepted.then_some(()).ok_or(rejected))
+            sleep(self.login_time).map(move |()| is_accepted.then_some(()).ok_or(rejected))
         }
 
         fn ping((): &mut ()) -> impl Request<()> {
@@ -375,6 +388,31 @@ mod tests {
             pool.lock_user("app").await.unwrap();
         }
         assert_eq!(pool.driver.logins.load(Relaxed), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejection_counts_after_the_step_has_timed_out() {
+        let server = Fake { login_time: STEP_TIMEOUT + Duration::from_secs(1), ..Fake::default() };
+        let pool = Pool::new(server, "wrong", new_guard());
+        for kind in [ErrorKind::Unavailable, ErrorKind::Credentials] {
+            assert_eq!(pool.lock_user("app").await.unwrap_err().kind(), kind);
+        }
+        assert_eq!(pool.driver.logins.load(Relaxed), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn revocation_waits_for_the_whole_pause_only_if_the_account_can_be_locked() {
+        for (rejection_code, is_revoked) in [("28P01", true), ("28000", false), ("1045", false)] {
+            let pool =
+                Pool::new(Fake { rejection_code, ..Fake::default() }, "repaired", new_guard());
+            pool.lock_user("app").await.unwrap_err();
+            pool.driver.password.lock().unwrap().push_str("repaired");
+            sleep(EXPEDITED_PAUSE).await;
+            let withheld = pool.lock_user("app").await.unwrap_err();
+            assert!(withheld.to_string().contains("conclave lease sweep"), "{withheld}");
+            pool.expedite_logins();
+            assert_eq!(pool.lock_user("app").await.is_ok(), is_revoked, "{rejection_code}");
+        }
     }
 
     fn new_guard() -> LoginGuard {

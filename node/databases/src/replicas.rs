@@ -21,6 +21,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Replicas(pub(crate) Vec<Result<Arc<dyn Database>, DatabaseError>>);
 
 impl Replicas {
+    /// Calls [`Database::expedite_logins`] for each.
+    pub fn expedite_logins(&self) {
+        for server in self.0.iter().flatten() {
+            server.expedite_logins();
+        }
+    }
+
     /// Calls [`Database::resume_logins`] for each.
     pub fn resume_logins(&self) {
         for server in self.0.iter().flatten() {

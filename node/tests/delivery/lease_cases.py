@@ -217,7 +217,7 @@ def rejected_password_is_sent_again_only_on_request(cluster, database):
     assert refusal(issuer.take) is hvac.exceptions.BadGateway
     cluster.request("DELETE", f"/leases/{ACCOUNT}/{lease}?async=true")
     assert proxy.connections == 1, proxy.connections
-    until("the reason", lambda: "lockout" in (issuer.status()["last_error"] or ""))
+    until("the reason", lambda: "conclave lease sweep" in (issuer.status()["last_error"] or ""))
     issuer.set("password", "also wrong")
     until("another login", lambda: proxy.connections == 2)
 

@@ -11,6 +11,7 @@ pub mod proxy;
 pub mod server_call;
 pub mod system_roots;
 pub mod target;
+mod vault_login;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
@@ -265,8 +266,8 @@ impl OutboundClient {
                 OutboundError::Url("the URL or a header is not valid in an HTTP request")
             })?;
         request.headers_mut().extend(headers);
-        let sending = async { sender.send_request(request).await };
-        let answer = match &plain_hop {
+        let sending = async move { (sender.send_request(request).await, driver) };
+        let (answer, driver) = match &plain_hop {
             Some(hop) => Box::pin(hop.guard(target, sending)).await?,
             None => sending.await,
         };
@@ -480,11 +481,75 @@ fn is_local(address: IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::server_call::ServerCall;
     use super::*;
 
     fn outbound(networks: &[&str]) -> OutboundClient {
         let networks = networks.iter().map(|text| text.parse().unwrap()).collect();
         OutboundClient::new(networks, Duration::from_secs(5), None)
+    }
+
+    /// Cancels a login that the server has received, and only then rejects it.
+    async fn reject_late(server: &TcpListener, status: u16, login: impl Future) {
+        let receive = async {
+            let mut stream = server.accept().await.unwrap().0;
+            stream.read_u8().await.unwrap();
+            stream
+        };
+        let mut stream = tokio::select! {
+            stream = receive => stream,
+            _ = login => panic!("the login ended without a response"),
+        };
+        let body = r#"{"errors": ["invalid role or secret ID"]}"#;
+        let response =
+            format!("HTTP/1.1 {status} No\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn late_rejection_by_vault_counts() {
+        let vault = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Arc::new(outbound(&["127.0.0.0/8"]));
+        let login = || {
+            Box::pin(client.log_in_to_vault(ServerCall {
+                method: Method::POST,
+                url: format!("http://{}/v1/auth/approle/login", vault.local_addr().unwrap()),
+                headers: HeaderMap::new(),
+                body: "wrong".into(),
+                ca_pem: None,
+                client_certificate: None,
+                server_name: None,
+            }))
+        };
+        reject_late(&vault, 400, login()).await;
+        assert_eq!(login().await.unwrap_err().code, "400");
+    }
+
+    #[tokio::test]
+    async fn late_rejection_by_a_proxy_counts() {
+        for url in ["http://idp.example/", "https://idp.example/"] {
+            let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let proxy = OutboundProxy {
+                url: format!("http://node:wrong@{}", server.local_addr().unwrap()).into(),
+                except: String::new(),
+                authorities: None,
+            };
+            let client = OutboundClient::new(Vec::new(), Duration::from_secs(5), Some(&proxy));
+            client
+                .cached_system_roots
+                .get_or_init(|| Arc::new(TrustStore::new(&Vec::<Certificate>::new())));
+            let request = || Box::pin(client.get_signed(url, None, 1));
+            reject_late(&server, 407, request()).await;
+            let error = request().await.unwrap_err();
+            assert!(
+                matches!(&error, OutboundError::Unreachable(why) if why.contains("lockout")),
+                "{error}"
+            );
+        }
     }
 
     #[test]

@@ -14,6 +14,8 @@ use zeroize::Zeroizing;
 use super::target::{BoxedStream, OutboundError, Target, parse_ca_certs};
 use crate::lockout::{AccountKind, LoginGuard, Verdict};
 
+type Exchange<C> = (hyper::Result<Response<Incoming>>, C);
+
 /// An HTTP proxy for outgoing calls.
 #[derive(Clone)]
 pub struct OutboundProxy {
@@ -104,20 +106,19 @@ impl ProxyServer<'_> {
 
     /// Awaits a request that has the [`Self::authorization_header`]. Each target has its own guard, because a proxy may
     /// also return 407 for a target that it forbids, which must not cut off the others.
-    pub(super) async fn guard(
+    ///
+    /// `request` owns its connection `C`, and returns it with the response.
+    pub(super) async fn guard<C: Send + 'static>(
         &self,
         target: &Target,
-        request: impl Future<Output = hyper::Result<Response<Incoming>>>,
-    ) -> Result<hyper::Result<Response<Incoming>>, OutboundError> {
+        request: impl Future<Output = Exchange<C>> + Send + 'static,
+    ) -> Result<Exchange<C>, OutboundError> {
         let Some(login) = self.intercept.basic_auth() else { return Ok(request.await) };
         let guard = LoginGuard::new(
             AccountKind::Shared,
             &[&self.host, &self.port.to_string(), &target.origin()],
         );
-        let judge = |result: &hyper::Result<Response<Incoming>>| match result
-            .as_ref()
-            .map(Response::status)
-        {
+        let judge = |(result, _): &Exchange<C>| match result.as_ref().map(Response::status) {
             Ok(status @ StatusCode::PROXY_AUTHENTICATION_REQUIRED) => {
                 Verdict::rejected(status.as_u16(), format!("it returned {status}"))
             }
@@ -150,8 +151,8 @@ impl ProxyServer<'_> {
         // Ends with this request, unless the tunnel takes the connection over.
         let mut driver = JoinSet::new();
         driver.spawn(connection.with_upgrades());
-        // Without the block, the request would be sent at once.
-        let answer = self.guard(target, async { sender.send_request(request).await }).await?;
+        let sending = async move { (sender.send_request(request).await, (sender, driver)) };
+        let (answer, _connection) = Box::pin(self.guard(target, sending)).await?;
         let answer = answer.map_err(|error| self.error(&error))?;
         if !answer.status().is_success() {
             return Err(self.error(&format!("it returned {}", answer.status())));

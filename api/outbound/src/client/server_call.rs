@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::{ClientIdentity, OutboundClient, OutboundError, Target, read_body};
 
 /// Most bytes of a response.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A request to such a server.
 pub struct ServerCall {

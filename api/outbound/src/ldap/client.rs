@@ -450,14 +450,12 @@ impl LdapClient {
                 return Ok(Some(session));
             }
             // An anonymous connection cannot be tested by logging in again.
-            if self.search_user.is_none() {
-                continue;
-            }
+            let Some(user) = &self.search_user else { continue };
             // A firewall may have dropped the connection silently: leave time to open another one.
-            let trying = self.bind_search_user(&context.key.server, &session.ldap);
             let check_timeout = REUSE_CHECK_TIMEOUT_MAX.min(context.timeout / 4);
-            match tokio::time::timeout(check_timeout, trying).await {
-                Ok(Ok(logged_in)) => return logged_in.map(|()| Some(session)),
+            let guard = user.guard(&context.key.server).with_turn(check_timeout);
+            match tokio::time::timeout(check_timeout, user.bind(guard, session)).await {
+                Ok(Ok(logged_in)) => return logged_in.map(Some),
                 // The server closed it.
                 Ok(Err(_)) => {}
                 // The others are as old or older.
@@ -476,18 +474,8 @@ impl LdapClient {
         server: &LdapServer,
         session: LdapConnection,
     ) -> Result<LdapConnection, DirectoryError> {
-        let Some(user) = self.search_user.clone() else { return Ok(session) };
-        user.bind_to_the_end(server.clone(), session).await
-    }
-
-    /// Logs in the search user again; the outer error is that of the connection.
-    async fn bind_search_user(
-        &self,
-        server: &LdapServer,
-        ldap: &Ldap,
-    ) -> Result<Result<(), DirectoryError>, LdapError> {
-        let Some(user) = &self.search_user else { return Ok(Ok(())) };
-        user.bind(server, ldap.clone()).await
+        let Some(user) = &self.search_user else { return Ok(session) };
+        user.bind(user.guard(server), session).await?
     }
 
     /// Allows another login of the search user, even if its password has been rejected.

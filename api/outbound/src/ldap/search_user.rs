@@ -1,9 +1,7 @@
 //! The account with which Conclave searches a directory, and its login.
 
-use std::time::Duration;
-
 use conclave_domain::records::Version;
-use ldap3::{Ldap, LdapError, LdapResult};
+use ldap3::{LdapError, LdapResult};
 use zeroize::Zeroizing;
 
 use crate::ldap::connection::{DirectoryError, LdapConnection, LdapServer};
@@ -13,8 +11,6 @@ use crate::lockout::{AccountKind, LoginGuard, Verdict};
 const REJECTIONS: [u32; 2] = [19, 49];
 /// Marks a rejection by Active Directory, which counts the failures at all its servers together.
 const DOMAIN_REJECTION: &str = "AcceptSecurityContext";
-/// Some directories delay their rejections, for longer than a request waits.
-const VERDICT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The account for searches.
 #[derive(Clone)]
@@ -33,32 +29,22 @@ impl SearchUser {
         LoginGuard::new(AccountKind::Shared, &[&server.to_string(), &self.name])
     }
 
-    /// Logs in, and records the verdict even if the caller stops waiting.
-    pub(super) async fn bind_to_the_end(
-        self,
-        server: LdapServer,
-        session: LdapConnection,
-    ) -> Result<LdapConnection, DirectoryError> {
-        let login =
-            async move { self.bind(&server, session.ldap.clone()).await?.map(|()| session) };
-        let result = tokio::spawn(tokio::time::timeout(VERDICT_TIMEOUT, login)).await;
-        result
-            .map_err(DirectoryError::new)?
-            .map_err(|_| DirectoryError::timeout("the server does not respond"))?
-    }
-
     /// Logs in; the outer error is that of the connection.
     pub(super) async fn bind(
         &self,
-        server: &LdapServer,
-        mut ldap: Ldap,
-    ) -> Result<Result<(), DirectoryError>, LdapError> {
+        guard: LoginGuard,
+        mut session: LdapConnection,
+    ) -> Result<Result<LdapConnection, DirectoryError>, LdapError> {
         let version = self.version.map_or(0, |version| version.0).to_be_bytes();
         let credential = [self.password.as_bytes(), version.as_slice()];
-        let login = Box::pin(ldap.simple_bind(&self.name, &self.password));
-        Ok(match self.guard(server).attempt(&credential, login, judge).await {
-            Ok(result) => match result?.rc {
-                0 => Ok(()),
+        let Self { name, password, .. } = self.clone();
+        let login = Box::pin(async move {
+            let result = session.ldap.simple_bind(&name, &password).await;
+            (result, session)
+        });
+        Ok(match guard.attempt(&credential, login, |(result, _)| judge(result)).await {
+            Ok((result, session)) => match result?.rc {
+                0 => Ok(session),
                 code => Err(DirectoryError::new(describe(code))),
             },
             Err(rejected) => Err(DirectoryError {

@@ -49,7 +49,7 @@ const BRIEF_RETRY: RetryConfig = RetryConfig { max_retries: 2, ..RETRY };
 pub(crate) struct Transport {
     origin: String,
     ca_pem: Option<String>,
-    client: Arc<OutboundClient>,
+    pub(super) client: Arc<OutboundClient>,
     /// How the requests for its credentials are repeated.
     pub(super) retry: RetryConfig,
 }
@@ -185,7 +185,7 @@ fn origin(url: &str) -> String {
 }
 
 /// All of our requests can be repeated safely, and the library always retries the kind `Request`.
-fn http_error(error: &OutboundError) -> HttpError {
+pub(super) fn http_error(error: &OutboundError) -> HttpError {
     let is_permanent = matches!(
         error,
         OutboundError::Url(_) | OutboundError::Authorities(_) | OutboundError::Forbidden(_)

@@ -1,14 +1,13 @@
 //! Requests to a Vault, and the token for them.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::services::Services;
-use conclave_outbound::client::OutboundClient;
 use conclave_outbound::client::server_call::ServerCall;
-use conclave_outbound::lockout::{AccountKind, LoginGuard, Verdict};
+use conclave_outbound::client::{OutboundClient, OutboundError};
 use http::Method;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Map, Value, json};
@@ -30,6 +29,10 @@ const RENEWED_AHEAD: Duration = Duration::from_secs(12);
 struct Token {
     text: Zeroizing<String>,
     renew_at: Option<Instant>,
+}
+
+fn unreachable_vault(error: &OutboundError) -> CaError {
+    CaError::Unavailable(format!("Vault is unavailable: {error}"))
 }
 
 /// How to reach a Vault.
@@ -106,6 +109,18 @@ impl VaultClient {
         token: Option<&str>,
         body: Option<&Value>,
     ) -> Result<(u16, Bytes), CaError> {
+        let call = self.request(method, namespace, path, token, body);
+        outbound.call_server(call).await.map_err(|error| unreachable_vault(&error))
+    }
+
+    fn request(
+        &self,
+        method: Method,
+        namespace: &str,
+        path: &str,
+        token: Option<&str>,
+        body: Option<&Value>,
+    ) -> ServerCall {
         let mut headers = HeaderMap::new();
         let mut add = |name: &'static str, value: &str| {
             if let Ok(mut value) = HeaderValue::from_bytes(value.as_bytes()) {
@@ -119,7 +134,7 @@ impl VaultClient {
         if !namespace.is_empty() {
             add("x-vault-namespace", namespace);
         }
-        let call = ServerCall {
+        ServerCall {
             method,
             url: format!("{}/v1/{path}", self.address),
             headers,
@@ -127,11 +142,7 @@ impl VaultClient {
             ca_pem: self.ca_pem.clone(),
             client_certificate: self.client_certificate.clone(),
             server_name: self.server_name.clone(),
-        };
-        outbound
-            .call_server(call)
-            .await
-            .map_err(|error| CaError::Unavailable(format!("Vault is unavailable: {error}")))
+        }
     }
 
     /// The token; logs in if there is none.
@@ -153,26 +164,24 @@ impl VaultClient {
         Ok(text)
     }
 
-    async fn log_in(&self, outbound: &OutboundClient, auth: &AuthMethod) -> Result<Value, CaError> {
+    async fn log_in(
+        &self,
+        outbound: &Arc<OutboundClient>,
+        auth: &AuthMethod,
+    ) -> Result<Value, CaError> {
         let (path, body) = auth.request()?;
-        let login =
-            Box::pin(self.send(outbound, Method::PUT, &self.namespace, &path, None, Some(&body)));
-        let (status, answer) = if auth.can_lock() {
-            let guard =
-                LoginGuard::new(AccountKind::Shared, &[&self.address, &self.namespace, &path]);
-            let credential = Zeroizing::new(body.to_string());
-            let judge = |result: &Result<(u16, Bytes), CaError>| match result {
-                Ok((status, answer)) => Verdict::of_vault_login(*status, answer),
-                Err(_) => Verdict::Unknown,
-            };
-            guard.attempt(&[credential.as_bytes()], login, judge).await.map_err(|rejected| {
+        let call = self.request(Method::PUT, &self.namespace, &path, None, Some(&body));
+        let response = if auth.can_lock() {
+            let response = outbound.log_in_to_vault(call).await.map_err(|rejected| {
                 failed(format!(
                     "{rejected}; correct AuthMethod, or run `conclave config reload` to retry now"
                 ))
-            })??
+            })?;
+            response.map(|(status, body)| (status.as_u16(), body))
         } else {
-            login.await?
+            Box::pin(outbound.call_server(call)).await
         };
+        let (status, answer) = response.map_err(|error| unreachable_vault(&error))?;
         parse(status, &answer, "the login")
     }
 

@@ -12,6 +12,7 @@ mod transit;
 use std::io;
 use std::time::Duration;
 
+use conclave_outbound::lockout::LATE_VERDICT_TIMEOUT;
 use conclave_storage::seal::Secret;
 
 use self::service::Kms;
@@ -42,9 +43,15 @@ fn call<T: Send>(
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let result = runtime.block_on(async {
             let call = async { work(&*connect(config)?).await };
-            let late = |_| io::Error::other(format!("no response within {DEADLINE:?}"));
-            tokio::time::timeout(DEADLINE, call).await.map_err(late)?
+            tokio::time::timeout(DEADLINE, call).await
         });
+        let Ok(result) = result else {
+            // A login may still be waiting for its verdict.
+            std::thread::Builder::new().spawn(move || {
+                runtime.block_on(async { tokio::time::sleep(LATE_VERDICT_TIMEOUT).await });
+            })?;
+            return Err(io::Error::other(format!("no response within {DEADLINE:?}")));
+        };
         // A name lookup may still hang.
         runtime.shutdown_background();
         result

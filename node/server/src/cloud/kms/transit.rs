@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use base64::engine::general_purpose::STANDARD;
 use conclave_operations::PrivateText;
 use conclave_outbound::client::server_call::ServerCall;
-use conclave_outbound::lockout::{AccountKind, LoginGuard, Verdict};
 use conclave_storage::seal::Secret;
 use http::StatusCode;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -17,7 +16,8 @@ use super::request::{
     as_path, decode, encode, exchange, parse, post, read_token, set_header, unexpected,
 };
 use super::service::{Kms, Wrapped};
-use crate::cloud::transport::Transport;
+use crate::cloud::error::no_response;
+use crate::cloud::transport::{Transport, http_error};
 use crate::config::{TransitConfig, TransitLogin};
 
 pub(super) struct Transit<'a> {
@@ -98,29 +98,23 @@ impl Transit<'_> {
         };
         let body = BTreeMap::from([(role.0, role.1.as_str()), (proof.0, proof.1.expose())]);
         let call = self.request(&format!("auth/{path}/login"), None, &body)?;
-        let login = self.log_in(call, role.1, &proof.1).await;
+        let login = self.log_in(call).await;
         let failed = |error| io::Error::other(format!("cannot log in at auth/{path}: {error}"));
         Ok(login.map_err(failed)?.auth.client_token)
     }
 
-    async fn log_in(&self, call: ServerCall, role: &str, proof: &PrivateText) -> io::Result<Login> {
-        let namespace = self.config.namespace.as_deref().unwrap_or_default();
-        let guard = LoginGuard::new(AccountKind::Shared, &[&call.url, namespace, role]);
+    async fn log_in(&self, call: ServerCall) -> io::Result<Login> {
         // Rejected JWTs lock nothing, and Vault also rejects them while it cannot reach their issuer.
-        let can_lock = matches!(self.config.login, TransitLogin::AppRole { .. });
-        let (credential, login) =
-            ([proof.expose().as_bytes()], Box::pin(exchange(&self.server, call)));
-        let attempt = guard.attempt(&credential, login, |result| match result {
-            Ok((status, body)) if can_lock => Verdict::of_vault_login(status.as_u16(), body),
-            _ => Verdict::Unknown,
-        });
-        let response = attempt.await.map_err(|rejected| {
+        if !matches!(self.config.login, TransitLogin::AppRole { .. }) {
+            return parse(Box::pin(exchange(&self.server, call)).await?, rejection);
+        }
+        let response = self.server.client.log_in_to_vault(call).await.map_err(|rejected| {
             io::Error::other(format!(
                 "{rejected}; replace the secret ID in credentials_file. To retry the same one now, \
                  run `conclave config reload`, or restart the node if it is sealed"
             ))
         })?;
-        parse(response?, rejection)
+        parse(response.map_err(|error| no_response(&http_error(&error)))?, rejection)
     }
 
     async fn send<T: DeserializeOwned>(

@@ -307,6 +307,15 @@ impl Connector {
         }
     }
 
+    pub(super) fn expedite_logins(&self) {
+        if let Some(database) = self.database.get() {
+            database.expedite_logins();
+        }
+        if let Some(replicas) = self.replicas.get() {
+            replicas.expedite_logins();
+        }
+    }
+
     async fn database(&self) -> Result<&Arc<dyn Database>, DatabaseError> {
         self.database.get_or_try_init(|| self.open()).await
     }

@@ -300,6 +300,7 @@ impl Worker {
     }
 
     fn start_replicas(&mut self, id: Option<LeaseId>, username: String, on_primary: UserState) {
+        self.connector.expedite_logins();
         let connector = self.connector.clone();
         self.tasks.replicas.spawn(async move {
             let result = connector.end_replica_sessions(&username, on_primary).await;
@@ -319,6 +320,8 @@ impl Worker {
             outage.revoking = revoking;
             if is_sweep_requested {
                 self.connector.resume_logins();
+            } else if revoking > 0 {
+                self.connector.expedite_logins();
             }
             let connector = self.connector.clone();
             self.tasks.probe.spawn(async move { connector.probe().await });
