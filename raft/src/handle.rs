@@ -177,7 +177,7 @@ impl RaftHandle {
     /// state may be older than what this node served before it started.
     pub fn staleness(&self) -> Option<Duration> {
         if self.0.is_new_leader() && self.0.may_serve() {
-            self.0.staleness.age()
+            self.0.staleness.age_by(|at| self.0.suspensions.time_since(at))
         } else {
             self.0.staleness()
         }

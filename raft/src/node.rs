@@ -21,7 +21,7 @@ use crate::error::CallError;
 use crate::members::{MemberList, Members};
 use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
-use crate::resume::MarkFile;
+use crate::resume::{MarkFile, Suspensions};
 use crate::service::{Service, ServiceError};
 use crate::site_state::SiteState;
 use crate::staleness::Staleness;
@@ -57,6 +57,7 @@ pub(crate) struct RaftNode {
     pub(crate) state: StateStore,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) staleness: Staleness,
+    pub(crate) suspensions: Suspensions,
     pub(crate) mark_file: Option<MarkFile>,
     pub(crate) removal: Removal,
     /// When the last append or heartbeat arrived.
@@ -235,7 +236,12 @@ impl RaftNode {
         if self.tweaks.always_level {
             return Some(Duration::ZERO);
         }
-        let age = if self.is_leader() { self.quorum.age() } else { self.staleness.age() };
+        let time_since = |at| self.suspensions.time_since(at);
+        let age = if self.is_leader() {
+            self.quorum.confirmed_at().map(time_since)
+        } else {
+            self.staleness.age_by(time_since)
+        };
         age.filter(|_| self.may_serve())
     }
 

@@ -78,7 +78,12 @@ impl QuorumTracker {
     /// Time since a majority acknowledged this leader; `None` if it is not the leader or has had no
     /// majority yet.
     pub(crate) fn age(&self) -> Option<Duration> {
-        self.quorum_acked_at(self.leading_term()?).map(|at| at.elapsed())
+        self.confirmed_at().map(|at| at.elapsed())
+    }
+
+    /// The start of [`QuorumTracker::age`].
+    pub(crate) fn confirmed_at(&self) -> Option<Instant> {
+        self.quorum_acked_at(self.leading_term()?)
     }
 
     /// [`QuorumTracker::age`] in milliseconds; `u32::MAX` for `None`.

@@ -68,15 +68,6 @@ impl Staleness {
         inner.inherited_at = inner.inherited_at.min(Instant::now().checked_sub(age));
     }
 
-    /// Records that the monotonic clock stood still for `gap` at some time before `noticed_at`.
-    pub(crate) fn record_suspension(&self, noticed_at: Instant, gap: Duration) {
-        let mut inner = self.lock_state();
-        inner.pending.retain(|_, at| *at > noticed_at);
-        if let Some(at) = inner.up_to_date_at.filter(|at| *at <= noticed_at) {
-            inner.up_to_date_at = at.checked_sub(gap);
-        }
-    }
-
     /// Records the read index that a leader has returned for a question from `asked_at`.
     pub(crate) fn record_read_index(&self, index: u64, asked_at: Instant) {
         let mut inner = self.lock_state();
@@ -136,10 +127,15 @@ impl Staleness {
         inner.ticked_at = Some(now);
     }
 
-    /// Time since the state was known to be up to date.
+    /// Time since the state was known to be up to date, by the monotonic clock.
     pub(crate) fn age(&self) -> Option<Duration> {
+        self.age_by(|at| at.elapsed())
+    }
+
+    /// Like [`Self::age`], with another measure for this run. The inherited age already follows the machine's clocks.
+    pub(crate) fn age_by(&self, time_since: impl FnOnce(Instant) -> Duration) -> Option<Duration> {
         let inner = self.lock_state();
-        inner.up_to_date_at.max(inner.inherited_at).map(|at| at.elapsed())
+        inner.up_to_date_at.map(time_since).or_else(|| inner.inherited_at.map(|at| at.elapsed()))
     }
 
     /// Time since the last contact with a leader that had a majority; `None` until the state was up to date,

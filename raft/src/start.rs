@@ -21,7 +21,7 @@ use crate::members::{MemberList, Members};
 use crate::node::{CommandCheck, RaftNode};
 use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
-use crate::resume::MarkFile;
+use crate::resume::{Host, MarkFile, Suspensions};
 use crate::server::NodeServer;
 use crate::site_state::SiteState;
 use crate::staleness::Staleness;
@@ -45,6 +45,8 @@ pub struct NodeParts {
     pub state: StateStore,
     /// Lets a follower serve after a restart without a leader; `None` on voters.
     pub mark_file: Option<MarkFile>,
+    /// Its clocks reveal a suspension of the machine. Without it, staleness follows only the monotonic clock.
+    pub host: Option<Arc<dyn Host>>,
     /// The transport to the peers, not yet serving.
     pub transport: Arc<dyn Transport>,
     /// Called once when this node's storage has failed; the process must then exit.
@@ -82,8 +84,16 @@ impl RaftHandle {
         parts: NodeParts,
         tweaks: Option<Tweaks>,
     ) -> Result<Self, StartError> {
-        let NodeParts { config, log, state, mark_file, transport, on_fatal_error, check_command } =
-            parts;
+        let NodeParts {
+            config,
+            log,
+            state,
+            mark_file,
+            host,
+            transport,
+            on_fatal_error,
+            check_command,
+        } = parts;
         let mut engine_config = config.to_engine_config()?;
         let log = Arc::new(log);
         align_log_with_state(&log, &state)?;
@@ -153,6 +163,7 @@ impl RaftHandle {
             state,
             staleness: Staleness::new(Arc::clone(&applied), inherited),
             applied,
+            suspensions: Suspensions::default(),
             mark_file,
             removal: Removal::default(),
             last_append: Mutex::new(Instant::now()),
@@ -190,7 +201,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
         node.spawn(watchers::finish_voter_changes(weak(), engine.clone(), cadence));
         node.spawn(sync_check::run(weak(), cadence));
-        node.spawn(watchers::watch_time(weak(), cadence));
+        node.spawn(watchers::watch_time(weak(), host, cadence));
         node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak(), cadence));
         node.spawn(round_trips::run(weak(), cadence));

@@ -11,6 +11,7 @@ use crate::adapter::{Engine, convert};
 use crate::cadence::Cadence;
 use crate::node::RaftNode;
 use crate::node_info::NOBODY;
+use crate::resume::Host;
 use crate::runtime::run_blocking;
 use crate::staleness;
 
@@ -86,7 +87,9 @@ pub(crate) async fn watch_engine(node: Weak<RaftNode>, raft: Engine) {
 pub(crate) async fn save_marks(node: Weak<RaftNode>) {
     let mut was_failing = false;
     while let Some(node) = node.upgrade() {
-        let save = move || Some(node.mark_file.as_ref()?.save(&node.staleness, &node.state));
+        let save = move || {
+            Some(node.mark_file.as_ref()?.save(&node.staleness, &node.suspensions, &node.state))
+        };
         let Ok(Some(saved)) = run_blocking(save).await else { return };
         if !was_failing && let Err(error) = &saved {
             tracing::warn!(
@@ -100,9 +103,17 @@ pub(crate) async fn save_marks(node: Weak<RaftNode>) {
     }
 }
 
-/// Regularly checks for pauses of the process, and whether the node has lost its cluster.
-pub(crate) async fn watch_time(node: Weak<RaftNode>, cadence: Cadence) {
+/// Regularly checks for pauses of the process or its machine, and whether the node has lost its cluster.
+pub(crate) async fn watch_time(
+    node: Weak<RaftNode>,
+    host: Option<Arc<dyn Host>>,
+    cadence: Cadence,
+) {
     while let Some(strong) = node.upgrade() {
+        if let Some(host) = &host {
+            // The next reading covers one that has failed.
+            strong.suspensions.check(&**host).ok();
+        }
         strong.staleness.tick();
         strong.update_isolation();
         drop(strong);

@@ -148,6 +148,7 @@ async fn start(network: &TestNetwork, id: u64, known: Vec<KnownMember>) -> RaftH
     let datadir = Datadir::on_disk(disk, Path::new("/data"), FailPoints::new()).unwrap();
     let parts = NodeParts {
         mark_file: None,
+        host: None,
         config: Config { known_members: known, ..Config::new(id) },
         log: LogStore::open(&datadir).unwrap().0,
         state: StateStore::open(&datadir).unwrap(),

@@ -181,6 +181,7 @@ impl Machine {
             log,
             state: state.clone(),
             mark_file,
+            host: Some(self.host.clone()),
             transport: network.transport(self.id, self.incarnation),
             on_fatal_error: Arc::new(move |text: &str| {
                 if !over.load(Ordering::SeqCst) {

@@ -169,3 +169,23 @@ async fn time_that_only_the_wall_clock_shows_counts_unless_a_leader_confirms_the
     sleep(2 * SETTLE).await;
     assert_eq!(cluster.stale_minutes(), Some(7));
 }
+
+#[tokio::test(start_paused = true)]
+async fn suspension_also_counts_on_a_voter_without_a_majority() {
+    for was_leader in [false, true] {
+        let mut cluster = Box::pin(Cluster::start()).await;
+        let Cluster { network, leader, standby, .. } = &mut cluster;
+        let (survivor, other) = if was_leader { (leader, standby) } else { (standby, leader) };
+        // The majority confirms the state after this one.
+        survivor.host.set_forward(9 * MINUTE);
+        sleep(SETTLE).await;
+        other.crash(network, KILL);
+        for minutes in 1..=20 {
+            survivor.host.set_forward(MINUTE);
+            sleep(SETTLE).await;
+            let found = raft(survivor).staleness().map(|age| age.as_secs() / 60);
+            // The oldest suspensions are eventually merged, which can only overstate the staleness.
+            assert!(found == Some(minutes) || minutes > 10 && found > Some(minutes), "{found:?}");
+        }
+    }
+}

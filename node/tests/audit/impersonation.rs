@@ -85,6 +85,7 @@ impl Fixture {
         config.known_members = known.iter().map(|one| one.to_known().unwrap()).collect();
         let parts = NodeParts {
             mark_file: None,
+            host: None,
             config,
             log: LogStore::open(&datadir).unwrap().0,
             state: StateStore::open(&datadir).unwrap(),

@@ -1,10 +1,10 @@
-//! What a follower needs to know about its machine, and how it measures time across restarts.
+//! What a member needs to know about its machine, and how it measures time across restarts.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The machine on which a follower runs.
+/// The machine on which a member runs.
 pub trait Host: Send + Sync {
     /// Reads the clocks.
     ///

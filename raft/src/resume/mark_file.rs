@@ -9,7 +9,7 @@ use conclave_storage::{Datadir, LogStore, StateStore, StorageError};
 
 use super::host::Host;
 use super::mark::{Mark, Origin};
-use super::suspension::SuspensionCheck;
+use super::suspension::Suspensions;
 use crate::adapter::convert;
 use crate::adapter::replay::{damaged, saved_commit_index};
 use crate::members::MemberList;
@@ -49,7 +49,6 @@ pub struct MarkFile {
     staleness_max: Duration,
     /// The mark of the previous run, advanced to the start of this one.
     inherited: Option<Mark>,
-    suspension: Mutex<SuspensionCheck>,
     /// Also held during a write, so that none can undo a revocation.
     is_revoked: Mutex<bool>,
 }
@@ -69,7 +68,6 @@ impl MarkFile {
             run: open_count(log.generation()),
             staleness_max,
             inherited: None,
-            suspension: Mutex::default(),
             is_revoked: Mutex::new(false),
         };
         file.inherited = file.take_over().inspect_err(log_refusal).ok();
@@ -120,17 +118,20 @@ impl MarkFile {
     }
 
     /// Saves the current staleness, if it is known.
-    pub(crate) fn save(&self, staleness: &Staleness, state: &StateStore) -> Result<(), MarkError> {
+    pub(crate) fn save(
+        &self,
+        staleness: &Staleness,
+        suspensions: &Suspensions,
+        state: &StateStore,
+    ) -> Result<(), MarkError> {
         if let Some(mark) = &self.inherited {
             // The wall clock may have been behind after a boot, and been corrected since.
             staleness.raise_inherited(self.advance(mark)?.staleness);
         }
         // In this order, a delay between the readings errs on the safe side.
-        let at = self.host.now()?;
-        let mut suspension = self.suspension.lock().unwrap_or_else(PoisonError::into_inner);
-        suspension.update(&at, staleness);
-        let Some(age) = staleness.age() else { return Ok(()) };
-        let staleness = age + suspension.uncounted();
+        let at = suspensions.check(&*self.host)?;
+        let age = staleness.age_by(|start| suspensions.longest_time_since(start));
+        let Some(staleness) = age else { return Ok(()) };
         self.write(&Mark { applied: state.applied_index(), staleness, at })
     }
 

@@ -17,3 +17,4 @@ mod suspension;
 
 pub use host::{Host, Moment};
 pub use mark_file::MarkFile;
+pub(crate) use suspension::Suspensions;

@@ -175,6 +175,7 @@ impl TestNode {
         let reads_first = self.checks_commands;
         let parts = NodeParts {
             mark_file: None,
+            host: None,
             config,
             log,
             state: state.clone(),
@@ -246,8 +247,13 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// A cluster of that many voters.
     pub(crate) async fn start(voters: u64) -> Self {
-        let mut cluster = Self { authority: TestAuthority::new(), link: None, nodes: Vec::new() };
-        let mut first = TestNode::new(1, NodeRole::Voter);
+        Self::start_with_link(voters, None).await
+    }
+
+    /// Like [`Self::start`], with this link to each voter.
+    pub(crate) async fn start_with_link(voters: u64, link: Option<Link>) -> Self {
+        let mut cluster = Self { authority: TestAuthority::new(), link, nodes: Vec::new() };
+        let mut first = cluster.next_node(NodeRole::Voter).await;
         first.start(cluster.authority.tls(), &[]).await;
         first.handle().initialize(first.info()).await.unwrap();
         cluster.nodes.push(first);
@@ -260,11 +266,16 @@ impl TestCluster {
 
     /// Adds a node with this role, and waits until it has caught up.
     pub(crate) async fn add(&mut self, role: NodeRole) -> u64 {
+        let node = self.next_node(role).await;
+        self.add_node(node).await
+    }
+
+    async fn next_node(&self, role: NodeRole) -> TestNode {
         let mut node = TestNode::new(self.nodes.len() as u64 + 1, role);
         if let Some(line) = self.link {
             node.relay = Some(Relay::to(node.address, line).await);
         }
-        self.add_node(node).await
+        node
     }
 
     /// Adds the given node like [`Self::add`]; its id must be the next one.

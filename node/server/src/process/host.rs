@@ -1,7 +1,8 @@
-//! The clocks and file IDs of Linux, with which a follower resumes after a restart.
+//! The clocks and file IDs of Linux, with which a member measures its staleness across suspensions and restarts.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
@@ -17,11 +18,9 @@ pub struct SystemHost;
 
 impl Host for SystemHost {
     fn now(&self) -> io::Result<Moment> {
-        let boot_id = fs::read_to_string(BOOT_ID)
-            .map_err(|error| io::Error::other(format!("cannot read {BOOT_ID}: {error}")))?;
         let uptime = clock_gettime(ClockId::Boottime).try_into().map_err(io::Error::other)?;
         let wall_ms = u64::try_from(SystemClock.now().0).map_err(io::Error::other)?;
-        Ok(Moment { boot_id, uptime, wall: Duration::from_millis(wall_ms) })
+        Ok(Moment { boot_id: boot_id()?, uptime, wall: Duration::from_millis(wall_ms) })
     }
 
     /// Inode numbers are reused, but no tool can set the creation time.
@@ -30,4 +29,14 @@ impl Host for SystemHost {
         let created = metadata.created()?.duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
         Ok(format!("{} {}", metadata.ino(), created.as_nanos()))
     }
+}
+
+fn boot_id() -> io::Result<String> {
+    static KNOWN: OnceLock<String> = OnceLock::new();
+    if let Some(id) = KNOWN.get() {
+        return Ok(id.clone());
+    }
+    let id = fs::read_to_string(BOOT_ID)
+        .map_err(|error| io::Error::other(format!("cannot read {BOOT_ID}: {error}")))?;
+    Ok(KNOWN.get_or_init(|| id).clone())
 }

@@ -133,6 +133,7 @@ impl Core {
             log: log.clone(),
             state: state.clone(),
             mark_file,
+            host: Some(Arc::new(SystemHost)),
             transport: Arc::new(quic),
             on_fatal_error: Arc::new(stop),
             check_command: Arc::new(codec::validate),
