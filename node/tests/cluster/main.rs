@@ -34,6 +34,8 @@ mod secret_folders;
 mod secret_input;
 mod settings;
 mod site_operations;
+#[path = "../../../raft/tests/cluster/slow_link.rs"]
+mod slow_link;
 mod status;
 mod temporary_access;
 mod undo;

@@ -1,9 +1,12 @@
 //! Tests of `cluster status` and its verdict, from every kind of node and over HTTPS.
 
+use std::sync::atomic::Ordering;
+
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for};
+use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for, wait_until};
+use crate::slow_link::{Link, Relay};
 
 const CHECK: [&str; 5] = ["cluster", "status", "--check", "--output", "json"];
 
@@ -60,6 +63,27 @@ async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
         let output = node.operator_cli(&["cluster", "status"]).await;
         assert_eq!(output.assert_success().matches("silent").count(), 2);
     }
+}
+
+#[tokio::test]
+async fn follower_behind_a_congested_link_is_reported_as_stale() {
+    let cluster = DevCluster::builder().followers(1).start().await;
+    let (leader, follower, admin) =
+        (cluster.leader().await, cluster.follower(), cluster.admin().await);
+    let config = std::fs::read_to_string(follower.path("conclave.toml")).unwrap();
+    let address = config.split_once("[peer]").unwrap().1.split('"').nth(1).unwrap();
+    let link = Link { rate: 100_000, ..Link::distant(20, 0) };
+    let relay = Relay::to(address.parse().unwrap(), link).await;
+    follower.restart_with("[peer]\n", &format!("advertise = '{}'", relay.address)).await;
+    wait_until("the leader uses the link", async || relay.sent.load(Ordering::Relaxed) > 0).await;
+    admin.load_policy("- !variable large").await;
+    expect(async || leader.operator_cli(&CHECK).await, 0, &[]).await;
+
+    // The link needs about a minute for these.
+    for letter in 'a'..='z' {
+        admin.set_secret("large", &letter.to_string().repeat(200_000)).await;
+    }
+    expect(async || leader.operator_cli(&CHECK).await, 9, &["member-stale"]).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,70 @@ use conclave_raft::{KnownMember, Lane, NodeInfo, NodeRole, Peer, Transport};
 use tokio::time::{Instant, sleep};
 
 use crate::slow_link::Link;
-use crate::support::{TestCluster, TestNode, large_command, next_tag};
+use crate::support::{TestCluster, TestNode, command, large_command, next_tag};
+
+async fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Runs the current test in a new process, unless this is that process.
+fn has_run_in_own_process() -> bool {
+    const MARKER: &str = "CONCLAVE_TEST_OWN_PROCESS";
+    if std::env::var_os(MARKER).is_some() {
+        return false;
+    }
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    test.args(["--exact", std::thread::current().name().unwrap()]).env(MARKER, "1");
+    let report = String::from_utf8(test.output().unwrap().stdout).unwrap();
+    assert!(report.contains("ok. 1 passed"), "{report}");
+    true
+}
+
+/// Every write succeeds at the first attempt, in one term.
+async fn assert_steady_commits(cluster: &TestCluster) {
+    let leader = cluster.node(cluster.leader().await).handle();
+    let term = leader.status().term;
+    // These take longer than the leader's lease, which is nine round trips.
+    for _ in 0..12 {
+        leader.propose(command(next_tag())).await.unwrap();
+    }
+    assert_eq!(leader.status().term, term);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn distant_voters_keep_committing_before_and_after_a_lost_quorum() {
+    // The voters slow down the engine's clock, which all clusters in a process share.
+    if has_run_in_own_process() {
+        return;
+    }
+    let link = Link::distant(300, 0);
+    let mut cluster = TestCluster::start_with_link(3, Some(link)).await;
+    assert_steady_commits(&cluster).await;
+
+    let leader = cluster.leader().await;
+    let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for id in others {
+        cluster.node_mut(id).stop().await;
+    }
+    // By then, the lease has expired and the engine has paused replication.
+    wait_until("the quorum is lost", || {
+        let status = cluster.node(leader).handle().status();
+        status.since_quorum.is_none_or(|age| age > 12 * link.round_trip)
+    })
+    .await;
+
+    let tls = cluster.authority.tls();
+    cluster.node_mut(others[0]).start(tls, &[]).await;
+    let write = tokio::time::timeout(Duration::from_mins(1), cluster.write(leader, next_tag()));
+    write.await.unwrap();
+    assert_steady_commits(&cluster).await;
+    cluster.wait_converged().await;
+    cluster.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_replicates_over_slow_lossy_link() {
@@ -30,9 +93,7 @@ async fn follower_behind_a_congested_link_never_understates_its_staleness() {
     cluster.link = Some(Link { rate: 200_000, ..Link::distant(150, 0) });
     let follower = cluster.add(NodeRole::Follower).await;
     let (leader, follower) = (cluster.node(1).handle(), cluster.node(follower).handle());
-    while follower.staleness().is_none() {
-        sleep(Duration::from_millis(10)).await;
-    }
+    wait_until("the follower is in sync", || follower.staleness().is_some()).await;
     // The link needs four seconds for these.
     let mut acknowledged = Vec::new();
     for _ in 0..30 {
@@ -159,11 +220,7 @@ async fn isolated_follower_finds_voters_at_known_addresses() {
     assert!(has(&moved, 77) && !has(&moved, 1));
     let address = cluster.node(1).address.to_string();
     moved.handle().add_known_addresses(["127.0.0.1:1".to_owned(), address]);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !has(&moved, 1) {
-        assert!(Instant::now() < deadline, "nobody was found");
-        sleep(Duration::from_millis(50)).await;
-    }
+    wait_until("the voter is found", || has(&moved, 1)).await;
     assert!(!has(&moved, 77));
     moved.stop().await;
 
