@@ -475,13 +475,15 @@ pub struct HistoryEvent {
     pub fields: serde_json::Map<String, serde_json::Value>,
 }
 
-/// A verified backup.
+/// A backup in a store.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StoredBackup {
     /// Its name in the store.
     pub name: String,
     /// The timeline that it belongs to. Release 0.1.0 does not report it.
     pub timeline: Option<String>,
+    /// Whether its contents have been read. Releases before 0.3.0 do not report it.
+    pub verified: Option<bool>,
     /// What it contains; `None` if its description cannot be read.
     pub backup: Option<BackupInfo>,
 }
@@ -502,6 +504,8 @@ pub struct NewBackup {
     pub name: String,
     /// What it contains.
     pub backup: BackupInfo,
+    /// Whether its contents have been read. Releases before 0.3.0 do not report it.
+    pub verified: Option<bool>,
     /// A problem that did not prevent it.
     pub warning: Option<String>,
 }

@@ -596,7 +596,7 @@ operations! {
         audit "backup" => Description::new("stored a backup of the cluster"),
     }
 
-    /// List the verified backups in a node's backup store
+    /// List the backups in a node's backup store
     ListBackups {} -> BackupList {
         Spec::new("list-backups").https(Read, "/cluster/backups").scan(),
     }

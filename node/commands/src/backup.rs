@@ -21,7 +21,7 @@ pub(crate) enum BackupCommand {
         #[arg(long, required = true)]
         store: bool,
     },
-    /// List the verified backups in the backup store.
+    /// List the backups in the backup store.
     List(NodeArg),
 }
 
@@ -36,12 +36,14 @@ pub(crate) async fn run(command: BackupCommand, output: OutputFormat) -> Result<
 
 /// Has a member create a backup in the store.
 pub async fn create(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
-    let NewBackup { name, backup, warning } = target.connect().await?.send(&StoreBackup {}).await?;
+    let NewBackup { name, backup, verified, warning } =
+        target.connect().await?.send(&StoreBackup {}).await?;
     if let Some(warning) = warning {
         print_note(format_args!("conclave: {warning}"));
     }
-    output
-        .show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
+    let done = if verified == Some(false) { "Stored" } else { "Stored and verified" };
+    let document = json!({ "name": name, "backup": backup, "verified": verified });
+    output.show(&document, || format!("{done} {name}"))
 }
 
 /// Prints the result of `backup list`.
@@ -50,7 +52,10 @@ pub fn show_list(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     if backups.is_empty() {
-        print_note(format_args!("There are no verified backups in {store}."));
+        print_note(format_args!("There are no backups in {store}."));
+    }
+    for stored in backups.iter().filter(|stored| stored.verified == Some(false)) {
+        print_note(format_args!("The contents of {} have not been verified.", stored.name));
     }
     let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY", "TIMELINE"]
         .map(str::to_owned)

@@ -263,13 +263,15 @@ fn issuers_text(status: &AdminStatus) -> Text {
     }))
 }
 
-/// The newest backup that any member has found, if backups are scheduled, and where they fail.
+/// The newest backup that any member has found, if backups are scheduled, and their problems.
 fn backups_text(status: &AdminStatus) -> Text {
     let backups = || status.members.iter().filter_map(|one| Some((one, one.backup.as_ref()?)));
     let newest = backups().map(|(_, backup)| backup.newest_at.as_deref()).max();
     let summary = newest.map(|time| format!("backup     {}", time.unwrap_or("none")));
     Text::lines(summary).then(Text::lines(backups().filter_map(|(member, backup)| {
-        Some(format!("  failing on {}: {}", member.name, backup.error.as_ref()?))
+        let error = backup.error.as_ref().map(|error| ("failing", error));
+        let (kind, text) = error.or_else(|| Some(("warning", backup.warning.as_ref()?)))?;
+        Some(format!("  {kind} on {}: {text}", member.name))
     })))
 }
 

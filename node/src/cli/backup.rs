@@ -74,7 +74,7 @@ Examples:
     Rehearse(RehearseArgs),
     /// Generate the key that encrypts scheduled backups.
     Key(KeyArgs),
-    /// List the verified backups in the backup store.
+    /// List the backups in the backup store.
     ///
     /// With --config or --from, no running node is required. Otherwise, the command asks a member over HTTPS.
     List(ListArgs),

@@ -1,4 +1,4 @@
-//! Lists and opens the verified backups in a store.
+//! Lists and opens the backups in a store, and records their condition. No object is ever replaced.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -8,17 +8,20 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
 use conclave_operations::results::StoredBackup;
+use conclave_storage::backup::{BackupError, BackupReader};
+use conclave_storage::seal::MasterKey;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketStore;
 use super::directory::DirectoryStore;
-use super::name::{BackupName, DAMAGED, DATA, MANIFEST};
+use super::name::{BackupName, DAMAGED, DATA, MANIFEST, UNVERIFIED, VERIFIED};
 use super::selection::{Selection, previous};
 use super::store::Store;
 use crate::backup::{BackupInfo, BackupKey, OpenBackup};
 use crate::config::StoreConfig;
 
 const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+const NOTE_BYTES_MAX: u64 = 1 << 10;
 
 /// The contents of a backup's `.json` file.
 #[derive(Serialize, Deserialize)]
@@ -29,11 +32,23 @@ struct Description {
     contents_verified: bool,
 }
 
+impl Description {
+    fn condition(&self, name: &BackupName, objects: &BTreeSet<String>) -> Condition {
+        if objects.contains(&name.object(DAMAGED)) {
+            Condition::Damaged
+        } else if self.contents_verified || objects.contains(&name.object(VERIFIED)) {
+            Condition::Readable
+        } else {
+            Condition::Unknown
+        }
+    }
+}
+
 /// What is known about the data in a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Condition {
     Readable,
-    /// Releases before 0.3.0 verified only that a backup equals its source.
+    /// It equals its source, but was not unpacked. Releases before 0.3.0 never did that.
     Unknown,
     Damaged,
 }
@@ -62,21 +77,26 @@ impl Catalog {
         Ok(Self { store, location })
     }
 
-    /// The verified backups of all clusters, oldest first.
+    /// The backups of all clusters that are not known to be damaged, oldest first.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn list(&self) -> Result<Vec<StoredBackup>, Failure> {
-        let describe = |name: &BackupName| StoredBackup {
-            name: name.object(DATA),
-            timeline: Some(name.timeline.clone()),
-            backup: self.describe(name),
+        let objects = self.objects()?;
+        let describe = |name: &BackupName| {
+            let found = self.description(name);
+            let condition = found.as_ref().map(|found| found.condition(name, &objects));
+            StoredBackup {
+                name: name.object(DATA),
+                timeline: Some(name.timeline.clone()),
+                verified: Some(condition == Some(Condition::Readable)),
+                backup: found.map(|found| found.info),
+            }
         };
-        let names = self.verified()?;
-        Ok(names.iter().map(describe).collect())
+        Ok(usable(&objects).iter().map(describe).collect())
     }
 
-    /// Opens the newest verified backup that the selection allows.
+    /// Opens the newest backup that the selection allows.
     ///
     /// # Errors
     /// When there is none, the choice is ambiguous, the backup is damaged, or the key does not match.
@@ -121,8 +141,8 @@ impl Catalog {
     /// Adds the name of the previous backup to the failure of the one with this [`OpenBackup::path`].
     pub fn suggest_previous(&self, path: &Path, failure: Failure) -> Failure {
         let name = BackupName::parse(&path.to_string_lossy(), DATA);
-        let (Some(name), Ok(all)) = (name, self.verified()) else { return failure };
-        let advice = match previous(&all, &name) {
+        let (Some(name), Ok(objects)) = (name, self.objects()) else { return failure };
+        let advice = match previous(&usable(&objects), &name) {
             Some(previous) => format!(
                 "If this backup is damaged, select the previous one with --name {}",
                 previous.object(DATA)
@@ -151,12 +171,22 @@ impl Catalog {
         Ok(backup)
     }
 
-    /// The complete backups that are not known to be damaged, oldest first.
-    fn verified(&self) -> Result<Vec<BackupName>, Failure> {
-        let objects = self.objects()?;
-        let mut names = complete(&objects);
-        names.retain(|name| !objects.contains(&name.object(DAMAGED)));
-        Ok(names)
+    /// Whether a backup's header contradicts its description, which names this key. Without a description, such damage
+    /// looks like another kind of file, another key or a later format.
+    pub(super) fn has_damaged_header(
+        &self,
+        name: &BackupName,
+        info: &BackupInfo,
+        key: &MasterKey,
+    ) -> bool {
+        let Ok(input) = self.store.get(&name.object(DATA)) else { return false };
+        match BackupReader::open(io::BufReader::new(input), key) {
+            Err(BackupError::NotABackup | BackupError::WrongMasterKey { .. }) => true,
+            Err(BackupError::TooNew { .. }) => {
+                release(&info.program) <= release(env!("CARGO_PKG_VERSION"))
+            }
+            _ => false,
+        }
     }
 
     /// The complete backups up to `newest` with its timeline and this key, oldest first.
@@ -172,27 +202,20 @@ impl Catalog {
         });
         let described = names.filter_map(|name| {
             let found = self.description(&name).filter(|found| found.info.master_key == key_id)?;
-            let condition = if objects.contains(&name.object(DAMAGED)) {
-                Condition::Damaged
-            } else if found.contents_verified {
-                Condition::Readable
-            } else {
-                Condition::Unknown
-            };
+            let condition = found.condition(&name, &objects);
             Some((name, condition))
         });
         Ok(described.collect())
     }
 
     /// Backups from the future are ignored, so that a wrong clock can neither stop nor displace later ones.
-    pub(super) fn verified_of(
+    pub(super) fn usable_of(
         &self,
         cluster: &str,
         timeline: &str,
         now: Timestamp,
     ) -> Result<Vec<BackupName>, Failure> {
-        Ok(self
-            .verified()?
+        Ok(usable(&self.objects()?)
             .into_iter()
             .filter(|name| name.cluster == cluster && name.timeline == timeline && name.at <= now)
             .collect())
@@ -211,15 +234,31 @@ impl Catalog {
         serde_json::from_reader(io::BufReader::new(manifest.take(MANIFEST_BYTES_MAX))).ok()
     }
 
-    pub(super) fn mark_verified(
+    /// Why a backup could not be unpacked when it was created.
+    pub(super) fn why_unverified(&self, name: &BackupName) -> String {
+        let note = self.store.get(&name.object(UNVERIFIED));
+        note.and_then(|note| io::read_to_string(note.take(NOTE_BYTES_MAX)))
+            .unwrap_or_else(|error| self.failure("read", &error).message)
+    }
+
+    /// Makes a new backup available. `obstacle` says why its contents were not read.
+    pub(super) fn publish(
         &self,
         name: &BackupName,
         info: &BackupInfo,
+        obstacle: Option<&str>,
     ) -> Result<(), Failure> {
-        let description = Description { info: info.clone(), contents_verified: true };
+        if let Some(obstacle) = obstacle {
+            self.put(&name.object(UNVERIFIED), obstacle.as_bytes())?;
+        }
+        let description = Description { info: info.clone(), contents_verified: obstacle.is_none() };
         let json =
             serde_json::to_vec_pretty(&description).context(Exit::Failed, "backup description")?;
         self.put(&name.object(MANIFEST), &json)
+    }
+
+    pub(super) fn mark_verified(&self, name: &BackupName) -> Result<(), Failure> {
+        self.put(&name.object(VERIFIED), b"The contents of this backup have been verified.\n")
     }
 
     /// The backup stays, because the fault may have been in the download or on this node's disk.
@@ -237,6 +276,22 @@ impl Catalog {
     }
 }
 
+/// Whether a backup could not be unpacked when it was created, and has not been verified since.
+pub(super) fn awaits_verification(name: &BackupName, objects: &BTreeSet<String>) -> bool {
+    objects.contains(&name.object(UNVERIFIED)) && !objects.contains(&name.object(VERIFIED))
+}
+
+fn release(version: &str) -> Vec<u32> {
+    version.split(['.', '-']).map_while(|number| number.parse().ok()).collect()
+}
+
+/// The complete backups that are not known to be damaged, oldest first.
+fn usable(objects: &BTreeSet<String>) -> Vec<BackupName> {
+    let mut names = complete(objects);
+    names.retain(|name| !objects.contains(&name.object(DAMAGED)));
+    names
+}
+
 /// The backups that have both their data and their description, oldest first.
 fn complete(objects: &BTreeSet<String>) -> Vec<BackupName> {
     let names = objects.iter().filter_map(|object| BackupName::parse(object, MANIFEST));
@@ -247,8 +302,6 @@ fn complete(objects: &BTreeSet<String>) -> Vec<BackupName> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_storage::seal::MasterKey;
-
     use super::*;
 
     #[test]

@@ -14,8 +14,12 @@ use crate::running_node::RunningNode;
 
 /// The extension of the backup itself.
 pub(super) const DATA: &str = ".backup";
-/// The extension of its description, which is written only after the backup has been verified.
+/// The extension of its description, which is written only after the backup has been read back.
 pub(super) const MANIFEST: &str = ".json";
+/// The extension of the note that says why a new backup could not be unpacked.
+pub(super) const UNVERIFIED: &str = ".unverified";
+/// The extension of the note that a later verification has succeeded. A store may forbid replacing the description.
+pub(super) const VERIFIED: &str = ".verified";
 /// The extension of the note that a later verification has failed.
 pub(super) const DAMAGED: &str = ".damaged";
 

@@ -8,7 +8,9 @@ use conclave_control::Retention;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::catalog::{Catalog, Condition};
-use super::name::{BackupName, DAMAGED, DATA, MANIFEST, day_of, prefix, start_of_day};
+use super::name::{
+    BackupName, DAMAGED, DATA, MANIFEST, UNVERIFIED, VERIFIED, day_of, prefix, start_of_day,
+};
 use crate::config::BackupConfig;
 
 const UNFINISHED_TTL: Duration = Duration::from_hours(24);
@@ -24,7 +26,7 @@ pub(super) fn expired(
     time: &Retention,
     counted: &[Condition],
 ) -> Result<Vec<BackupName>, Failure> {
-    let all = catalog.verified_of(&newest.cluster, &newest.timeline, Timestamp(i64::MAX))?;
+    let all = catalog.usable_of(&newest.cluster, &newest.timeline, Timestamp(i64::MAX))?;
     let series = catalog.series(newest, key_id)?;
     let own = series.iter().filter(|(_, condition)| counted.contains(condition));
     let own: Vec<_> = own.map(|(name, _)| name.clone()).collect();
@@ -79,7 +81,8 @@ pub(super) fn prune(
         );
     }
     let (objects, abandoned) = (catalog.objects()?, time.now.before(UNFINISHED_TTL));
-    for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA), (DAMAGED, DATA)] {
+    for present in [DATA, MANIFEST, DAMAGED, UNVERIFIED, VERIFIED] {
+        let missing = if present == DATA { MANIFEST } else { DATA };
         for name in objects.iter().filter_map(|object| BackupName::parse(object, present)) {
             if name.cluster == newest.cluster
                 && name.at < abandoned

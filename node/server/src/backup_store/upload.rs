@@ -11,7 +11,7 @@ use conclave_operations::results::NewBackup;
 use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;
 
-use super::catalog::{Catalog, Condition};
+use super::catalog::{Catalog, Condition, awaits_verification};
 use super::directory::{ensure_space, ensure_store_space};
 use super::key::load_key;
 use super::mount::ensure_mounted;
@@ -27,52 +27,70 @@ use crate::running_node::settings::SettingsView;
 /// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
 static SCRATCH: Mutex<&str> = Mutex::new("backup-check");
 
-/// How many backups of earlier releases are verified after each new one, which must not be delayed for long.
+/// How many earlier backups are verified after each new one, which must not be delayed for long.
 const EARLIER_BACKUPS_PER_RUN: usize = 3;
 
 /// The name of the job that keeps the schedule.
 pub(crate) const BACKUP_JOB: &str = "backups";
 
-/// A verified backup.
+/// A new backup in the store.
 pub(crate) struct Uploaded {
     name: BackupName,
     info: BackupInfo,
+    is_verified: bool,
     warning: Option<String>,
 }
 
-impl Uploaded {
-    /// Its time and its warning.
-    pub(crate) fn into_progress(self) -> (Timestamp, Option<String>) {
-        (self.name.at, self.warning)
-    }
-}
-
 impl From<Uploaded> for NewBackup {
-    fn from(Uploaded { name, info, warning }: Uploaded) -> Self {
-        Self { name: name.object(DATA), backup: info, warning }
+    fn from(Uploaded { name, info, is_verified, warning }: Uploaded) -> Self {
+        Self { name: name.object(DATA), backup: info, verified: Some(is_verified), warning }
     }
 }
 
-/// The time of the newest backup in the store, and a warning if it needs another key than the configured one.
+impl Uploaded {
+    /// Its time, whether it is verified, and its warning.
+    pub(crate) fn into_progress(self) -> (Timestamp, bool, Option<String>) {
+        (self.name.at, self.is_verified, self.warning)
+    }
+}
+
+/// The newest backups in a store.
+pub(crate) struct Newest {
+    pub(crate) stored_at: Option<Timestamp>,
+    pub(crate) verified_at: Option<Timestamp>,
+    /// The newest one needs another key than the configured one, or is unverified.
+    pub(crate) warning: Option<String>,
+}
+
 pub(crate) async fn inspect_newest(
     node: &RunningNode,
     config: &BackupConfig,
-) -> Result<(Option<Timestamp>, Option<String>), Failure> {
+) -> Result<Newest, Failure> {
     let (config, cluster) = (config.clone(), node.identity.cluster_id.clone());
     let (timeline, control) = (timeline_of(node), node.core.control.clone());
     let data = node.config().node.data.clone();
     let inspect = move || {
         let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
         ensure_mounted(&config.store, &data).map_err(|error| catalog.failure("use", &error))?;
-        let newest =
-            catalog.verified_of(&cluster, &timeline, control.clock().last_agreed_time())?.pop();
-        let used = newest.as_ref().and_then(|name| Some(catalog.describe(name)?.master_key));
+        let all = catalog.usable_of(&cluster, &timeline, control.clock().last_agreed_time())?;
+        let (newest, objects) = (all.last(), catalog.objects()?);
+        let verified = all.iter().rfind(|name| !awaits_verification(name, &objects));
+        let used = newest.and_then(|name| Some(catalog.describe(name)?.master_key));
         let warning = used.filter(|used| *used != key).map(|used| {
             format!("the newest backup requires key {used}, but backup.key_file contains key {key}")
         });
-        Ok((newest.map(|name| name.at), warning))
+        let warning = warning.or_else(|| {
+            let name = newest.filter(|_| newest != verified)?;
+            Some(unverified_warning(&catalog.why_unverified(name)))
+        });
+        let [stored_at, verified_at] = [newest, verified].map(|name| Some(name?.at));
+        Ok(Newest { stored_at, verified_at, warning })
     };
     node.core.control.blocking(inspect).await
+}
+
+fn unverified_warning(obstacle: &str) -> String {
+    format!("the newest backup is unverified, so no old backups were deleted: {obstacle}")
 }
 
 pub(crate) async fn record_failure(node: &RunningNode, config: &BackupConfig, failure: &Failure) {
@@ -134,7 +152,7 @@ pub(crate) async fn count_expired(
     let time = node.core.control.clock().retention().await?;
     let count = move || {
         let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
-        let Some(newest) = catalog.verified_of(&cluster, &timeline, time.now)?.pop() else {
+        let Some(newest) = catalog.usable_of(&cluster, &timeline, time.now)?.pop() else {
             return Ok(0);
         };
         // The unverified ones will probably count soon.
@@ -162,9 +180,14 @@ impl Upload {
         let (catalog, name) = (&self.catalog, &self.name);
         self.write(writer).map_err(|error| catalog.failure("write to", &error))?;
         // If this deletion fails too, retention removes the object after a day.
-        let skipped =
+        let obstacle =
             self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
-        catalog.mark_verified(name, &self.info)?;
+        catalog.publish(name, &self.info, obstacle.as_deref())?;
+        if let Some(obstacle) = obstacle {
+            tracing::warn!(%name, bytes = self.info.bytes, obstacle, "backup.unverified");
+            let warning = Some(unverified_warning(&obstacle));
+            return Ok(Uploaded { name: self.name, info: self.info, is_verified: false, warning });
+        }
         let earlier = self.verify_earlier();
         let pruned =
             retention.context(Exit::Unavailable, "no old backups were deleted").and_then(|known| {
@@ -172,9 +195,9 @@ impl Upload {
                     prune(catalog, &limits, name, &self.key.id(), &time)
                 })
             });
-        let warning = skipped.or(earlier.and(pruned).err().map(|failure| failure.message));
+        let warning = earlier.and(pruned).err().map(|failure| failure.message);
         tracing::info!(%name, bytes = self.info.bytes, warning, "backup.verified");
-        Ok(Uploaded { name: self.name, info: self.info, warning })
+        Ok(Uploaded { name: self.name, info: self.info, is_verified: true, warning })
     }
 
     fn write(&self, writer: BackupWriter) -> io::Result<()> {
@@ -183,15 +206,18 @@ impl Upload {
         self.catalog.store.put(&self.name.object(DATA), self.info.bytes, &mut content)
     }
 
-    /// Returns a warning if there was no space to unpack the backup. That is no reason to discard it, because this
+    /// Returns the obstacle if there was no place to unpack the backup. That is no reason to discard it, because this
     /// node has verified the tables of the snapshot, and the hashes prove that the backup has the same ones.
     fn verify(&self) -> Result<Option<String>, Failure> {
-        let Unpacked::NoSpace(error) = self.unpack(&self.name, &self.info)? else {
+        let Unpacked::Skipped(error) = self.unpack(&self.name, &self.info)? else {
             return Ok(None);
         };
         let mut backup = self.catalog.open_backup(&self.name, BackupKey::Master(&self.key))?;
         backup.reader.verify(drop).map_err(|error| backup_failure(&backup.path, &error))?;
-        Ok(Some(format!("deep verification was skipped: {error}")))
+        Ok(Some(format!(
+            "member {} cannot unpack it in its data directory: {error}",
+            self.info.node
+        )))
     }
 
     /// Verifies the newest backups whose condition is unknown, and returns the first failure.
@@ -202,24 +228,34 @@ impl Upload {
                 continue;
             }
             let Some(info) = catalog.describe(name) else { continue };
-            match self.unpack(name, &info) {
-                Ok(Unpacked::NoSpace(_)) => {}
+            let outcome = match self.unpack(name, &info) {
+                Ok(Unpacked::Skipped(_)) => continue,
                 Ok(Unpacked::Readable) => {
-                    catalog.mark_verified(name, &info)?;
                     left -= 1;
+                    catalog.mark_verified(name)
                 }
-                Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+                Err(failure) if self.is_damage(name, &info, &failure) => {
+                    left -= 1;
+                    tracing::warn!(%name, %failure, "backup.damaged");
+                    catalog.mark_damaged(name, &failure).and(Err(failure))
+                }
                 Err(failure) => {
-                    if failure.exit == Exit::Failed {
-                        tracing::warn!(%name, %failure, "backup.damaged");
-                        catalog.mark_damaged(name, &failure)?;
-                        left -= 1;
-                    }
-                    result = result.and(Err(failure));
+                    // If the whole store is down, each further backup would only add its timeouts.
+                    catalog.objects()?;
+                    Err(failure).context(Exit::Unavailable, format!("cannot verify {name}"))
                 }
-            }
+            };
+            result = result.and(outcome);
         }
         result
+    }
+
+    fn is_damage(&self, name: &BackupName, info: &BackupInfo, failure: &Failure) -> bool {
+        match failure.exit {
+            Exit::Failed => true,
+            Exit::Configuration => self.catalog.has_damaged_header(name, info, &self.key),
+            _ => false,
+        }
     }
 
     fn unpack(&self, name: &BackupName, info: &BackupInfo) -> Result<Unpacked, Failure> {
@@ -230,10 +266,10 @@ impl Upload {
         fs::remove_dir_all(&scratch).ok();
         // The snapshot and the database that is created from it exist at the same time.
         let needed = info.bytes.saturating_mul(2);
-        if let Err(error) = ensure_space(data, needed, data, self.node.disk_reserve) {
-            return Ok(Unpacked::NoSpace(error));
+        let space = ensure_space(data, needed, data, self.node.disk_reserve);
+        if let Err(error) = space.and_then(|()| fs::create_dir_all(&scratch)) {
+            return Ok(Unpacked::Skipped(error));
         }
-        fs::create_dir_all(&scratch).context(Exit::Fault, scratch.display())?;
         verify(self.catalog.open_backup(name, BackupKey::Master(&self.key))?, &scratch, |_, _| ())?;
         Ok(Unpacked::Readable)
     }
@@ -241,5 +277,5 @@ impl Upload {
 
 enum Unpacked {
     Readable,
-    NoSpace(io::Error),
+    Skipped(io::Error),
 }

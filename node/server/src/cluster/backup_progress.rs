@@ -22,7 +22,8 @@ pub(crate) struct BackupProgress {
     pub(crate) newest: Option<Timestamp>,
     pub(crate) error: Option<String>,
     pub(crate) warning: Option<String>,
-    pub(crate) key_warning: Option<String>,
+    /// From the last inspection of the store, whichever member has created its newest backup.
+    pub(crate) store_warning: Option<String>,
 }
 
 impl BackupProgress {
@@ -47,7 +48,7 @@ impl BackupSchedule {
             newest_at: progress.newest.map(format_time),
             is_overdue: progress.age(now) > 2 * progress.every,
             error: progress.error.clone(),
-            warning: progress.key_warning.clone().or_else(|| progress.warning.clone()),
+            warning: progress.store_warning.clone().or_else(|| progress.warning.clone()),
         })
     }
 

@@ -40,23 +40,24 @@ impl Backups {
         control: &Control,
         config: &BackupConfig,
     ) -> Result<Duration, Failure> {
-        let (newest, key_warning) = inspect_newest(&self.node, config).await?;
+        let found = inspect_newest(&self.node, config).await?;
         self.update(|progress| {
-            progress.warning.take_if(|_| progress.newest != newest);
-            (progress.newest, progress.key_warning) = (newest, key_warning);
+            progress.warning.take_if(|_| progress.newest != found.verified_at);
+            (progress.newest, progress.store_warning) = (found.verified_at, found.warning);
         });
         let until_due =
             |newest| config.every.saturating_sub(control.clock().last_agreed_time().since(newest));
-        if let Some(pause) = newest.map(until_due).filter(|pause| !pause.is_zero()) {
+        if let Some(pause) = found.stored_at.map(until_due).filter(|pause| !pause.is_zero()) {
             self.has_waited_for_turn = false;
             return Ok(pause);
         }
         if !std::mem::replace(&mut self.has_waited_for_turn, true) {
             return Ok(turn(control, config));
         }
-        let (at, warning) = back_up(&self.node, config).await?.into_progress();
+        let (at, is_verified, warning) = back_up(&self.node, config).await?.into_progress();
         self.update(|progress| {
-            (progress.newest, progress.warning, progress.key_warning) = (Some(at), warning, None);
+            progress.newest = is_verified.then_some(at).or(progress.newest);
+            (progress.warning, progress.store_warning) = (warning, None);
         });
         self.has_waited_for_turn = false;
         Ok(until_due(at))

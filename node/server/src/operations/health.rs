@@ -252,7 +252,9 @@ fn backups(member: &str, status: &BackupStatus) -> Vec<Problem> {
     let overdue = status.is_overdue.then(|| {
         Problem::warning(
             "backup-overdue",
-            format!("Member {member} has found no new backup for more than two backup intervals."),
+            format!(
+                "Member {member} has found no verified backup for more than two backup intervals."
+            ),
             "Run `conclave backup create --store` on that member, and check its log.",
         )
     });

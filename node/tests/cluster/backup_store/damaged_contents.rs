@@ -1,4 +1,4 @@
-//! Tests of backups that are exact copies of damaged data, as 0.2.0 could write them.
+//! Tests of backups that were stored without reading their contents, which may therefore be damaged.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{
     CREATE, EXIT_FAILED, KEY, SECRET, STORE, assert_error, files, files_of, json, list, path,
-    start_with_one_backup,
+    start_with_one_backup, wait_for_problems, wait_for_status_text,
 };
 use crate::fixture::{LOOPBACK_NAMES, Machine};
 
@@ -89,4 +89,56 @@ async fn backup_of_damaged_data_is_not_verified_and_displaces_no_other() {
     assert!(files(&cluster).contains(&bad[0]));
     machine.cli(&[&restore[..], &["--name", &good[0]]].concat()).await.assert_success();
     admin.set_secret(SECRET, "still served").await;
+}
+
+#[tokio::test]
+async fn backup_that_cannot_be_unpacked_is_unverified_until_a_later_run_reads_it() {
+    let cluster = start_with_one_backup("keep = 1").await;
+    let node = cluster.leader().await;
+    let scratch = node.path("data/backup-check");
+    fs::remove_dir_all(&scratch).unwrap();
+    fs::write(&scratch, "not a directory").unwrap();
+    let unverified = json(node, &CREATE).await;
+    assert_eq!(unverified["verified"], false);
+    wait_for_status_text(node, "member n1 cannot unpack it").await;
+    let listed = list(node).await;
+    assert_eq!(listed.iter().map(|one| one["verified"] == true).collect::<Vec<_>>(), [true, false]);
+    let verified_at = listed[0]["backup"]["made_at"].as_str().unwrap();
+    wait_for_status_text(node, &format!("backup     {verified_at}")).await;
+
+    fs::remove_file(scratch).unwrap();
+    assert_eq!(json(node, &CREATE).await["verified"], true);
+    assert!(files(&cluster).contains(&files_of(&unverified)[0].replace(".backup", ".verified")));
+    wait_for_problems(node, &[]).await;
+}
+
+#[tokio::test]
+async fn later_verification_passes_over_failures_and_replaces_no_object() {
+    let cluster = start_with_one_backup("").await;
+    let (node, store) = (cluster.leader().await, cluster.path(STORE));
+    for _ in 0..3 {
+        json(node, &CREATE).await;
+    }
+    let all = list(node).await;
+    let [good, bad_magic, bad_format, unavailable] = [0, 1, 2, 3].map(|position| {
+        let [data, description] = files_of(&all[position]).map(|name| store.join(name));
+        // As 0.2.0 wrote it.
+        fs::write(description, all[position]["backup"].to_string()).unwrap();
+        data
+    });
+    for (file, offset) in [(&bad_magic, 0), (&bad_format, 4)] {
+        let mut bytes = fs::read(file).unwrap();
+        bytes[offset] ^= 0x40;
+        fs::write(file, bytes).unwrap();
+    }
+    fs::remove_file(&unavailable).unwrap();
+    std::os::unix::fs::symlink("missing", &unavailable).unwrap();
+
+    let newest = json(node, &CREATE).await;
+    let listed = list(node).await;
+    let found: Vec<_> = listed.iter().map(|one| (&one["name"], one["verified"] == true)).collect();
+    assert_eq!(found, [(&all[0]["name"], true), (&all[3]["name"], false), (&newest["name"], true)]);
+    assert!([bad_magic, bad_format].iter().all(|file| file.with_extension("damaged").exists()));
+    let description = fs::read_to_string(good.with_extension("json")).unwrap();
+    assert_eq!(description, all[0]["backup"].to_string());
 }
