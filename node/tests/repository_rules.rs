@@ -92,9 +92,9 @@ fn crate_dependencies_follow_the_layers() {
                 let used = name.strip_prefix("conclave-").unwrap_or("program");
                 let is_for_tests = section == "dev-dependencies";
                 let is_allowed = match (owner, used) {
-                    ("chaos" | "bench" | "fuzz", _) => true,
+                    ("chaos" | "bench" | "fuzz", _) | ("generator", "domain" | "policy") => true,
                     // Raft does not decode commands; only its tests create real ones.
-                    (_, "toolbox") | ("raft", "domain") => is_for_tests,
+                    (_, "toolbox" | "generator") | ("raft", "domain") => is_for_tests,
                     ("program", _) => true,
                     // A package may depend on itself, to enable a feature for its own tests.
                     _ => used == owner || may_use(owner, used),

@@ -1,0 +1,105 @@
+//! The names of all commands. The compiler checks that the lists are complete, and a test that each command is generated.
+
+use conclave_domain::access_request_types::AccessCommand;
+use conclave_domain::cluster_types::ClusterCommand;
+use conclave_domain::command::{Command, Envelope};
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::keys::KeyCommand;
+use conclave_domain::kv_types::KvCommand;
+use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::retention_time::Cause;
+use conclave_domain::site_types::SiteCommand;
+use conclave_domain::stage_types::StageCommand;
+use conclave_domain::user_types::UserAction;
+
+/// The name of the command inside any wrapper, such as `SetSecret` or `ServiceCa.Acme.Order`.
+pub fn command_name(envelope: &Envelope) -> String {
+    envelope.unwrapped().1.name()
+}
+
+/// The name of the command's wrapper, if it has one.
+pub fn wrapper_name(envelope: &Envelope) -> Option<String> {
+    Some(envelope.body.name()).filter(|name| *name != command_name(envelope))
+}
+
+/// The names of all commands, subcommands and wrappers.
+pub fn command_names() -> Vec<String> {
+    Command::names()
+}
+
+trait Named {
+    fn name(&self) -> String;
+    fn names() -> Vec<String>;
+}
+
+/// Lists the plain variants of a type and, after a semicolon each, those that contain a subcommand.
+macro_rules! named {
+    ($type:ty: $($plain:ident),+ $(; $outer:ident $fields:tt => $inner:expr, $inner_type:ty)*) => {
+        impl Named for $type {
+            fn name(&self) -> String {
+                match self {
+                    $(Self::$plain { .. } => stringify!($plain).to_owned(),)+
+                    $(Self::$outer $fields => [stringify!($outer), &$inner.name()].join("."),)*
+                }
+            }
+
+            fn names() -> Vec<String> {
+                [$(stringify!($plain).to_owned()),+]
+                    .into_iter()
+                    $(.chain(<$inner_type>::names().iter().map(|name| [stringify!($outer), name].join("."))))*
+                    .collect()
+            }
+        }
+    };
+}
+
+named!(Command:
+    InstallKeyring, CreateAccount, LoadPolicy, SetSecret, ExpireSecret, RotateApiKey, ChangePassword,
+    AddMember, RemoveMember, IssueJoinToken, AdmitMember, RemoveMemberNode, DeleteAccount,
+    CreateHostFactoryTokens, RevokeHostFactoryToken, EnrolHost, SweepHostFactoryTokens,
+    ToggleAuthenticator, ChangeAccount, RotateSecret, AppendAudit, CheckpointAudit, TrimAudit,
+    InstallCertificates, MarkCertificate, RetireCertificate, Reseal, ChainAudit, RefoundCluster,
+    RaiseLevel, ForgetHistory, AsMember, WithAudit, ImportSecret, RotateSecrets, IssueSiteJoinToken,
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation;
+    ServiceCa(command) => command, CaCommand;
+    Keys(command) => command, KeyCommand;
+    Journal(command) => command, JournalCommand;
+    Kv(command) => command, KvCommand;
+    Lease { command, .. } => command, LeaseCommand;
+    Sites(command) => command, SiteCommand;
+    RetentionTime(command) => command.cause, Cause;
+    Cluster(command) => command, ClusterCommand;
+    User(command) => command.action, UserAction;
+    Access(command) => command, AccessCommand;
+    Stage(command) => command, StageCommand
+);
+named!(CaCommand:
+    PublishGeneration, Configure, ReplaceIntermediate, RemoveGeneration, Issue,
+    PublishRevocationList, ReportFailure, SweepCertificates, ChangeIntention;
+    Certificate(command) => command, CertificateCommand;
+    Acme(command) => command, AcmeCommand
+);
+named!(CertificateCommand:
+    Issue, IssueDeclared, WriteRoots, ReportDeclaration, RenewDeclaration, ForgetDeclaration,
+    RecordShown, Sweep, AddJwtKey, RemoveJwtKey, SetSigningRequest, RemoveCa
+);
+named!(AcmeCommand:
+    AddBinding, RemoveBinding, Register, ChangeAccount, ChangeKey, Order, Authorize, SpendToken,
+    Sweep, AddOwnBinding, DeactivateAccount
+);
+named!(KeyCommand:
+    RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
+    ReplaceRecoverySet, RemoveRecoverySet
+);
+named!(JournalCommand: Undo, Destroy, DestroyDeleted, Expire, Reseal);
+named!(KvCommand: Write, SetMetadata, Purge, Delete, ChangeVersions, ChangeMetadata, Configure);
+named!(LeaseCommand: Create, Renew, Revoke, Forget, Advance, ExtendToken);
+named!(SiteCommand: Name, Switch, SetLease, ResumeLease, Promote);
+named!(Cause: Uptime, Downtime, Correction);
+named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);
+named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode);
+named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire);
+named!(StageCommand: Add, Commit, Discard);
