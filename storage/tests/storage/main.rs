@@ -10,6 +10,7 @@
 
 mod audit;
 mod backups;
+mod coverage;
 mod crash;
 mod damage;
 mod decoders;
@@ -18,6 +19,8 @@ mod golden;
 mod journal;
 mod kv;
 mod log;
+mod recorded;
+mod replica;
 mod seal;
 mod service_ca;
 mod snapshots;
