@@ -16,6 +16,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     scripts: &[
         (3, &[permit, write]),
         (3, &[write]),
+        (2, &[kv::write, kv::delete_key, kv::write, kv::delete_key, undo_recent]),
         (2, &[permit, write, delete, undo_last]),
         (1, &[write, delete, permit, undo_recent]),
         (2, &[permit, write, delete, destroy_deleted]),

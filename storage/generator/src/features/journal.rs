@@ -1,6 +1,6 @@
 //! Undoes changes, and destroys values.
 
-use conclave_domain::command::Command;
+use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level::JOURNAL;
 use conclave_domain::journal_types::{Attachment, JournalCommand};
 
@@ -17,7 +17,8 @@ pub(super) const WORKLOAD: Workload = Workload {
     level: JOURNAL,
     setup: &[],
     scripts: &[
-        (8, &[undo_any]),
+        (6, &[undo_any]),
+        (3, &[undo_in_branch]),
         (3, &[delete_record, undo_last]),
         (1, &[undo_last, undo_last]),
         (2, &[load_branch, set, load_branch, undo_last]),
@@ -51,6 +52,13 @@ pub(super) fn undo_recent(cx: &Context<'_>) -> Option<Proposal> {
 fn undo_any(cx: &Context<'_>) -> Option<Proposal> {
     let entry = cx.pick(cx.changes)?.entry;
     cx.by(cx.one_of(["user:admin", "user:alice"]), Command::Journal(JournalCommand::Undo(entry)))
+}
+
+/// The owner of a branch has no authority beyond it, so the result depends on the history of its policy.
+fn undo_in_branch(cx: &Context<'_>) -> Option<Proposal> {
+    let owner = Actor::Role(cx.id("user:alice"));
+    let entry = cx.pick(cx.changes.iter().filter(|change| change.actor == owner))?.entry;
+    by_actor(owner, Command::Journal(JournalCommand::Undo(entry)))
 }
 
 /// The variable leaves the undo something to revert if it skips the grant.

@@ -94,6 +94,11 @@ impl Feature {
         [&Self::OF_ACCOUNT[..], &Self::OF_CLUSTER].concat()
     }
 
+    /// The lowest feature level at which its scripts run.
+    pub fn level(self) -> u32 {
+        self.workload().level
+    }
+
     pub(crate) fn workload(self) -> &'static Workload {
         match self {
             Self::Policy => &policy::WORKLOAD,

@@ -24,6 +24,7 @@ pub(crate) const WORKLOAD: Workload = Workload {
         (2, &[annotate]),
         (1, &[restrict]),
         (1, &[add_member]),
+        (2, &[add_any_member]),
         (1, &[remove_member]),
         (1, &[remove_by_route]),
         (1, &[declare_issuer, set_issuer, remove_issuer]),
@@ -147,6 +148,12 @@ pub(super) fn restrict(cx: &Context<'_>) -> Option<Proposal> {
 
 pub(super) fn add_member(cx: &Context<'_>) -> Option<Proposal> {
     cx.by_admin(Command::AddMember { role: cx.id("group:staff"), member: member(cx) })
+}
+
+/// This can close a cycle of memberships.
+fn add_any_member(cx: &Context<'_>) -> Option<Proposal> {
+    let (role, member) = (cx.existing(&[Group, Layer, Policy])?, cx.existing(&ROLE_KINDS)?);
+    cx.by_admin(Command::AddMember { role, member })
 }
 
 pub(super) fn remove_member(cx: &Context<'_>) -> Option<Proposal> {

@@ -18,6 +18,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     scripts: &[
         (4, &[add]),
         (3, &[revoke]),
+        (1, &[delete_host, declare_roles, add, undo_recent]),
         (1, &[add, rotate_key]),
         (1, &[add, delete_host, undo_recent]),
         (1, &[add, delete_host, declare_roles, add, revoke, delete_host, undo_recent]),

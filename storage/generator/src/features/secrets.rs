@@ -13,6 +13,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     setup: &[],
     scripts: &[
         (6, &[set, set]),
+        (1, &[declare_mount, set]),
         (2, &[import]),
         (1, &[expire]),
         (2, &[rotate]),
@@ -38,6 +39,11 @@ pub(super) fn set(cx: &Context<'_>) -> Option<Proposal> {
         value: cx.sealed(),
         fingerprint: cx.value().fingerprint,
     })
+}
+
+/// Older levels accept the annotation, but keep no versions of the path.
+fn declare_mount(cx: &Context<'_>) -> Option<Proposal> {
+    cx.update("- !policy {id: old, annotations: {kv/version: 2}, body: [!variable db/user]}")
 }
 
 fn import(cx: &Context<'_>) -> Option<Proposal> {

@@ -1,5 +1,6 @@
 //! Records the logs of the feature levels that no earlier release has recorded.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use bytes::Bytes;
@@ -12,47 +13,50 @@ use super::format::{self, Entry};
 use super::replay::{recorded_levels, replay};
 use crate::replica::{Client, Replica, entry_of};
 
-/// The name of a log, and its levels with the number of entries at each.
-type Plan = (String, Vec<(u32, usize)>);
+struct Plan {
+    name: String,
+    features: Vec<Feature>,
+    /// Each level with the number of entries at it.
+    phases: Vec<(u32, usize)>,
+}
 
 /// Many short logs replay faster than a few long ones, because the database is compared after each entry.
 fn plans(first_level: u32) -> Vec<Plan> {
-    let mut plans = Vec::new();
-    for level in first_level..=NEWEST {
-        if let Some(previous) = level.checked_sub(1) {
-            plans.push((
-                format!("{level:02}-from-{previous:02}"),
-                vec![(previous, 300), (level, 300)],
-            ));
-        }
-        let is_release = level == NEWEST || RELEASED_LEVELS.contains(&level);
-        let count = if level == NEWEST {
-            12
-        } else if is_release {
-            3
-        } else {
-            1
-        };
-        let length = if is_release { 600 } else { 300 };
+    let releases: BTreeSet<u32> = RELEASED_LEVELS.into_iter().chain([NEWEST]).collect();
+    let all: Vec<_> = Feature::all().into_iter().filter(|one| *one != Feature::Upgrades).collect();
+    let mixed = |name, phases| Plan { name, features: all.clone(), phases };
+    let upgrade = |old, new| mixed(format!("{new:02}-from-{old:02}"), vec![(old, 250), (new, 250)]);
+
+    let mut plans: Vec<_> =
+        (first_level.max(1)..=NEWEST).map(|level| upgrade(level - 1, level)).collect();
+    for &level in releases.range(first_level..) {
+        plans.extend(releases.range(..level - 1).map(|old| upgrade(*old, level)));
+        let numbers = 1..=if level == NEWEST { 9 } else { 2 };
         plans.extend(
-            (1..=count).map(|number| (format!("{level:02}-new-{number}"), vec![(level, length)])),
+            numbers.map(|number| mixed(format!("{level:02}-new-{number}"), vec![(level, 600)])),
         );
-        for old in RELEASED_LEVELS.into_iter().filter(|old| is_release && old + 1 < level) {
-            plans.push((format!("{level:02}-from-{old:02}"), vec![(old, 400), (level, 400)]));
-        }
     }
-    plans.push((
+    for &feature in &all {
+        let levels =
+            [feature.level()].into_iter().chain(releases.range(feature.level() + 1..).copied());
+        let entries = if Feature::OF_ACCOUNT.contains(&feature) { 200 } else { 80 };
+        let name = format!("{NEWEST:02}-only-{feature:?}").to_lowercase();
+        plans.push(Plan {
+            name,
+            features: vec![feature],
+            phases: levels.map(|level| (level, entries)).collect(),
+        });
+    }
+    plans.push(mixed(
         format!("{NEWEST:02}-through-all"),
         (0..=NEWEST).map(|level| (level, 40)).collect(),
     ));
     plans
 }
 
-fn record((name, phases): &Plan) -> Vec<Entry> {
+fn record(Plan { name, features, phases }: &Plan) -> Vec<Entry> {
     let seed = u32::from_be_bytes(format::digest(name.as_bytes())).into();
-    let mut features = Feature::all();
-    features.retain(|feature| *feature != Feature::Upgrades);
-    let mut client = Client::new(seed, Generator::new(seed).with_features(&features));
+    let mut client = Client::new(seed, Generator::new(seed).with_features(features));
     let (mut replica, mut entries) = (Replica::new(), Vec::new());
     for &(level, count) in phases {
         for position in 0..count {
@@ -76,14 +80,14 @@ fn recording_is_reproducible_and_can_be_replayed() {
     let plan = &plans(NEWEST)[0];
     let file = format::encode(&record(plan));
     assert!(file == format::encode(&record(plan)), "the same seed gave two different logs");
-    replay(&plan.0, &format::decode(&file));
+    replay(&plan.name, &format::decode(&file));
 
     if let Some(version) = std::env::var_os("RECORD_RELEASE") {
         let first_level = recorded_levels().last().map_or(0, |newest| newest + 1);
         let directory = format::directory().join(version);
         fs::create_dir(&directory).expect("a release is recorded only once");
         for plan in plans(first_level) {
-            fs::write(directory.join(format!("{}.zst", plan.0)), format::encode(&record(&plan)))
+            fs::write(directory.join(format!("{}.zst", plan.name)), format::encode(&record(&plan)))
                 .unwrap();
         }
     }
