@@ -19,6 +19,7 @@ mod golden;
 mod journal;
 mod kv;
 mod log;
+mod properties;
 mod recorded;
 mod replica;
 mod seal;
