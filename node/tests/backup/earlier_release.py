@@ -10,6 +10,8 @@ import json
 import mmap
 import os
 import re
+import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -47,6 +49,7 @@ TEAM_POLICY = b"""
 JOURNAL_LEVEL, KV_LEVEL = 11, 12
 SEGMENT_RECORDS = 8192
 PAGE = 1000
+STATE_DIRECTORIES = ("state", "snapshots")
 COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
 
 
@@ -209,6 +212,26 @@ def check_earlier_program_joins(upgraded, host):
     upgraded.run("cluster", "remove", follower.name)
 
 
+def save_state(machine):
+    machine.end()
+    for name in STATE_DIRECTORIES:
+        shutil.copytree(machine.data / name, machine.home / name)
+    machine.start()
+
+
+def check_unapplied_entries_give_the_same_state(machine, members):
+    """With its saved state, the node must apply the earlier program's entries from its own log, as after a power loss."""
+    level(members)
+    machine.end(signal.SIGKILL)
+    for name in STATE_DIRECTORIES:
+        shutil.rmtree(machine.data / name)
+        (machine.home / name).rename(machine.data / name)
+    generations = sorted((machine.data / "state").iterdir())
+    machine.start()
+    level(members)
+    assert sorted((machine.data / "state").iterdir()) == generations, "the node installed a snapshot instead"
+
+
 def knows_setting(program, name):
     with open(program, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
         return content.find(name) >= 0
@@ -222,6 +245,7 @@ def main():
     n1, admin, host = found("n1")
     n2, n3 = n1.bring_in("n2"), n1.bring_in("n3")
     level([n1, n2, n3])
+    save_state(n3)
     had_journal = n1.status()["level_max"] >= JOURNAL_LEVEL
     admin.write(n1.url, b"first")
     admin.write(n1.url, b"second")
@@ -244,6 +268,7 @@ def main():
     seed = n1.seed(n4)
 
     machines.CONCLAVE = TODAY
+    check_unapplied_entries_give_the_same_state(n3, [n1, n2, n3])
     load = Counting(admin, [n1, n2, n3])
     for machine in (n3, n2, n1):
         subprocess.run([TODAY, "config", "check", machine.config], check=True)
