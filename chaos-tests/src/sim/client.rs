@@ -3,22 +3,29 @@
 //! on their node. All operations are recorded.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command, Envelope, codec as command_codec};
+use conclave_domain::feature_level::required_level;
 use conclave_domain::id::{Id, ResourceId, RoleId};
 use conclave_domain::outcome::{self, Outcome as Done};
 use conclave_domain::records::{Fingerprint, RequestId, Sealed, Version};
+use conclave_domain::stage_types::StageCommand;
 use conclave_domain::time::Timestamp;
+use conclave_generator::command_name;
 use conclave_raft::timeline::TimelineId;
-use conclave_raft::{NodeRole, ProposeError};
+use conclave_raft::{CommittedCommand, NodeRole, ProposeError};
 use conclave_storage::state::StateStore;
 use tokio::time::{Instant, sleep};
 
+use super::findings::Findings;
+use super::levels::FaultLevels;
 use super::machine::{Machine, RunningNode};
+use super::recording::Recording;
 use super::trace::Trace;
 use super::workload::Workload;
 use crate::history::{Call, Consistency, History, NEVER, Operation, Outcome, Value};
@@ -66,6 +73,17 @@ pub struct SimulationState {
     pub start: Instant,
     /// The digest of all events.
     pub trace: Trace,
+    pub(super) findings: Rc<Findings>,
+    pub(super) recording: Rc<Recording>,
+    pub(super) fault_levels: FaultLevels,
+    /// The kind of each request that a client knows to be accepted.
+    pub(super) accepted: RefCell<BTreeMap<RequestId, String>>,
+}
+
+/// The end of a seed.
+pub(super) struct Finished {
+    pub(super) simulation: Rc<SimulationState>,
+    pub(super) faults: u64,
 }
 
 impl SimulationState {
@@ -85,27 +103,55 @@ impl SimulationState {
         let machine = machines.get(at)?;
         let elapsed = i64::try_from(self.now_ms()).unwrap_or(0);
         let wall = Timestamp(WALL_START_MS + elapsed + machine.skew_ms);
-        machine.running.clone().map(|running| (running, wall))
+        let running = machine.running.clone()?;
+        let process = running.process.as_ref().filter(|_| self.workload == Workload::Jobs);
+        let wall = process.map_or(wall, |process| process.control.clock().local_time());
+        Some((running, wall))
+    }
+
+    /// The highest feature level that a running member has applied.
+    pub(super) fn level(&self) -> u32 {
+        let machines = self.machines.borrow();
+        let running = machines.iter().filter_map(|machine| machine.running.as_ref());
+        running.map(RunningNode::level).max().unwrap_or(0)
+    }
+
+    /// Notes that a fault is occurring at the current feature level.
+    pub(super) fn observe_fault(&self) {
+        self.fault_levels.observe(self.level());
+    }
+
+    /// Proposes a command and records its reply. Like the server, it refuses a command above the member's feature level.
+    pub(super) async fn propose(
+        &self,
+        node: &RunningNode,
+        envelope: &Envelope,
+    ) -> Result<CommittedCommand, ProposeError> {
+        if required_level(envelope) > node.level() {
+            return Err(ProposeError::Forbidden);
+        }
+        let committed = node.handle.propose(command_codec::encode(envelope)).await?;
+        if Recording::covers(&node.handle) {
+            self.recording.replies.borrow_mut().push((envelope.clone(), committed.clone()));
+        }
+        if is_accepted(&committed) && completes_request(&envelope.body) {
+            self.accepted.borrow_mut().insert(envelope.request_id, command_name(envelope));
+        }
+        Ok(committed)
     }
 
     /// The command that sets a secret.
-    fn set_secret(&self, secret: &str, value: &str, request: RequestId, at: Timestamp) -> Vec<u8> {
+    fn set_secret(&self, secret: &str, value: &str) -> Command {
         let mut fingerprint = [0; 16];
         // Values are unique in their first bytes; a collision would only keep a version.
         for (place, byte) in fingerprint.iter_mut().zip(value.bytes()) {
             *place = byte;
         }
-        command_codec::encode(&Envelope {
-            request_id: request,
-            actor: Actor::Role(self.admin.clone()),
-            at,
-            client_ip: "192.0.2.1".to_owned(),
-            body: Command::SetSecret {
-                resource: variable_id(&self.admin, secret),
-                value: Sealed(value.as_bytes().to_vec()),
-                fingerprint: Fingerprint(fingerprint),
-            },
-        })
+        Command::SetSecret {
+            resource: variable_id(&self.admin, secret),
+            value: Sealed(value.as_bytes().to_vec()),
+            fingerprint: Fingerprint(fingerprint),
+        }
     }
 
     /// One of the first few secrets that are not full.
@@ -158,8 +204,9 @@ impl SimulationState {
             let Some((running, wall)) = self.running(at) else { continue };
             node = at as u64 + 1;
             invoked.get_or_insert(self.now());
-            let command = self.set_secret(&secret, &value, request, wall);
-            match running.handle.propose(command).await {
+            let command = self.set_secret(&secret, &value);
+            let envelope = request_of(&self.admin, &running, command, request, wall);
+            match self.propose(&running, &envelope).await {
                 Ok(committed) => {
                     outcome = match outcome::codec::decode(&committed.reply) {
                         Ok(Ok(Done::SecretSet { version, .. })) => {
@@ -283,6 +330,33 @@ impl SimulationState {
             returned,
         });
     }
+}
+
+/// The command of a role that has logged in on this member, with the claims of its token.
+pub(super) fn request_of(
+    role: &RoleId,
+    node: &RunningNode,
+    command: Command,
+    request_id: RequestId,
+    at: Timestamp,
+) -> Envelope {
+    let incarnation = node.state.read(|view| view.state.incarnation(role));
+    Envelope {
+        request_id,
+        actor: Actor::Role(role.clone()),
+        at,
+        client_ip: "192.0.2.1".to_owned(),
+        body: command.with_claims(Vec::new(), incarnation),
+    }
+}
+
+pub(super) fn is_accepted(committed: &CommittedCommand) -> bool {
+    outcome::codec::decode(&committed.reply).is_ok_and(|reply| reply.is_ok())
+}
+
+/// The other entries of a stage can have the request ID of its commit.
+pub(super) fn completes_request(command: &Command) -> bool {
+    !matches!(command, Command::Stage(StageCommand::Add(..) | StageCommand::Discard(_)))
 }
 
 /// The full id of a variable in the admin's account.

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_storage::failpoint::{Action, POINTS};
 use tokio::time::{Instant, sleep};
@@ -14,6 +15,10 @@ use super::terms::sample_terms;
 use crate::checker::Violation;
 use crate::checker::terms::TermChecker;
 use crate::rng::Rng;
+
+/// Ends the faults of a cluster that they keep from ever committing its upgrade.
+const EXTRA_ROUNDS_MAX: u64 = 40;
+const ELECTION_PAUSE: Duration = Duration::from_millis(300);
 
 /// The kinds and intensity of faults in one run.
 #[expect(clippy::struct_excessive_bools, reason = "each kind of fault is on or off by itself")]
@@ -52,12 +57,13 @@ pub struct Faults {
     network: SimNetwork,
     rng: Rng,
     injected: u64,
+    extra_rounds: u64,
 }
 
 impl Faults {
     /// Faults chosen by the given random numbers.
     pub fn new(simulation: Rc<SimulationState>, network: SimNetwork, rng: Rng) -> Self {
-        Self { simulation, network, rng, injected: 0 }
+        Self { simulation, network, rng, injected: 0, extra_rounds: 0 }
     }
 
     /// Number of injected faults.
@@ -68,13 +74,20 @@ impl Faults {
     /// Injects faults for some simulated seconds. Returns violations.
     pub async fn run(&mut self, terms: &RefCell<TermChecker>) -> Vec<Violation> {
         let workload = self.simulation.workload;
-        let mood = FaultProfile::draw(&mut self.rng);
+        let mut mood = FaultProfile::draw(&mut self.rng);
         let mut violations = Vec::new();
         // Start without faults, so that there is some data to lose.
         sleep(workload.scaled(self.rng.between(200, 1_000))).await;
         self.network.set_conditions(mood.conditions);
+        self.simulation.observe_fault();
+        mood.crashes |= self.simulation.fault_levels.awaits_upgrade();
         let end = Instant::now() + workload.scaled(mood.duration_ms);
-        while Instant::now() < end {
+        while Instant::now() < end || self.prolong_for_upgrade() {
+            if Instant::now() >= end {
+                // The upgrade needs a quorum, and time for an election.
+                violations.extend(self.restart_all().await);
+                sleep(ELECTION_PAUSE).await;
+            }
             let pause = self.rng.between(20, mood.pause_max_ms);
             sleep(workload.scaled(pause)).await;
             sample_terms(&self.simulation, &self.network, terms);
@@ -96,7 +109,14 @@ impl Faults {
         violations
     }
 
+    /// Whether to inject another round of faults after the planned ones, because none has followed the upgrade yet.
+    pub(super) fn prolong_for_upgrade(&mut self) -> bool {
+        self.extra_rounds += 1;
+        self.simulation.fault_levels.awaits_upgrade() && self.extra_rounds <= EXTRA_ROUNDS_MAX
+    }
+
     pub(super) fn note(&mut self, what: &str, numbers: &[u64]) {
+        self.simulation.observe_fault();
         self.injected += 1;
         self.simulation.trace.event(self.simulation.now_ms(), what, numbers, b"");
     }

@@ -2,22 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use super::client::SimulationState;
 use crate::checker::Violation;
 
 /// Marks failures of the simulation itself.
 pub(super) const HARNESS: &str = "harness";
-
-/// The end of a seed whose workload collects its own findings.
-pub(super) struct Finished {
-    pub(super) simulation: Rc<SimulationState>,
-    pub(super) findings: Rc<Findings>,
-    pub(super) faults: u64,
-    /// The writes that are not in the history of secrets.
-    pub(super) acknowledged: u64,
-}
 
 #[derive(Default)]
 pub(super) struct Findings {

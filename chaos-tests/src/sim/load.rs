@@ -1,6 +1,7 @@
 //! Turns a policy document into a command, as the HTTP API does.
 
 use conclave_domain::command::{Command, LoadMode};
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use conclave_domain::records::NewApiKey;
 use conclave_domain::state::State;
@@ -30,8 +31,8 @@ impl Load {
         Ok(Command::LoadPolicy {
             policy,
             mode,
+            text_sha256: hex(&sha256(text.as_bytes())),
             text,
-            text_sha256: "0".repeat(64),
             based_on: plan.based_on,
             changes: plan.into_changes(|_| key()),
         })

@@ -1,6 +1,7 @@
 //! A simulated machine: a persistent disk, and a node process that can be restarted on it.
 
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,11 +15,13 @@ use conclave_storage::failpoint::{Action, FailPoints, POINTS};
 use conclave_storage::log::LogStore;
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::state::StateStore;
+use tokio::task::JoinSet;
 
 use super::bug::Bug;
 use super::host::SimHost;
 use super::network::{SimNetwork, node_key};
 use super::process::{Installation, Process};
+use super::recording::Recording;
 use crate::checker::terms::TermSample;
 use crate::rng::Rng;
 
@@ -34,6 +37,7 @@ pub struct RunningNode {
     pub handle: RaftHandle,
     /// The state for reads.
     pub state: StateStore,
+    pub(super) log: LogStore,
     /// Its control plane, if it runs jobs.
     pub(super) process: Option<Arc<Process>>,
     /// The first error of its storage, if any.
@@ -45,6 +49,10 @@ pub struct RunningNode {
 }
 
 impl RunningNode {
+    pub(super) fn level(&self) -> u32 {
+        self.state.read(|view| view.state.feature_level())
+    }
+
     /// The first storage error, unless the process was killed.
     pub fn storage_error(&self) -> Option<String> {
         self.storage_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -69,6 +77,8 @@ pub struct Machine {
     pub running: Option<RunningNode>,
     installation: Option<Arc<Installation>>,
     jobs: Option<Supervisor>,
+    recording: Option<Rc<Recording>>,
+    recorder: JoinSet<()>,
     incarnation: u64,
     tweaks: Tweaks,
     /// The settings of its next process.
@@ -101,6 +111,8 @@ impl Machine {
             running: None,
             installation: None,
             jobs: None,
+            recording: None,
+            recorder: JoinSet::new(),
             incarnation: 0,
             tweaks,
             config: config(id),
@@ -135,6 +147,18 @@ impl Machine {
             let (process, jobs) =
                 Process::start(installation, self.role, &running.handle, &running.state);
             (running.process, self.jobs) = (Some(process), Some(jobs));
+        }
+    }
+
+    /// Records the entries that the current process applies, and those of all later ones.
+    pub(super) fn record_into(&mut self, recording: &Rc<Recording>) {
+        self.recording = Some(Rc::clone(recording));
+        self.start_recorder();
+    }
+
+    fn start_recorder(&mut self) {
+        if let Some((recording, node)) = self.recording.clone().zip(self.running.clone()) {
+            self.recorder.spawn_local(recording.follow(node.handle, node.log, node.state));
         }
     }
 
@@ -178,7 +202,7 @@ impl Machine {
         let (line, id) = (network.clone(), self.id);
         let parts = NodeParts {
             config: self.config.clone(),
-            log,
+            log: log.clone(),
             state: state.clone(),
             mark_file,
             host: Some(self.host.clone()),
@@ -199,11 +223,13 @@ impl Machine {
         self.running = Some(RunningNode {
             handle,
             state,
+            log,
             storage_error: fault,
             is_stopped: is_over,
             had_voted,
             process: None,
         });
+        self.start_recorder();
         self.start_jobs();
         Ok(())
     }
@@ -221,9 +247,13 @@ impl Machine {
     pub fn crash(&mut self, network: &SimNetwork, power: Option<u64>) {
         network.detach(self.id);
         self.jobs = None;
+        self.recorder.abort_all();
         self.host.kill_process();
         if let Some(running) = &self.running {
             running.is_stopped.store(true, Ordering::SeqCst);
+            if let Some(recording) = &self.recording {
+                recording.catch_up(&running.handle, &running.log, &running.state);
+            }
         }
         match power {
             Some(seed) => {

@@ -6,6 +6,9 @@
 //! - [`client`]: the recorded load; [`faults`]: injected faults
 //! - [`workload`]: selects the load; `journal`: policy changes, undo, destroy and watchers; `sites`: switches and
 //!   promotions; `jobs`: deletions and renewals with wrong `clocks`
+//! - `tenant`: sends generated commands of all features; `staging`: proposes a change in parts
+//! - `recording`: keeps the log and the replies; `replay`: compares them with a sequential execution
+//! - `levels`: selects and observes the feature level; `upgrade`: raises it during the faults
 //! - `process`: runs the server's own jobs on a machine
 //! - `setup`: creates the cluster; `final_state`: checks it at the end; `findings`: collects violations
 //! - [`bug`]: known bugs to enable; [`trace`]: a digest to check that runs are deterministic
@@ -25,14 +28,20 @@ mod findings;
 pub mod host;
 mod jobs;
 mod journal;
+mod levels;
 mod load;
 pub mod machine;
 pub mod network;
 mod process;
+mod recording;
+mod replay;
 mod setup;
 mod sites;
+mod staging;
+mod tenant;
 mod terms;
 pub mod trace;
+mod upgrade;
 pub mod workload;
 
 use std::cell::RefCell;
@@ -51,9 +60,9 @@ use crate::checker::terms::TermChecker;
 use crate::drill::report::{Verdict, commit};
 use crate::rng::Rng;
 use bug::Bug;
-use client::SimulationState;
+use client::{Finished, SimulationState};
 use final_state::{HEAL_TIMEOUT, check_final_state, wait_converged};
-use findings::{Finished, HARNESS};
+use findings::HARNESS;
 use journal::Journal;
 use network::{NetworkConditions, SimNetwork};
 use terms::sample_terms;
@@ -61,7 +70,7 @@ use trace::Trace;
 use workload::Workload;
 
 /// With fewer acknowledged writes a seed is inconclusive.
-const MIN_ACKNOWLEDGED_WRITES: u64 = 20;
+const MIN_ACKNOWLEDGED_WRITES: usize = 20;
 /// How often all terms are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -74,12 +83,18 @@ pub struct SimulationReport {
     pub seeds: u64,
     /// The first seed.
     pub from: u64,
+    /// The number of seeds by the feature level that their cluster had when its faults began.
+    pub levels: BTreeMap<u32, u64>,
+    /// The number of seeds whose cluster rose to the newest level between two faults.
+    pub upgrades: u64,
     /// Operations of all clients.
     pub operations: u64,
     /// Acknowledged writes among them.
     pub acknowledged: u64,
     /// Faults injected.
     pub faults: u64,
+    /// The acknowledged writes by the kind of their command.
+    pub commands: BTreeMap<String, u64>,
     /// How often each situation of the workload was checked.
     pub coverage: BTreeMap<&'static str, u64>,
     /// Number of violations.
@@ -110,6 +125,21 @@ pub struct FailedSeed {
 }
 
 impl SimulationReport {
+    fn add(&mut self, seed: &SeedResult) {
+        *self.levels.entry(seed.level).or_default() += 1;
+        self.upgrades += u64::from(seed.is_upgraded);
+        self.operations += seed.operations;
+        self.acknowledged += seed.acknowledged;
+        self.faults += seed.faults;
+        for (kind, count) in &seed.commands {
+            *self.commands.entry(kind.clone()).or_default() += count;
+        }
+        for (situation, count) in &seed.coverage {
+            *self.coverage.entry(situation).or_default() += count;
+        }
+        self.violations += seed.violations.len() as u64;
+    }
+
     /// The report as text.
     pub fn to_text(&self) -> String {
         let mut text = format!(
@@ -126,6 +156,13 @@ impl SimulationReport {
             self.trace_hash,
             self.commit
         );
+        for (level, count) in &self.levels {
+            text += &format!("{count:>9}  seeds at feature level {level}\n");
+        }
+        text += &format!("{:>9}  upgrades during faults\n", self.upgrades);
+        for (kind, count) in &self.commands {
+            text += &format!("{count:>9}  accepted {kind}\n");
+        }
         for (situation, count) in &self.coverage {
             text += &format!("{count:>9}  {situation}\n");
         }
@@ -149,12 +186,18 @@ impl SimulationReport {
 /// The result of one seed.
 #[derive(Debug, Default)]
 pub struct SeedResult {
+    /// The feature level of the cluster when its faults began; 0 if it could not be created.
+    pub level: u32,
+    /// Whether the cluster rose to the newest level between two faults.
+    pub is_upgraded: bool,
     /// Operations of all clients.
     pub operations: u64,
     /// Acknowledged writes among them.
     pub acknowledged: u64,
     /// Faults injected.
     pub faults: u64,
+    /// The acknowledged writes by the kind of their command.
+    pub commands: BTreeMap<String, u64>,
     /// How often each situation of the workload was checked.
     pub coverage: BTreeMap<&'static str, u64>,
     /// The violations.
@@ -226,9 +269,12 @@ pub fn run(
         workload,
         seeds: done.len() as u64,
         from,
+        levels: BTreeMap::new(),
+        upgrades: 0,
         operations: 0,
         acknowledged: 0,
         faults: 0,
+        commands: BTreeMap::new(),
         coverage: BTreeMap::new(),
         violations: 0,
         trace_hash: String::new(),
@@ -240,13 +286,7 @@ pub fn run(
     };
     for (seed, simulated) in done {
         trace.event(seed, "seed", &[simulated.trace_hash], b"");
-        report.operations += simulated.operations;
-        report.acknowledged += simulated.acknowledged;
-        report.faults += simulated.faults;
-        for (situation, count) in simulated.coverage {
-            *report.coverage.entry(situation).or_default() += count;
-        }
-        report.violations += simulated.violations.len() as u64;
+        report.add(&simulated);
         if !simulated.violations.is_empty() {
             let option = name.map_or_else(
                 || format!(" --workload {}", workload.name()),
@@ -295,48 +335,61 @@ async fn simulate_in_runtime(workload: Workload, seed: u64, bug: Option<Bug>) ->
     let rng = Rng::new(seed);
     let trace = if workload == Workload::Jobs { Trace::without_bytes() } else { Trace::default() };
     let network = SimNetwork::new(rng.fork("network"), trace.clone());
-    match workload {
-        Workload::Sites => return result_of(Box::pin(sites::run(rng, bug, network, trace)).await),
-        Workload::Jobs => return result_of(Box::pin(jobs::run(rng, bug, network, trace)).await),
-        Workload::Secrets | Workload::Journal | Workload::Staged => {}
-    }
-    match Box::pin(setup::create_cluster(workload, &rng, bug, &network, trace)).await {
-        Ok(simulation) => Box::pin(run_phases(simulation, rng, network)).await,
-        Err(error) => harness_failure(&error),
-    }
-}
-
-fn result_of(finished: Result<Finished, String>) -> SeedResult {
-    match finished {
-        Ok(Finished { simulation, findings, faults, acknowledged }) => {
-            let history = simulation.history.take();
-            SeedResult {
-                operations: history.operations().len() as u64 + acknowledged,
-                acknowledged: history.acknowledged() + acknowledged,
-                faults,
-                coverage: findings.coverage.take(),
-                violations: findings.violations.take(),
-                trace_hash: simulation.trace.hash(),
+    let level = levels::initial(workload, seed);
+    let finished = match workload {
+        Workload::Sites => Box::pin(sites::run(level, rng, bug, network, trace)).await,
+        Workload::Jobs => Box::pin(jobs::run(level, rng, bug, network, trace)).await,
+        Workload::Secrets | Workload::Journal | Workload::Staged => {
+            match Box::pin(setup::create_cluster(workload, level, &rng, bug, &network, trace)).await
+            {
+                Ok(simulation) => Box::pin(run_phases(simulation, rng, network)).await,
+                Err(error) => Err(error),
             }
         }
-        Err(error) => harness_failure(&error),
+    };
+    finished.map_or_else(|error| harness_failure(&error), result_of)
+}
+
+fn result_of(Finished { simulation, faults }: Finished) -> SeedResult {
+    let (history, mut commands) = (simulation.history.take(), BTreeMap::new());
+    for kind in simulation.accepted.take().into_values() {
+        *commands.entry(kind).or_default() += 1;
+    }
+    let acknowledged: u64 = commands.values().sum();
+    SeedResult {
+        level: simulation.fault_levels.first().unwrap_or_else(|| simulation.level()),
+        is_upgraded: simulation.fault_levels.has_risen(),
+        operations: history.operations().len() as u64 - history.acknowledged() + acknowledged,
+        acknowledged,
+        faults,
+        commands,
+        coverage: simulation.findings.coverage.take(),
+        violations: simulation.findings.violations.take(),
+        trace_hash: simulation.trace.hash(),
     }
 }
 
 /// Runs the load with faults, then without, and checks the result.
-async fn run_phases(simulation: Rc<SimulationState>, rng: Rng, network: SimNetwork) -> SeedResult {
+async fn run_phases(
+    simulation: Rc<SimulationState>,
+    rng: Rng,
+    network: SimNetwork,
+) -> Result<Finished, String> {
+    let tenant = tenant::start(&simulation, &rng).await?;
+    let initial = simulation.accepted.borrow().len();
+    let acknowledged = || simulation.accepted.borrow().len() - initial;
     let stop = Rc::new(RefCell::new(false));
     let terms = Rc::new(RefCell::new(TermChecker::default()));
     let mut tasks = Vec::new();
     let (clients, mut journal) = match simulation.workload {
         Workload::Secrets | Workload::Sites | Workload::Jobs => {
-            (rng.fork("shape of load").between(3, 8), None)
+            (rng.fork("shape of load").between(2, 5), None)
         }
+        // A member prepares one change at a time, so two clients that stage would mostly cancel each other's preparations.
+        Workload::Staged if tenant.is_some() => (1, None),
         Workload::Journal | Workload::Staged => {
-            match Journal::start(Rc::clone(&simulation), rng.fork("journal")).await {
-                Ok(journal) => (1, Some(journal)),
-                Err(error) => return harness_failure(&error.to_string()),
-            }
+            let journal = Journal::start(Rc::clone(&simulation), rng.fork("journal")).await;
+            (1, Some(journal.map_err(|error| error.to_string())?))
         }
     };
     for number in 0..clients {
@@ -362,13 +415,15 @@ async fn run_phases(simulation: Rc<SimulationState>, rng: Rng, network: SimNetwo
     violations.extend(faults.restart_all().await);
     // Keep the load running for a while, so that recovery happens under load.
     sleep(simulation.workload.scaled(2_000)).await;
-    if let Some(journal) = &mut journal {
-        let deadline = Instant::now() + HEAL_TIMEOUT;
-        while journal.accepted() < MIN_ACKNOWLEDGED_WRITES && Instant::now() < deadline {
-            sleep(SAMPLE_INTERVAL).await;
-        }
-        tasks.extend(journal.stop());
+    let deadline = Instant::now() + HEAL_TIMEOUT;
+    while acknowledged().min(journal.as_ref().map_or(usize::MAX, Journal::accepted))
+        < MIN_ACKNOWLEDGED_WRITES
+        && Instant::now() < deadline
+    {
+        sleep(SAMPLE_INTERVAL).await;
     }
+    tenant::stop(&simulation, tenant);
+    tasks.extend(journal.iter_mut().flat_map(Journal::stop));
     stop.replace(true);
     for task in tasks {
         if let Err(error) = task.await {
@@ -385,25 +440,15 @@ async fn run_phases(simulation: Rc<SimulationState>, rng: Rng, network: SimNetwo
     violations.extend(wait_converged(&simulation).await);
     sample_terms(&simulation, &network, &terms);
     violations.extend(terms.take().into_violations());
-    let history = simulation.history.take();
-    violations.extend(check_final_state(&simulation, &history));
-    let accepted = journal.as_ref().map_or(0, Journal::accepted);
-    let (found, coverage) = match journal {
-        Some(journal) => journal.finish().await,
-        None => Default::default(),
-    };
-    violations.extend(found);
-    let acknowledged = history.acknowledged() + accepted;
-    if acknowledged < MIN_ACKNOWLEDGED_WRITES {
-        let detail = format!("only {acknowledged} writes were acknowledged");
+    violations.extend(check_final_state(&simulation, &simulation.history.borrow()));
+    if acknowledged() < MIN_ACKNOWLEDGED_WRITES {
+        let detail = format!("only {} writes were acknowledged", acknowledged());
         violations.push(Violation { invariant: HARNESS, detail });
     }
-    SeedResult {
-        operations: history.operations().len() as u64 + accepted,
-        acknowledged,
-        faults: faults.injected(),
-        coverage,
-        violations,
-        trace_hash: simulation.trace.hash(),
+    simulation.findings.violations.borrow_mut().extend(violations);
+    replay::check(&simulation);
+    if let Some(journal) = journal {
+        journal.finish().await;
     }
+    Ok(Finished { simulation, faults: faults.injected() })
 }

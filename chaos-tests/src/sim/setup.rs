@@ -16,12 +16,14 @@ use conclave_raft::{ChangeError, NodeRole, RaftHandle};
 use tokio::time::{Instant, sleep};
 
 use super::bug::Bug;
-use super::client::SimulationState;
+use super::client::{SimulationState, request_of};
 use super::final_state::HEAL_TIMEOUT;
+use super::levels::FaultLevels;
 use super::load::Load;
 use super::machine::Machine;
 use super::network::SimNetwork;
 use super::trace::Trace;
+use super::upgrade;
 use super::workload::Workload;
 use crate::history::History;
 use crate::rng::Rng;
@@ -32,6 +34,7 @@ const CHANGE_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Creates a cluster without sites.
 pub(super) async fn create_cluster(
     workload: Workload,
+    level: u32,
     rng: &Rng,
     bug: Option<Bug>,
     network: &SimNetwork,
@@ -55,19 +58,24 @@ pub(super) async fn create_cluster(
         machine.skew_ms = i64::try_from(shape.below(10_000_000)).unwrap_or(0) - 5_000_000;
         machine.start(network).await?;
     }
-    let first = initialize(&machines[0]).await?;
+    let first = initialize(&machines[0], level, &mut shape).await?;
     for machine in &machines[1..] {
         add_member(&first, machine, machine.role == NodeRole::Voter).await?;
     }
     create_secrets(workload, machines, rng, trace).await
 }
 
-/// Makes a running machine the leader of a new cluster.
-pub(super) async fn initialize(machine: &Machine) -> Result<RaftHandle, String> {
+/// Makes a running machine the leader of a new cluster at this feature level.
+pub(super) async fn initialize(
+    machine: &Machine,
+    level: u32,
+    rng: &mut Rng,
+) -> Result<RaftHandle, String> {
     let first = machine.running.clone().ok_or("a machine is down")?.handle;
     first.initialize(machine.info()).await.map_err(|error| error.to_string())?;
     let leads = |leader| leader == Some(machine.id);
     first.wait_leader(HEAL_TIMEOUT, leads).await.map_err(|error| error.to_string())?;
+    commit(&first, Command::RaiseLevel { level }, rng).await?;
     Ok(first)
 }
 
@@ -143,10 +151,10 @@ pub(super) async fn commit(node: &RaftHandle, body: Command, rng: &mut Rng) -> R
     }
 }
 
-/// Creates the account and its secrets. The first machine must be the leader.
+/// Creates the account and its secrets, and schedules the upgrade of an older cluster. The first machine must be the leader.
 pub(super) async fn create_secrets(
     workload: Workload,
-    machines: Vec<Machine>,
+    mut machines: Vec<Machine>,
     rng: &Rng,
     trace: Trace,
 ) -> Result<Rc<SimulationState>, String> {
@@ -164,19 +172,17 @@ pub(super) async fn create_secrets(
     let lines: Vec<_> = secrets.iter().map(|(name, _)| format!("- !variable {name}\n")).collect();
     let load = Load { policy: "root", mode: LoadMode::Append, text: lines.concat() };
     let load = first.state.read(|view| load.plan(view.state, &admin, admin_key))?;
-    let load = Envelope {
-        request_id: RequestId([7; 16]),
-        actor: Actor::Role(admin.clone()),
-        at: Timestamp(2),
-        client_ip: String::new(),
-        body: load,
-    };
+    let load = request_of(&admin, &first, load, RequestId([7; 16]), Timestamp(2));
     let loaded = first.handle.propose(command_codec::encode(&load)).await;
     let loaded = loaded.map_err(|error| error.to_string())?.reply;
     if let Ok(Err(rejection)) = outcome::codec::decode(&loaded) {
         return Err(rejection.to_string());
     }
-    Ok(Rc::new(SimulationState {
+    let recording = Rc::default();
+    for machine in &mut machines {
+        machine.record_into(&recording);
+    }
+    let simulation = Rc::new(SimulationState {
         workload,
         machines: RefCell::new(machines),
         history: RefCell::new(History::default()),
@@ -185,7 +191,13 @@ pub(super) async fn create_secrets(
         admin,
         start: Instant::now(),
         trace,
-    }))
+        findings: Rc::default(),
+        recording,
+        fault_levels: FaultLevels::default(),
+        accepted: RefCell::default(),
+    });
+    upgrade::schedule(&simulation, rng.fork("upgrade"));
+    Ok(simulation)
 }
 
 /// Changes the membership, with retries while an earlier change is in progress.

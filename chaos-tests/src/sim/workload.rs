@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use conclave_domain::feature_level;
 use serde::Serialize;
 
 /// What the clients of a simulation do.
@@ -29,6 +30,36 @@ impl Workload {
             Self::Staged => "staged",
             Self::Sites => "sites",
             Self::Jobs => "jobs",
+        }
+    }
+
+    /// The feature level from which its invariants apply.
+    pub(super) fn level_min(self) -> u32 {
+        match self {
+            Self::Secrets => 0,
+            Self::Journal => feature_level::JOURNAL,
+            Self::Staged => feature_level::STAGED_CHANGES,
+            Self::Sites => feature_level::SITES,
+            Self::Jobs => feature_level::RETENTION_TIME,
+        }
+    }
+
+    /// How many of a thousand seeds have a tenant. In all of them, it would double the cost of the short workloads.
+    pub(super) fn tenant_share(self) -> u64 {
+        match self {
+            Self::Secrets => 1000,
+            Self::Staged => 500,
+            Self::Journal | Self::Sites | Self::Jobs => 250,
+        }
+    }
+
+    /// The longest pause between two requests of the tenant.
+    pub(super) fn tenant_pause_max_ms(self) -> u64 {
+        match self {
+            Self::Staged => 10,
+            Self::Journal => 100,
+            Self::Secrets | Self::Sites => 250,
+            Self::Jobs => 800,
         }
     }
 

@@ -7,4 +7,5 @@
 mod drill;
 mod drills;
 mod follower_restart;
+mod scrub;
 mod simulation;

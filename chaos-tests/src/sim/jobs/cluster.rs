@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::command::Command;
-use conclave_domain::feature_level;
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_raft::NodeRole;
 use conclave_server::cluster_ca::issuer::create_authority;
@@ -24,6 +23,7 @@ use crate::sim::network::SimNetwork;
 use crate::sim::process::{CLUSTER_ID, Installation, Process, SavedCertificates};
 use crate::sim::setup::{admit, commit, create_secrets, initialize, member};
 use crate::sim::trace::Trace;
+use crate::sim::upgrade;
 use crate::sim::workload::Workload;
 
 /// Six hours in a second.
@@ -47,6 +47,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn create(
+        level: u32,
         seed: &Rng,
         bug: Option<Bug>,
         network: SimNetwork,
@@ -63,10 +64,8 @@ impl Cluster {
         let mut machines =
             vec![Machine::with_short_timers(FIRST_NODE_ID, roles[0], None, &mut rng)];
         machines[0].start(&network).await?;
-        let first = initialize(&machines[0]).await?;
+        let first = initialize(&machines[0], level, &mut rng).await?;
         for command in [
-            // The autopilot raises it further.
-            Command::RaiseLevel { level: feature_level::JOURNAL },
             Command::AdmitMember { token: None, member: member(MemberRole::Voter, &mut rng) },
             certificates,
         ] {
@@ -80,6 +79,7 @@ impl Cluster {
             machines.push(machine);
         }
         let simulation = create_secrets(Workload::Jobs, machines, seed, trace).await?;
+        let settings = upgrade::settings(level) + SETTINGS;
         let mut by_id = BTreeMap::new();
         for machine in simulation.machines.borrow_mut().iter_mut() {
             let clock = WallClock::new(&true_time);
@@ -87,7 +87,7 @@ impl Cluster {
                 cipher: Some(cipher.clone()),
                 certificates: saved.clone().into(),
                 bug: bug.and_then(Bug::of_jobs),
-                ..Installation::new(&[], SETTINGS, clock, Rng::new(rng.next_u64()))?
+                ..Installation::new(&[], &settings, clock, Rng::new(rng.next_u64()))?
             });
             machine.install(installation.clone());
             by_id.insert(machine.id, installation);
@@ -97,7 +97,7 @@ impl Cluster {
             let now = by_id[&verifier].clock.now();
             by_id[&presenter].certificates().as_ref().is_some_and(|own| own.validity.contains(now))
         }));
-        let (findings, loads) = Default::default();
+        let (findings, loads) = (Rc::clone(&simulation.findings), RefCell::default());
         let cluster =
             Self { simulation, network, findings, true_time, installations, voters, loads };
         cluster.wait_until_formed().await?;

@@ -21,9 +21,10 @@ use self::cluster::Cluster;
 use self::nemesis::Nemesis;
 use self::observer::{CERTIFICATES, Observer, PROGRESS};
 use super::bug::Bug;
-use super::findings::Finished;
+use super::client::Finished;
 use super::network::SimNetwork;
 use super::trace::Trace;
+use super::{replay, tenant};
 use crate::rng::Rng;
 
 /// In Raft's time. A member that is cut off relies on its last reading of the clocks for 15 seconds.
@@ -33,17 +34,20 @@ const DELETION_TIME: Duration = Duration::from_mins(3);
 
 /// Runs one seed.
 pub(super) async fn run(
+    level: u32,
     rng: Rng,
     bug: Option<Bug>,
     network: SimNetwork,
     trace: Trace,
 ) -> Result<Finished, String> {
-    let cluster = Rc::new(Cluster::create(&rng, bug, network, trace).await?);
+    let cluster = Rc::new(Cluster::create(level, &rng, bug, network, trace).await?);
+    let tenant = tenant::start(&cluster.simulation, &rng).await?;
     let observer = Rc::new(Observer::new(Rc::clone(&cluster)));
     let mut nemesis = Nemesis::new(Rc::clone(&cluster), Rc::clone(&observer), rng.fork("faults"));
     let load = spawn_local(client::run(Rc::clone(&cluster), rng.fork("client")));
     let scenario = async {
         nemesis.run().await;
+        tenant::stop(&cluster.simulation, tenant);
         if !observer.eventually(CERTIFICATES, RECOVERY_TIME, Observer::invalid_certificate).await {
             return;
         }
@@ -62,9 +66,8 @@ pub(super) async fn run(
         () = Box::pin(scenario) => {}
     }
     load.abort();
-    let (simulation, findings) = (Rc::clone(&cluster.simulation), Rc::clone(&cluster.findings));
-    let acknowledged = cluster.loads.borrow().len() as u64;
-    Ok(Finished { simulation, findings, faults: nemesis.injected(), acknowledged })
+    replay::check(&cluster.simulation);
+    Ok(Finished { simulation: Rc::clone(&cluster.simulation), faults: nemesis.injected() })
 }
 
 /// What `conclave cluster confirm-time` does. The operator repeats it until it succeeds.

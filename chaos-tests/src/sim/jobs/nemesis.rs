@@ -52,7 +52,8 @@ impl Nemesis {
 
     /// Injects faults, and then ends all of them.
     pub(super) async fn run(&mut self) {
-        for _ in 0..self.rng.between(6, 12) {
+        let mut planned = 0..self.rng.between(6, 12);
+        while planned.next().is_some() || self.faults.prolong_for_upgrade() {
             sleep(Duration::from_millis(self.rng.between(200, 3_000))).await;
             self.observer.sample();
             match self.rng.below(12) {

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use conclave_domain::effect::Row;
+use conclave_domain::id::AccountName;
 use conclave_domain::records::{Fingerprint, SecretVersion};
 use conclave_storage::disk::Disk;
 use conclave_storage::engine::{Batch, Durability, Profile};
@@ -13,9 +14,10 @@ use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{StateStore, View};
 
 use super::invariants::{DESTROY, STAGED, UNDO};
-use super::model::{Moment, account_rows};
+use super::model::account_rows;
 use super::rows::{Rows, mismatch};
 use super::scenario::{Checked, Scenario};
+use super::step::Moment;
 use crate::sim::findings::Findings;
 use crate::sim::machine::{ROOT, RunningNode};
 
@@ -25,7 +27,7 @@ pub(super) fn check(scenario: &Scenario, node: &RunningNode) {
         let moment = model.at(view.applied);
         check_rows(&account_rows(view.state, scenario.admin.account()), moment)?;
         check_values(view, moment, &scenario.findings)?;
-        check_trash(view, moment)?;
+        check_trash(view, moment, scenario.admin.account())?;
         scenario.findings.count("E3 states compared", true);
         Ok(())
     });
@@ -66,12 +68,14 @@ fn check_values(view: &View<'_>, moment: &Moment, findings: &Findings) -> Checke
     Ok(())
 }
 
-fn check_trash(view: &View<'_>, moment: &Moment) -> Checked {
+fn check_trash(view: &View<'_>, moment: &Moment, account: &AccountName) -> Checked {
     let kept = moment.trash.iter().filter(|(value, _)| !moment.destroyed.contains(*value));
     let expected = kept.map(|(value, (entry, id))| (*entry, id.clone(), value.to_vec())).collect();
     let mut actual = BTreeSet::new();
     view.journal().all_trash(None, |entry, row| {
-        if let Row::SecretValue(id, _, value) = row {
+        if let Row::SecretValue(id, _, value) = row
+            && id.account() == account
+        {
             actual.insert((entry, id, value.0.clone()));
         }
         Ok(ControlFlow::Continue(()))

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Command, Proof, codec};
+use conclave_domain::command::{Command, Proof};
 use conclave_domain::id::{Id, ResourceId};
 use conclave_domain::journal_types::{JournalCommand, UNDO_DAYS_DEFAULT};
-use conclave_domain::records::{Fingerprint, Sealed};
+use conclave_domain::records::{Fingerprint, SECRET_VERSIONS_KEPT, Sealed};
 use conclave_domain::time::LogIndex;
 use conclave_storage::View;
 use futures::future::join_all;
@@ -35,21 +35,23 @@ pub(super) async fn run(scenario: Rc<Scenario>, mut rng: Rng) {
             } else if let Some(variable) = rng.pick(&scenario.variables) {
                 drawn.push(set(variable, &mut rng));
             }
-            let mut wrap = |command| envelope(&scenario.admin, command, now, &mut rng);
+            let mut wrap = |command| envelope(&scenario.admin, &node, command, now, &mut rng);
             let (change, meanwhile) = (wrap(change), drawn.into_iter().map(wrap).collect());
             let finished = stager::stage(&scenario, &node, change, meanwhile, &mut rng).await;
             scenario.findings.count("E11 abandoned stages", finished.is_none());
             continue;
         }
-        let mut encoded = Vec::new();
+        let mut sent = Vec::new();
         for command in drawn {
-            let envelope = envelope(&scenario.admin, command, now, &mut rng);
+            let envelope = envelope(&scenario.admin, &node, command, now, &mut rng);
             // A retry must have no effect. Values are not retried: a late copy would return to a scrubbed log.
-            let is_retried = !matches!(envelope.body, Command::SetSecret { .. }) && rng.chance(50);
-            encoded.extend(vec![codec::encode(&envelope); 1 + usize::from(is_retried)]);
+            let is_retried =
+                !matches!(envelope.unwrapped().1, Command::SetSecret { .. }) && rng.chance(50);
+            sent.extend(vec![envelope.clone(); 1 + usize::from(is_retried)]);
             scenario.model.borrow_mut().pending.push(envelope);
         }
-        let proposals = join_all(encoded.into_iter().map(|command| node.handle.propose(command)));
+        let proposals =
+            join_all(sent.iter().map(|envelope| scenario.simulation.propose(&node, envelope)));
         if timeout(PROPOSE_TIMEOUT, proposals)
             .await
             .is_ok_and(|replies| replies.iter().any(Result::is_ok))
@@ -85,12 +87,23 @@ fn draw(scenario: &Scenario, view: &View<'_>, rng: &mut Rng) -> Option<Vec<Comma
             let (_, id) = rng.pick(&trash)?;
             vec![plan(policies::declaration(id.identifier().strip_prefix("app/")?), rng)?]
         }
-        42..50 => vec![set(variable?, rng)],
+        42 => {
+            (0..=SECRET_VERSIONS_KEPT).map(|_| Some(set(variable?, rng))).collect::<Option<_>>()?
+        }
+        43..50 => vec![set(variable?, rng)],
         50..57 => {
             let deletion = policies::deletion(&format!("!variable /{}", variable?.identifier()));
             vec![set(variable?, rng), set(variable?, rng), plan(deletion, rng)?]
         }
-        57..70 => vec![undo(*changes.last()?)],
+        57..67 => vec![undo(*changes.last()?)],
+        // The undo of a variable's first deletion must not take back a later one.
+        67..70 => {
+            let id = variable?;
+            let deletion = policies::deletion(&format!("!variable /{}", id.identifier()));
+            let (entry, _) =
+                model.steps.iter().find(|(_, step)| step.after.rows.resource(id).is_none())?;
+            vec![plan(deletion, rng)?, undo(*entry)]
+        }
         70..76 => vec![undo(*rng.pick(&changes)?)],
         76..82 => vec![undo(rng.pick(&trash)?.0)],
         82..88 => {

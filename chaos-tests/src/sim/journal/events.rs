@@ -9,8 +9,8 @@ use conclave_domain::event::Event;
 use conclave_domain::id::AccountName;
 use conclave_domain::journal_types::{JournalCommand, JournalEvent};
 
-use super::model::Step;
 use super::rows::Difference;
+use super::step::Step;
 
 pub(super) fn expected(step: &Step, account: &AccountName) -> Vec<Event> {
     let mut events = step.events.clone();

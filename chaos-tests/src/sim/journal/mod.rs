@@ -8,7 +8,7 @@ mod contents;
 mod editor;
 mod events;
 mod invariants;
-mod merge;
+mod legacy_undo;
 mod model;
 mod past;
 mod policies;
@@ -16,9 +16,10 @@ mod rows;
 mod scenario;
 mod scrubber;
 mod stager;
+mod step;
+mod undo;
 mod watcher;
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::rc::Rc;
 
@@ -30,7 +31,6 @@ use self::scenario::Scenario;
 use super::client::SimulationState;
 use super::clocks::{TrueTime, WallClock};
 use super::process::Installation;
-use crate::checker::Violation;
 use crate::rng::Rng;
 
 /// The running workload.
@@ -72,8 +72,8 @@ impl Journal {
     }
 
     /// The number of commands that the cluster has accepted.
-    pub(super) fn accepted(&self) -> u64 {
-        self.scenario.model.borrow().steps.len() as u64
+    pub(super) fn accepted(&self) -> usize {
+        self.scenario.model.borrow().steps.len()
     }
 
     /// Returns the tasks to wait for.
@@ -82,11 +82,11 @@ impl Journal {
         std::mem::take(&mut self.tasks)
     }
 
-    /// Checks the converged cluster, which is unusable afterward. Returns all violations and the coverage counters.
-    pub(super) async fn finish(mut self) -> (Vec<Violation>, BTreeMap<&'static str, u64>) {
+    /// Checks the converged cluster, which is unusable afterward.
+    pub(super) async fn finish(mut self) {
         let Self { scenario, rng, .. } = &mut self;
         if scenario.is_staged() {
-            stager::check_nothing_is_left(scenario, rng).await;
+            stager::check_nothing_is_left(scenario).await;
         }
         scrubber::check_all_members(scenario).await;
         // All members have the same state hash, so one stands for all.
@@ -99,7 +99,6 @@ impl Journal {
                 contents::check_hash(&node.state, &disk, &scenario.findings)
             });
         }
-        (scenario.findings.violations.take(), scenario.findings.coverage.take())
     }
 }
 

@@ -1,77 +1,46 @@
 //! The reference model, which keeps the whole state of the account after every command.
 //!
 //! From the cluster it learns only the order of the commands and whether each was accepted. Ordinary commands run
-//! through `evolve`; nothing here uses the journal, the history or the storage.
+//! in a state that has no journal, so nothing here depends on deltas, the trash, the history or the storage.
 #![expect(clippy::wildcard_enum_match_arm, reason = "most commands need no special treatment")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use conclave_domain::command::{Command, Envelope};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::evolve;
-use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::id::AccountName;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::{feature_level, journal};
 use conclave_storage::View;
 
 use super::invariants::UNDO;
-use super::merge;
-use super::rows::{Difference, Rows, Value, ids};
+use super::legacy_undo;
+use super::rows::{Rows, ids};
+use super::step::{Moment, Step};
+use super::undo::{self, Skip, Undone};
 use crate::sim::findings::Findings;
-
-/// The account after a log entry.
-#[derive(Clone, Default)]
-pub(super) struct Moment {
-    /// Includes the destroyed values.
-    pub(super) rows: Rc<Rows>,
-    /// The entry that deleted each value, and its variable.
-    pub(super) trash: BTreeMap<Value, (LogIndex, ResourceId)>,
-    pub(super) destroyed: BTreeSet<Value>,
-    pub(super) history_after: LogIndex,
-    pub(super) deltas_after: LogIndex,
-    pub(super) trash_after: LogIndex,
-}
-
-/// An accepted command.
-pub(super) struct Step {
-    pub(super) command: Command,
-    /// Empty for the commands of the journal.
-    pub(super) events: Vec<Event>,
-    pub(super) before: Rc<Moment>,
-    pub(super) after: Rc<Moment>,
-    pub(super) changes_policy: bool,
-    pub(super) is_undone: bool,
-}
-
-impl Step {
-    pub(super) fn differences(&self) -> Vec<Difference<'_>> {
-        if self.changes_policy {
-            self.before.rows.differences(&self.after.rows)
-        } else {
-            Vec::new()
-        }
-    }
-}
 
 pub(super) struct Model {
     pub(super) steps: BTreeMap<LogIndex, Step>,
     /// The commands that have been proposed but not yet found in the log.
     pub(super) pending: Vec<Envelope>,
     initial: Rc<Moment>,
-    /// The rows that `evolve` needs in addition to those of the model.
+    /// The rows that a command needs in addition to those of the model.
     context: Vec<Row>,
+    level: u32,
     applied: LogIndex,
 }
 
 impl Model {
-    /// Starts at the entry that enabled the journal.
+    /// Starts at an entry up to which the journal and the history have been deleted.
     pub(super) fn new(state: &State, account: &AccountName, start: LogIndex) -> Self {
         let mut context = state.rows();
-        context.retain(|row| matches!(row, Row::Account(..) | Row::Level(_)));
+        context.retain(|row| matches!(row, Row::Account(..)));
         let initial = Rc::new(Moment {
             rows: Rc::new(account_rows(state, account)),
             history_after: start,
@@ -79,7 +48,14 @@ impl Model {
             trash_after: start,
             ..Moment::default()
         });
-        Self { steps: BTreeMap::new(), pending: Vec::new(), initial, context, applied: start }
+        Self {
+            steps: BTreeMap::new(),
+            pending: Vec::new(),
+            initial,
+            context,
+            level: state.feature_level(),
+            applied: start,
+        }
     }
 
     pub(super) fn at(&self, index: LogIndex) -> &Rc<Moment> {
@@ -109,9 +85,10 @@ impl Model {
             }
         }
         for (index, (envelope, reply)) in committed {
+            let envelope = envelope.with_body(envelope.unwrapped().1.clone());
             let checked = match outcome::codec::decode(reply) {
-                Ok(Ok(_)) => self.accept(index, envelope, findings),
-                Ok(Err(rejection)) => self.check_rejection(&envelope.body, &rejection, findings),
+                Ok(Ok(_)) => self.accept(view, index, envelope, findings),
+                Ok(Err(rejection)) => self.check_rejection(&envelope, &rejection, findings),
                 Err(error) => Err(error.to_string()),
             };
             if let Err(detail) = checked {
@@ -122,28 +99,52 @@ impl Model {
 
     fn check_rejection(
         &self,
-        command: &Command,
+        envelope: &Envelope,
         rejection: &Rejection,
         findings: &Findings,
     ) -> Result<(), String> {
-        let Command::Journal(JournalCommand::Undo(entry)) = command else { return Ok(()) };
+        let Command::Journal(JournalCommand::Undo(entry)) = envelope.body else { return Ok(()) };
         findings.count("E3 undos rejected for a conflict", *rejection == Rejection::UndoConflict);
         findings.count("E3 undos rejected after expiry", *rejection == Rejection::UndoExpired);
-        if self.undoable(*entry).is_some_and(|step| step.after.rows == self.newest().rows) {
+        let current = &*self.newest().rows;
+        // The model of the old rules does not know all of their conflicts.
+        let is_predictable = self.level >= feature_level::REVOCATION
+            || self.steps.get(&entry).is_some_and(|step| *step.after.rows == *current);
+        if is_predictable
+            && self.revert(entry, envelope.at, findings).is_ok_and(|rows| rows != *current)
+        {
             return Err(format!(
-                "nothing has changed since entry {}, but its undo failed: {rejection}",
+                "the undo of entry {} has no conflict, but failed: {rejection}",
                 entry.0
             ));
         }
         Ok(())
     }
 
-    fn undoable(&self, entry: LogIndex) -> Option<&Step> {
-        self.steps.get(&entry).filter(|step| !step.is_undone && entry > self.newest().trash_after)
+    fn is_undone(&self, entry: LogIndex) -> bool {
+        self.steps.range(entry..).any(|(_, step)| step.undoes() == Some(entry))
+    }
+
+    /// The error says why the undo must be rejected.
+    fn revert(&self, entry: LogIndex, now: Timestamp, findings: &Findings) -> Result<Rows, String> {
+        let current = self.newest();
+        let step = self.steps.get(&entry).filter(|_| entry > current.trash_after);
+        let step = step.ok_or("it has expired")?;
+        if self.level >= feature_level::REVOCATION {
+            let Undone { rows, skipped } = undo::revert(&self.steps, entry, current, now)?;
+            findings.count("E3 undos that skip a revoked row", skipped.contains(&Skip::Removed));
+            findings.count("E3 undos that skip a replaced row", skipped.contains(&Skip::Replaced));
+            return Ok(rows);
+        }
+        if self.is_undone(entry) {
+            return Err("it was already undone".to_owned());
+        }
+        legacy_undo::revert(&step.before.rows, &step.after.rows, &current.rows)
     }
 
     fn accept(
         &mut self,
+        view: &View<'_>,
         index: LogIndex,
         mut envelope: Envelope,
         findings: &Findings,
@@ -152,15 +153,24 @@ impl Model {
         let (mut next, mut events) = (Moment::clone(&before), Vec::new());
         match &envelope.body {
             Command::Journal(JournalCommand::Undo(entry)) => {
-                next.rows = self.undo(*entry, findings)?;
+                next.rows = self.undo(*entry, envelope.at, findings)?;
+            }
+            Command::RaiseLevel { level } => {
+                self.level = *level;
+                return Ok(());
             }
             Command::Journal(command) => next.discard(command, findings),
             Command::ForgetHistory { before } => {
                 next.history_after = next.history_after.max(LogIndex(before - 1));
             }
-            _ => events = self.evolve(index, &mut envelope, Rc::make_mut(&mut next.rows))?,
+            _ => events = self.execute(view, index, &mut envelope, Rc::make_mut(&mut next.rows))?,
         }
         let command = envelope.body;
+        if let Command::SetSecret { resource, .. } = &command {
+            let is_full =
+                before.rows.versions(resource).len() == next.rows.versions(resource).len();
+            findings.count("E3 oldest versions dropped", is_full);
+        }
         let changes_policy =
             !matches!(command, Command::SetSecret { .. } | Command::RotateApiKey { .. })
                 && before.rows != next.rows;
@@ -171,27 +181,28 @@ impl Model {
             }
         }
         let after = Rc::new(next);
-        self.steps.insert(
-            index,
-            Step { command, events, before, after, changes_policy, is_undone: false },
-        );
+        self.steps.insert(index, Step { command, events, before, after, changes_policy });
         Ok(())
     }
 
-    fn evolve(
+    fn execute(
         &self,
+        view: &View<'_>,
         index: LogIndex,
         envelope: &mut Envelope,
         rows: &mut Rows,
     ) -> Result<Vec<Event>, String> {
-        let mut state = State::from_rows(self.context.iter().chain(rows.iter()).cloned().collect());
+        let all = self.context.iter().chain(rows.iter()).cloned().chain([Row::Level(self.level)]);
+        let mut state = State::from_rows(all.collect());
         // The model has no revisions.
         if let Command::LoadPolicy { policy, based_on, .. } = &mut envelope.body
             && let Some(account) = state.account(policy.account())
         {
             *based_on = account.revision;
         }
-        let execution = evolve::execute(&mut state, index, envelope);
+        // Without a row for the retention, the archive is never read.
+        let (execution, _) = journal::execute(&mut state, &view.journal(), index, envelope)
+            .map_err(|error| error.to_string())?;
         execution
             .reply
             .map_err(|rejection| format!("the model rejects the command: {rejection}"))?;
@@ -212,20 +223,18 @@ impl Model {
         Ok(execution.events)
     }
 
-    fn undo(&mut self, entry: LogIndex, findings: &Findings) -> Result<Rc<Rows>, String> {
-        let failure =
-            |reason: &str| format!("the undo of entry {} was accepted, but {reason}", entry.0);
-        let step =
-            self.undoable(entry).ok_or_else(|| failure("it has expired or was already undone"))?;
-        let current = self.newest();
-        let rows = if current.rows == step.after.rows {
-            findings.count("E3 undos to the exact earlier state", true);
-            Rc::clone(&step.before.rows)
-        } else {
-            findings.count("E3 undos after later changes", true);
-            let merged = merge::revert(&step.before.rows, &step.after.rows, &current.rows);
-            Rc::new(merged.map_err(|conflict| failure(&conflict))?)
-        };
+    fn undo(
+        &self,
+        entry: LogIndex,
+        now: Timestamp,
+        findings: &Findings,
+    ) -> Result<Rc<Rows>, String> {
+        let rows = self.revert(entry, now, findings).map_err(|reason| {
+            format!("the undo of entry {} was accepted, but {reason}", entry.0)
+        })?;
+        let (step, current) = (&self.steps[&entry], self.newest());
+        findings.count("E3 undos to the exact earlier state", rows == *step.before.rows);
+        findings.count("E3 undos after later changes", current.rows != step.after.rows);
         findings.count("E3 undos of an undo", matches!(step.command, Command::Journal(_)));
         for (value, id) in rows.values().filter(|(value, _)| current.trash.contains_key(value)) {
             findings.count("E3 versions restored", true);
@@ -235,42 +244,7 @@ impl Model {
             );
             findings.count("E4 destroyed versions in an undo", current.destroyed.contains(&value));
         }
-        self.steps.entry(entry).and_modify(|step| step.is_undone = true);
-        Ok(rows)
-    }
-}
-
-impl Moment {
-    fn discard(&mut self, command: &JournalCommand, findings: &Findings) {
-        match command {
-            JournalCommand::Destroy(id, only) => {
-                for row in self.rows.versions(id) {
-                    if let Row::SecretVersion(_, number, version) = row
-                        && only.is_none_or(|only| only == *number)
-                    {
-                        findings.count(
-                            "E4 live values destroyed",
-                            self.destroyed.insert(version.fingerprint.0),
-                        );
-                    }
-                }
-            }
-            JournalCommand::DestroyDeleted(id, entries) => {
-                for (value, (entry, variable)) in &self.trash {
-                    if variable == id && entries.contains(entry) {
-                        findings
-                            .count("E4 deleted values destroyed", self.destroyed.insert(*value));
-                    }
-                }
-            }
-            JournalCommand::Expire { deltas_through, trash_through, .. } => {
-                self.deltas_after = self.deltas_after.max(deltas_through.unwrap_or_default());
-                self.trash_after =
-                    self.trash_after.max(self.deltas_after).max(trash_through.unwrap_or_default());
-                self.trash.retain(|_, (entry, _)| *entry > self.trash_after);
-            }
-            JournalCommand::Undo(_) | JournalCommand::Reseal(_) => {}
-        }
+        Ok(Rc::new(rows))
     }
 }
 

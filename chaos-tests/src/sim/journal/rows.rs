@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::{Id, ResourceId, RoleId};
-use conclave_domain::records::MembershipKey;
+use conclave_domain::records::{MembershipKey, Resource};
 use conclave_domain::time::Timestamp;
 
 /// A ciphertext. Each one is unique and also serves as its own fingerprint, so the row of a version identifies it.
@@ -45,6 +45,10 @@ impl Rows {
         self.get(&RowKey::Resource(id.clone()))
     }
 
+    pub(super) fn record(&self, id: &ResourceId) -> Option<&Resource> {
+        if let Row::Resource(_, record) = self.resource(id)? { Some(record) } else { None }
+    }
+
     pub(super) fn differing_keys<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a RowKey> {
         let changed = self.0.iter().filter(|(key, row)| other.0.get(key) != Some(row));
         let added = other.0.keys().filter(|key| !self.0.contains_key(key));
@@ -60,6 +64,40 @@ impl Rows {
             Row::SecretVersion(id, _, version) => Some((version.fingerprint.0, id)),
             _ => None,
         })
+    }
+
+    /// Removes the values of a variable that has neither changed nor been written between two states.
+    pub(super) fn remove_unchanged_values(&mut self, id: &ResourceId, then: &Self, now: &Self) {
+        let (earlier, present) = (then.versions(id), now.versions(id));
+        if now.resource(id) == then.resource(id) && present.iter().all(|row| earlier.contains(row))
+        {
+            for row in present {
+                self.remove(&row.key());
+            }
+        }
+    }
+
+    /// Gives an empty variable its earlier values. The error describes a conflict.
+    pub(super) fn restore_values(&mut self, id: &ResourceId, before: &Self) -> Result<(), String> {
+        let deleted = before.versions(id);
+        if deleted.is_empty() || !self.versions(id).is_empty() {
+            return Ok(());
+        }
+        let is_permit = |row: &Row| matches!(row, Row::Permission(key, _) if key.resource == *id);
+        if self.iter().any(|row| is_permit(row) && before.get(&row.key()).is_none()) {
+            return Err(format!("{id} has more permissions than when its values were deleted"));
+        }
+        for row in deleted {
+            self.insert(row.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_references(&self) -> Result<(), String> {
+        match self.iter().flat_map(references).find(|id| self.resource(id).is_none()) {
+            Some(id) => Err(format!("a row refers to {id}, which does not exist")),
+            None => Ok(()),
+        }
     }
 
     /// The differences in policy that users see.
@@ -134,6 +172,22 @@ pub(super) fn ids(row: &Row) -> Option<(&Id, Option<&RoleId>)> {
         Row::Permission(key, _) => (&key.resource, Some(&key.role)),
         _ => return None,
     })
+}
+
+pub(super) fn declaring_policy(row: &Row) -> Option<&ResourceId> {
+    match row {
+        Row::Resource(_, resource) => resource.policy.as_ref(),
+        Row::Membership(_, membership) => membership.policy.as_ref(),
+        Row::Permission(_, permission) => permission.policy.as_ref(),
+        Row::Annotation(.., annotation) => annotation.policy.as_ref(),
+        _ => None,
+    }
+}
+
+/// The records without which a row cannot exist.
+pub(super) fn references(row: &Row) -> impl Iterator<Item = &Id> {
+    let (id, role) = ids(row).unzip();
+    [id, role.flatten(), declaring_policy(row)].into_iter().flatten()
 }
 
 /// A row without its creation time, which changes when the same record is declared again.

@@ -5,24 +5,25 @@ use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode, codec};
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::journal_types::{JournalCommand, UNDO_DAYS_DEFAULT};
+use conclave_domain::outcome;
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::time::{LogIndex, Timestamp};
-use conclave_domain::{feature_level, outcome};
 use conclave_storage::View;
 use tokio::time::sleep;
 
 use super::model::Model;
 use super::policies::{self, ROOT, VARIABLES};
 use crate::rng::Rng;
-use crate::sim::client::{SimulationState, variable_id};
+use crate::sim::client::{SimulationState, request_of, variable_id};
 use crate::sim::findings::Findings;
 use crate::sim::load::Load;
 use crate::sim::machine::RunningNode;
 use crate::sim::process::has_power;
+use crate::sim::upgrade;
 use crate::sim::workload::Workload;
 
 pub(super) struct Scenario {
@@ -30,12 +31,14 @@ pub(super) struct Scenario {
     pub(super) admin: RoleId,
     pub(super) variables: [ResourceId; 3],
     pub(super) model: RefCell<Model>,
-    pub(super) findings: Findings,
+    pub(super) findings: Rc<Findings>,
     pub(super) is_stopped: Cell<bool>,
+    /// The last entry of the setup.
+    ready_at: LogIndex,
 }
 
 impl Scenario {
-    /// Creates the account, and then enables the journal.
+    /// Creates the account, and deletes the journal and the history so far, which the model does not have.
     pub(super) async fn create(
         simulation: Rc<SimulationState>,
         rng: &mut Rng,
@@ -45,13 +48,13 @@ impl Scenario {
         let admin = admin_role(&account);
         let commit = async |body, rng: &mut Rng| -> Result<LogIndex, Box<dyn Error>> {
             let committed =
-                leader.handle.propose(codec::encode(&envelope(&admin, body, now, rng))).await?;
+                simulation.propose(&leader, &envelope(&admin, &leader, body, now, rng)).await?;
             outcome::codec::decode(&committed.reply)?.map_err(|rejection| rejection.to_string())?;
             Ok(LogIndex(committed.index))
         };
         let signing_key =
             SigningKey { id: "journal".into(), public: vec![5], private: Sealed(vec![6]) };
-        commit(
+        let mut start = commit(
             Command::CreateAccount {
                 account: account.clone(),
                 signing_key,
@@ -64,16 +67,28 @@ impl Scenario {
             Load { policy: "root", mode: LoadMode::Append, text: ROOT.into() },
             policies::complete(),
         ] {
-            commit(leader.state.read(|view| load.plan(view.state, &admin, || api_key(rng)))?, rng)
-                .await?;
+            start = commit(
+                leader.state.read(|view| load.plan(view.state, &admin, || api_key(rng)))?,
+                rng,
+            )
+            .await?;
         }
-        let start = commit(Command::RaiseLevel { level: feature_level::JOURNAL }, rng).await?;
+        let expire = JournalCommand::Expire {
+            deltas_through: Some(start),
+            trash_through: Some(start),
+            undo_days: UNDO_DAYS_DEFAULT,
+        };
+        commit(Command::Journal(expire), rng).await?;
+        let ready_at = commit(Command::ForgetHistory { before: start.0 + 1 }, rng).await?;
+        let mut model = leader.state.read(|view| Model::new(view.state, &account, start));
+        model.pending.push(upgrade::envelope(now));
         Ok(Self {
+            findings: Rc::clone(&simulation.findings),
             simulation,
             variables: VARIABLES.map(|name| variable_id(&admin, &format!("app/{name}"))),
             admin,
-            model: RefCell::new(leader.state.read(|view| Model::new(view.state, &account, start))),
-            findings: Findings::default(),
+            model: RefCell::new(model),
+            ready_at,
             is_stopped: Cell::new(false),
         })
     }
@@ -92,11 +107,11 @@ impl Scenario {
         self.simulation.machines.borrow().len()
     }
 
-    /// A member and its wall clock, if it is running and has enabled the journal.
+    /// A member and its wall clock, if it is running and has applied the setup.
     pub(super) fn member(&self, at: usize) -> Option<(RunningNode, Timestamp)> {
         self.simulation
             .running(at)
-            .filter(|(node, _)| node.state.read(|view| view.state.retention().is_some()))
+            .filter(|(node, _)| node.state.applied_index() >= self.ready_at.0)
     }
 
     /// The model, with at least the entries of this view.
@@ -131,16 +146,25 @@ pub(super) fn is_alive(node: &RunningNode) -> bool {
 /// The error describes a violation.
 pub(super) type Checked = Result<(), Box<dyn Error>>;
 
-pub(super) fn envelope(admin: &RoleId, body: Command, at: Timestamp, rng: &mut Rng) -> Envelope {
+pub(super) fn envelope(
+    admin: &RoleId,
+    node: &RunningNode,
+    body: Command,
+    at: Timestamp,
+    rng: &mut Rng,
+) -> Envelope {
     let is_maintenance = matches!(
         body,
         Command::CreateAccount { .. }
-            | Command::RaiseLevel { .. }
             | Command::ForgetHistory { .. }
             | Command::Journal(JournalCommand::Expire { .. })
     );
-    let actor = if is_maintenance { Actor::Node } else { Actor::Role(admin.clone()) };
-    Envelope { request_id: RequestId(rng.bytes()), actor, at, client_ip: "192.0.2.1".into(), body }
+    let request_id = RequestId(rng.bytes());
+    if is_maintenance {
+        Envelope { request_id, actor: Actor::Node, at, client_ip: String::new(), body }
+    } else {
+        request_of(admin, node, body, request_id, at)
+    }
 }
 
 pub(super) fn api_key(rng: &mut Rng) -> NewApiKey {

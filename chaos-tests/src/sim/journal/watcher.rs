@@ -13,9 +13,10 @@ use conclave_storage::{FailPoints, View};
 
 use super::events;
 use super::invariants::STREAM;
-use super::model::{Model, Step};
+use super::model::Model;
 use super::rows::{Rows, ids};
 use super::scenario::{Checked, Scenario};
+use super::step::Step;
 use crate::rng::Rng;
 use crate::sim::findings::Findings;
 

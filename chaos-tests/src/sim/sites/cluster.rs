@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conclave_domain::command::Command;
-use conclave_domain::feature_level;
 use conclave_domain::id::ResourceId;
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::site_types::SiteCommand;
@@ -30,6 +29,7 @@ use crate::sim::network::SimNetwork;
 use crate::sim::process::Installation;
 use crate::sim::setup::{add_member, admit, commit, create_secrets, initialize, member};
 use crate::sim::trace::Trace;
+use crate::sim::upgrade;
 use crate::sim::workload::Workload;
 
 /// Shorter than an election, so that promotions also race with elections.
@@ -91,12 +91,14 @@ pub(super) struct Cluster {
     pub(super) requests: RefCell<JoinSet<()>>,
     true_time: Arc<TrueTime>,
     layout: (usize, usize),
+    initial_level: u32,
     bug: Option<Bug>,
     rng: RefCell<Rng>,
 }
 
 impl Cluster {
     pub(super) async fn create(
+        level: u32,
         seed: &Rng,
         bug: Option<Bug>,
         network: SimNetwork,
@@ -109,9 +111,8 @@ impl Cluster {
 
         let mut machines = vec![machine(FIRST_NODE_ID, NodeRole::Voter, bug, &mut rng)];
         machines[0].start(&network).await?;
-        let first = initialize(&machines[0]).await?;
+        let first = initialize(&machines[0], level, &mut rng).await?;
         for command in [
-            Command::RaiseLevel { level: feature_level::SITES },
             Command::AdmitMember { token: None, member: member(MemberRole::Voter, &mut rng) },
             Command::Sites(SiteCommand::Name(Site::A.name())),
         ] {
@@ -142,9 +143,9 @@ impl Cluster {
             .map(|(name, _)| variable_id(&simulation.admin, name))
             .collect();
         Ok(Self {
+            findings: Rc::clone(&simulation.findings),
             simulation,
             network,
-            findings: Rc::default(),
             variables,
             timelines: RefCell::default(),
             fenced_at: RefCell::default(),
@@ -157,6 +158,7 @@ impl Cluster {
             requests: RefCell::default(),
             true_time: TrueTime::new(1),
             layout,
+            initial_level: level,
             bug,
             rng: RefCell::new(rng),
         })
@@ -164,7 +166,7 @@ impl Cluster {
 
     /// Lets a machine run the jobs that change the membership, from now on.
     pub(super) fn install_jobs(&self, at: usize) -> Result<(), String> {
-        let settings = format!("[cluster]\nfeature_level_max = {}", feature_level::SITES);
+        let settings = upgrade::settings(self.initial_level);
         let clock = WallClock::new(&self.true_time);
         let installation =
             Installation::new(&["membership", "autopilot"], &settings, clock, self.rng())?;
@@ -183,6 +185,7 @@ impl Cluster {
         let id = admit(leader, role, site.map(Site::name), &mut rng).await?;
         let mut machine = machine(id, role, self.bug, &mut rng);
         locate(id);
+        machine.record_into(&self.simulation.recording);
         machine.config.known_members = leader.members().members.values().cloned().collect();
         add_member(leader, &machine, false).await?;
         machine.start(&self.network).await?;

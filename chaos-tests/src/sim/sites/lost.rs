@@ -33,7 +33,7 @@ fn save_lost(cluster: &Cluster, state: StateStore) -> SaveLostEntries {
             }
             let mut values = values(&state, &variables);
             for envelope in entries.undecided.iter().flat_map(|(_, bytes)| codec::decode(bytes)) {
-                if let Command::SetSecret { value, .. } = &envelope.body {
+                if let Command::SetSecret { value, .. } = envelope.unwrapped().1 {
                     values.insert(sealed_text(value));
                 }
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_domain::command::Command;
+use conclave_domain::feature_level::NEWEST;
 use conclave_raft::RaftHandle;
 use conclave_raft::timeline::Phase;
 use tokio::time::{Instant, sleep};
@@ -30,6 +31,7 @@ pub(super) async fn run(cluster: &Cluster, nemesis: &mut Nemesis) -> Result<(), 
     settle(cluster).await;
     cluster.write_to_leaders().await;
     nemesis.link_sites(false);
+    cluster.simulation.observe_fault();
     let known = cluster.all();
     change_old_side(cluster, nemesis).await?;
     let old: Vec<_> = cluster.all().filter(|at| !nemesis.is_far(*at)).collect();
@@ -53,6 +55,9 @@ pub(super) async fn run(cluster: &Cluster, nemesis: &mut Nemesis) -> Result<(), 
         cluster.wait_for(cluster.voters(A), 7_000, RaftHandle::is_leader).await;
     }
     cluster.pause(500).await;
+    // The old site stays away until an upgrade that is due has happened.
+    holds_within(STEP_MAX, || cluster.simulation.level() == NEWEST).await;
+    cluster.simulation.observe_fault();
     nemesis.link_sites(true);
     nemesis.restart(old.iter().copied()).await;
     let timeline = leader(cluster, nemesis, B).await?.timeline_report().timeline.id;

@@ -19,18 +19,19 @@ mod writes;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::task::spawn_local;
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
 use self::cluster::Cluster;
 use self::invariants::{CONVERGENCE, SWITCH};
 use self::nemesis::Nemesis;
 use super::bug::Bug;
-use super::client::final_write_succeeds;
+use super::client::{Finished, final_write_succeeds};
 use super::final_state::{check_final_state, wait_converged};
-use super::findings::{Finished, HARNESS};
+use super::findings::HARNESS;
 use super::network::SimNetwork;
 use super::trace::Trace;
+use super::{replay, tenant};
 use crate::rng::Rng;
 
 /// Leaves room in the secrets for the final write.
@@ -38,22 +39,25 @@ const OPERATIONS_MAX: u64 = 200;
 
 /// Runs one seed, until its end or its first violation.
 pub(super) async fn run(
+    level: u32,
     rng: Rng,
     bug: Option<Bug>,
     network: SimNetwork,
     trace: Trace,
 ) -> Result<Finished, String> {
-    let cluster = Rc::new(Cluster::create(&rng, bug, network, trace).await?);
+    let cluster = Rc::new(Cluster::create(level, &rng, bug, network, trace).await?);
     for at in cluster.all() {
         cluster.install_jobs(at)?;
         lost::save_on_promotion(&cluster, at);
     }
+    let tenant = tenant::start(&cluster.simulation, &rng).await?;
     let mut nemesis = Nemesis::new(Rc::clone(&cluster), &rng);
     let scenario = async {
         if rng.fork("membership").chance(250) {
             Box::pin(change_members(&cluster, &mut nemesis)).await;
+            tenant::stop(&cluster.simulation, tenant);
         } else {
-            Box::pin(run_scenario(&cluster, &mut nemesis)).await;
+            Box::pin(run_scenario(&cluster, &mut nemesis, tenant)).await;
         }
     };
     tokio::select! {
@@ -61,19 +65,17 @@ pub(super) async fn run(
         () = observer::watch(&cluster) => {}
         () = scenario => {}
     }
-    Ok(Finished {
-        simulation: Rc::clone(&cluster.simulation),
-        findings: Rc::clone(&cluster.findings),
-        faults: nemesis.injected(),
-        acknowledged: 0,
-    })
+    replay::check(&cluster.simulation);
+    Ok(Finished { simulation: Rc::clone(&cluster.simulation), faults: nemesis.injected() })
 }
 
-async fn run_scenario(cluster: &Rc<Cluster>, nemesis: &mut Nemesis) {
+async fn run_scenario(cluster: &Rc<Cluster>, nemesis: &mut Nemesis, tenant: Option<JoinSet<()>>) {
     let Cluster { simulation, findings, .. } = &**cluster;
     let load = spawn_local(send_requests(Rc::clone(cluster)));
     scenario::run(cluster, nemesis).await;
+    nemesis.outlast_upgrade().await;
     nemesis.end_faults().await;
+    tenant::stop(simulation, tenant);
     load.abort();
     cluster.requests.take().join_all().await;
     let has_converged = observer::settle(cluster).await;

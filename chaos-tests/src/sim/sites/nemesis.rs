@@ -156,6 +156,18 @@ impl Nemesis {
         }
     }
 
+    /// Continues the faults if the scenario has ended before the upgrade.
+    pub(super) async fn outlast_upgrade(&mut self) {
+        while self.faults.prolong_for_upgrade() {
+            self.end_faults().await;
+            if !observer::settle(&self.cluster).await {
+                return;
+            }
+            self.cluster.pause(300).await;
+            self.storm().await;
+        }
+    }
+
     /// Starts those of the machines that are down or have failed.
     pub(super) async fn restart(&mut self, machines: impl Iterator<Item = usize>) {
         let cluster = &self.cluster;

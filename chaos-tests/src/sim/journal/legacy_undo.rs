@@ -1,15 +1,17 @@
-//! The model of an undo: a three-way merge of whole states, which needs neither deltas nor a trash.
+//! The model of an undo below the feature level `REVOCATION`: a three-way merge that reverts all rows or none.
 
 use std::collections::BTreeSet;
 
 use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::id::ResourceId;
 use conclave_domain::records::Credential;
 
-use super::rows::{Rows, ids, undated};
+use super::rows::{Rows, undated};
 
 /// Reverts the change from `before` to `after` in `current`. The error describes a conflict.
 pub(super) fn revert(before: &Rows, after: &Rows, current: &Rows) -> Result<Rows, String> {
+    if current == after {
+        return Ok(before.clone());
+    }
     let mut next = current.clone();
     let mut variables = BTreeSet::new();
     for key in before.differing_keys(after) {
@@ -33,34 +35,8 @@ pub(super) fn revert(before: &Rows, after: &Rows, current: &Rows) -> Result<Rows
         }
     }
     for id in variables {
-        let (added, present) = (after.versions(id), current.versions(id));
-        if current.resource(id) == after.resource(id)
-            && present.iter().all(|row| added.contains(row))
-        {
-            for row in present {
-                next.remove(&row.key());
-            }
-        }
-        restore_values(before, id, &mut next)?;
+        next.remove_unchanged_values(id, after, current);
+        next.restore_values(id, before)?;
     }
-    let references = next.iter().filter_map(ids).flat_map(|(id, role)| [Some(id), role]);
-    if let Some(id) = references.flatten().find(|id| next.resource(id).is_none()) {
-        return Err(format!("a row refers to {id}, which does not exist"));
-    }
-    Ok(next)
-}
-
-fn restore_values(before: &Rows, id: &ResourceId, next: &mut Rows) -> Result<(), String> {
-    let deleted = before.versions(id);
-    if deleted.is_empty() || !next.versions(id).is_empty() {
-        return Ok(());
-    }
-    let is_permit = |row: &Row| matches!(row, Row::Permission(key, _) if key.resource == *id);
-    if next.iter().any(|row| is_permit(row) && before.get(&row.key()).is_none()) {
-        return Err(format!("{id} has more permissions than when its values were deleted"));
-    }
-    for row in deleted {
-        next.insert(row.clone());
-    }
-    Ok(())
+    next.check_references().map(|()| next)
 }
