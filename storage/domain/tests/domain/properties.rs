@@ -3,7 +3,7 @@
 
 use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode, RequiredPrivilege};
 use conclave_domain::decide::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
 use conclave_domain::effect::{Effect, Row};
 use conclave_domain::event::Event;
@@ -11,9 +11,8 @@ use conclave_domain::evolve::{Execution, STORED_REPLIES_MAX, execute, store_repl
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
 use conclave_domain::records::{
-    Annotation, Digest, Fingerprint, IssuerKey, JoinToken, MemberRole, MembershipKey,
-    PermissionKey, RequestId, ResealedValue, Revision, SECRET_VERSIONS_KEPT, Sealed,
-    SealedLocation, Version, WrappedKeyring,
+    Digest, Fingerprint, IssuerKey, JoinToken, MemberRole, MembershipKey, RequestId, ResealedValue,
+    Revision, SECRET_VERSIONS_KEPT, Sealed, SealedLocation, Version, WrappedKeyring,
 };
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
