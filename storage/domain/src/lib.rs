@@ -63,6 +63,7 @@ pub mod spelling;
 pub mod stage;
 pub mod stage_types;
 pub mod state;
+mod subject;
 pub mod text;
 pub mod time;
 pub mod user;

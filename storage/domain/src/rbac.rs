@@ -19,21 +19,7 @@ use crate::folder_scope::Scope;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::records::{PermissionKey, Resource};
 use crate::state::{Handle, RoleClosure, Slot, State};
-
-/// A role whose permissions are checked, with its groups according to an identity provider.
-#[derive(Debug, Clone, Copy)]
-pub struct Subject<'a> {
-    /// The role.
-    pub role: &'a RoleId,
-    /// Groups from the identity provider. Groups that do not exist are ignored.
-    pub groups: &'a [RoleId],
-}
-
-impl<'a> From<&'a RoleId> for Subject<'a> {
-    fn from(role: &'a RoleId) -> Self {
-        Self { role, groups: &[] }
-    }
-}
+pub use crate::subject::Subject;
 
 /// All roles that a subject holds.
 struct HeldRoles {

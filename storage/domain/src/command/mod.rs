@@ -22,7 +22,6 @@ use crate::keys::KeyCommand;
 use crate::kv_types::{FolderWrite, KvCommand};
 use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
-use crate::rbac::Subject;
 use crate::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RejectedRotation, RequestId,
     ResealedValue, Revision, RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
@@ -31,6 +30,7 @@ use crate::retention_time::RetentionTimeCommand;
 use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
 use crate::stage_types::StageCommand;
+use crate::subject::Subject;
 use crate::time::Timestamp;
 use crate::user_types::UserCommand;
 
