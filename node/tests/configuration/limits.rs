@@ -60,7 +60,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
     let body = |module: &str| route(module, "BODY_BYTES_MAX");
     let batch = |name: &str| route("secrets/batch", name);
     let orders = |name: &str| route("acme/orders", name);
-    let kv_keys = domain("kv/paths", "KEYS_MAX");
+    let kv_keys = domain("rules/kv/paths", "KEYS_MAX");
     let patch_depth = route("vault/kv/json", "PATCH_DEPTH_MAX");
     let connections = core("http/limits", "CONNECTIONS_MAX");
     let small_body = core("capacity", "SMALL_BODY_BYTES");
@@ -90,23 +90,23 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
         ("Time to replicate", vec![constant("raft/src/staging", "PREPARE_TIME_MAX")]),
-        ("Large changes", vec![domain("decide/stages", "STAGED_BYTES_MAX")]),
-        ("Resource ID", vec![domain("id", "IDENTIFIER_BYTES_MAX")]),
+        ("Large changes", vec![domain("rules/stages", "STAGED_BYTES_MAX")]),
+        ("Resource ID", vec![domain("types/id", "IDENTIFIER_BYTES_MAX")]),
         (
             "AppRole secret IDs",
             ["SECRET_IDS_MAX", "SECRET_ID_CHARS_MIN", "SECRET_ID_CHARS_MAX"]
-                .map(|name| domain("secret_id_types", name))
+                .map(|name| domain("model/secret_id", name))
                 .to_vec(),
         ),
-        ("Segments in the ID", vec![domain("folder_write", "SEGMENTS_MAX")]),
+        ("Segments in the ID", vec![domain("rules/folder_write", "SEGMENTS_MAX")]),
         ("Batch retrieval", vec![batch("IDS_MAX"), batch("VALUE_BYTES_MAX")]),
         ("Batch with dynamic", vec![batch("DYNAMIC_MAX"), batch("SMALL_BYTES_MAX")]),
         ("Keys in a", vec![kv_keys]),
-        ("KV key name", vec![domain("kv/place", "KEY_BYTES_MAX")]),
+        ("KV key name", vec![domain("rules/kv/place", "KEY_BYTES_MAX")]),
         ("Values in one KV", vec![route("vault/kv/read", "VALUE_BYTES_MAX")]),
-        ("`max_versions`", vec![domain("records", "SECRET_VERSIONS_KEPT")]),
+        ("`max_versions`", vec![domain("model/records", "SECRET_VERSIONS_KEPT")]),
         ("Versions in one KV", vec![route("vault/kv/deletion", "NUMBERS_MAX")]),
-        ("Custom metadata", vec![domain("kv/write", "METADATA_BYTES_MAX")]),
+        ("Custom metadata", vec![domain("rules/kv/write", "METADATA_BYTES_MAX")]),
         ("Objects merged", vec![patch_depth, kv_keys, defaults.body_bytes_max as u64]),
         ("Distinct words", vec![route("resources/words", "WORDS_MAX")]),
         ("Nesting depth of groups", vec![defaults.group_depth_max as u64]),
@@ -135,23 +135,23 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
                 constant("raft/src/wire/mod", "COMMAND_BYTES_MAX"),
             ],
         ),
-        ("Resources compared", vec![domain("access_change", "RESOURCES_MAX")]),
-        ("Access changes", vec![domain("access_change", "CHANGES_MAX")]),
+        ("Resources compared", vec![domain("preview/access_change", "RESOURCES_MAX")]),
+        ("Access changes", vec![domain("preview/access_change", "CHANGES_MAX")]),
         ("Encrypted values", vec![domain("journal/record", "TRASH_BYTES_MAX")]),
         ("Changes, records", vec![route("undo/viewer", "PAGE_ITEMS_MAX")]),
         ("Items in each list", vec![route("undo/report", "ITEMS_MAX")]),
         ("Conflicts listed", vec![route("undo/conflicts", "CONFLICTS_MAX")]),
-        ("Names in one certificate", vec![domain("pki/names", "NAMES_MAX")]),
+        ("Names in one certificate", vec![domain("model/pki/names", "NAMES_MAX")]),
         ("Certificates", vec![defaults.certificates_per_host_max as u64]),
         ("ACME orders", vec![orders("ORDERS_MAX"), orders("ORDERS_WINDOW")]),
         ("ACME certificates", vec![orders("SAME_NAMES_MAX"), orders("SAME_NAMES_WINDOW")]),
-        ("ACME bindings", vec![domain("decide/pki/acme", "OF_HOST_MAX")]),
+        ("ACME bindings", vec![domain("rules/pki/decide/acme", "OF_HOST_MAX")]),
         ("[Leases]", vec![route("leases", "PAGE_MAX")]),
         ("Nested [child tokens]", vec![route("vault/token", "PARENTS_MAX")]),
         (
             "Extended [periodic",
             ["EXTENSIONS_PER_ROLE_MAX", "EXTENSIONS_MAX", "EXTENSIONS_RESERVED"]
-                .map(|name| domain("lease/token_period", name))
+                .map(|name| domain("rules/lease/token_period", name))
                 .to_vec(),
         ),
         ("Audience values", vec![route("spiffe/token", "AUDIENCE_BYTES_MAX")]),
@@ -160,14 +160,14 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Subjects", vec![core("audit/record", "FAILURE_SUBJECTS_MAX")]),
         ("Each name", vec![core("audit/record", "FAILURE_NAME_BYTES_MAX")]),
         ("Message", vec![core("audit/record", "FAILURE_MESSAGE_BYTES_MAX")]),
-        ("[Sites]", vec![domain("decide/sites", "SITES_MAX")]),
-        ("Site name", vec![domain("site_types", "SITE_NAME_MAX")]),
+        ("[Sites]", vec![domain("rules/cluster/sites", "SITES_MAX")]),
+        ("Site name", vec![domain("model/site", "SITE_NAME_MAX")]),
         ("Site lease", vec![u64::from(*SITE_LEASE_S.start()), u64::from(*SITE_LEASE_S.end())]),
         (
             "[Shares]",
-            ["THRESHOLD_MIN", "SHARES_MAX"].map(|name| domain("recovery_set", name)).to_vec(),
+            ["THRESHOLD_MIN", "SHARES_MAX"].map(|name| domain("model/recovery_set", name)).to_vec(),
         ),
-        ("Threshold", vec![domain("recovery_set", "THRESHOLD_MIN")]),
+        ("Threshold", vec![domain("model/recovery_set", "THRESHOLD_MIN")]),
     ]
 }
 

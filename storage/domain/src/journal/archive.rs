@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::delta::{Delta, Origin, RowChange, Summary};
-use crate::effect::{Effect, Row, RowKey};
-use crate::event::Event;
-use crate::id::ResourceId;
-use crate::outcome::Rejection;
-use crate::records::{Sealed, Version};
-use crate::time::LogIndex;
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::outcome::Rejection;
+use crate::model::records::{Sealed, Version};
+use crate::types::id::ResourceId;
+use crate::types::time::LogIndex;
 
 /// The rows that are on disk only, at the same log index as the state.
 #[expect(clippy::missing_errors_doc, reason = "every method fails if the disk cannot be read")]

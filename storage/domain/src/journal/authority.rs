@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::deleters;
 use super::delta::{Delta, RowChange, Summary};
 use super::rows::{declaring_policy, is_grant, subject};
-use crate::effect::{Row, RowKey};
-use crate::feature_level::REVOCATION;
-use crate::id::{Id, ResourceId, ResourceKind};
-use crate::kv::place::may_restore;
-use crate::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
-use crate::records::Revision;
+use crate::access::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
+use crate::model::effect::{Row, RowKey};
+use crate::model::feature_level::REVOCATION;
+use crate::model::records::Revision;
+use crate::rules::kv::place::may_restore;
 use crate::state::State;
+use crate::types::id::{Id, ResourceId, ResourceKind};
 
 /// What one role, or the operator, may do with one entry.
 pub struct Authority<'a> {

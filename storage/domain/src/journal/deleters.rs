@@ -2,11 +2,11 @@
 
 use super::delta::{Delta, RowChange};
 use super::rows::{declaring_policy, subject};
-use crate::effect::{Row, RowKey};
-use crate::id::{Id, ResourceId, ResourceKind, RoleId};
-use crate::kv_types::KvPath;
-use crate::records::PermissionKey;
+use crate::model::effect::{Row, RowKey};
+use crate::model::kv::KvPath;
+use crate::model::records::PermissionKey;
 use crate::state::State;
+use crate::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 /// For a row of a variable: its folder, the policy that owns it, and the groups that received `update` with it.
 ///

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::rows::{created_at, declaring_policy, is_equivalent, is_grant, subject};
-use crate::effect::{Row, RowKey};
-use crate::event::Event;
-use crate::feature_level::REVOCATION;
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::journal_types::Attachment;
-use crate::rbac::root_policy;
+use crate::access::rbac::root_policy;
+use crate::model::effect::{Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::REVOCATION;
+use crate::model::journal::Attachment;
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::types::time::{LogIndex, Timestamp};
 
 /// What caused a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ pub struct Summary {
     pub decided_at: Option<Timestamp>,
 }
 
-/// Who governs an entry. It is empty below [`crate::feature_level::REVOCATION`].
+/// Who governs an entry. It is empty below [`crate::model::feature_level::REVOCATION`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
     /// The policy on whose path the actor was allowed to delete any record.
@@ -255,7 +255,7 @@ impl Delta {
         rows.filter_map(|row| self.governor(state, row)).collect()
     }
 
-    /// As [`Self::governor`] below [`crate::feature_level::REVOCATION`], where a policy counts as the same
+    /// As [`Self::governor`] below [`crate::model::feature_level::REVOCATION`], where a policy counts as the same
     /// incarnation if it is not newer than `at`.
     pub(super) fn governing_policy(
         &self,

@@ -4,18 +4,18 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, Summary};
 use super::{rows, undo};
-use crate::effect::{Row, RowKey};
-use crate::event::Event;
-use crate::evolve::destruction_effects;
-use crate::feature_level::REVOCATION;
-use crate::id::{ResourceId, ResourceKind};
-use crate::journal_types::JournalEvent;
-use crate::kv::may_purge_deleted;
-use crate::outcome::Rejection;
-use crate::rbac::{Subject, is_visible};
-use crate::records::Version;
+use crate::access::rbac::{Subject, is_visible};
+use crate::model::effect::{Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::REVOCATION;
+use crate::model::journal::JournalEvent;
+use crate::model::outcome::Rejection;
+use crate::model::records::Version;
+use crate::rules::evolve::destruction_effects;
+use crate::rules::kv::may_purge_deleted;
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::types::id::{ResourceId, ResourceKind};
+use crate::types::time::{LogIndex, Timestamp};
 
 /// Destroying a version again succeeds and changes nothing.
 pub(super) fn live_values(

@@ -5,26 +5,26 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::delta::Origin;
 use super::record::Applied;
 use super::rows::{ciphertext, key_of};
-use super::{destroy, kv_trash, kv_upgrade, undo};
-use crate::command::{Command, Envelope};
-use crate::effect::{Effect, Row};
-use crate::event::Event;
-use crate::evolve::{self, Execution};
-use crate::feature_level;
-use crate::journal_types::{
+use super::{destroy, kv_trash, legacy, undo};
+use crate::access::rbac::Subject;
+use crate::model::command::{Command, Envelope};
+use crate::model::effect::{Effect, Row};
+use crate::model::event::Event;
+use crate::model::feature_level;
+use crate::model::journal::{
     JournalCommand, JournalEvent, Retention, TrashedValue, UNDO_DAYS_DEFAULT,
 };
-use crate::keys::KeyCommand;
-use crate::kv_types::{KvEvent, VersionAction};
-use crate::outcome::Rejection;
-use crate::outcome::reason;
-use crate::pki::command::CaCommand;
-use crate::rbac::Subject;
-use crate::records::Fingerprint;
+use crate::model::keys::KeyCommand;
+use crate::model::kv::{KvEvent, VersionAction};
+use crate::model::outcome::Rejection;
+use crate::model::outcome::reason;
+use crate::model::pki::command::CaCommand;
+use crate::model::records::Fingerprint;
+use crate::model::user::{UserAction, UserCommand};
+use crate::rules::evolve::{self, Execution};
+use crate::rules::{incarnation, lease, login_revocation, mfa};
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
-use crate::user_types::{UserAction, UserCommand};
-use crate::{incarnation, lease, login_revocation, mfa};
+use crate::types::time::{LogIndex, Timestamp};
 
 /// As [`evolve::execute`], and also returns the writes to the archive.
 ///
@@ -51,7 +51,7 @@ pub fn execute<A: Archive>(
         );
     let before = (changes_access && is_active(state)).then(|| state.clone());
     let may_read = reads_archive(state, envelope);
-    let is_upgrade = kv_upgrade::is_due(state, command);
+    let is_upgrade = legacy::is_due(state, command);
     let (mut writes, mut trashed) = (Vec::new(), kv_trash::Added::new());
     let mut execution = match command {
         Command::Journal(command) if is_active(state) => {
@@ -106,7 +106,7 @@ pub fn execute<A: Archive>(
     if may_read {
         let mut changes = kv_trash::follow(state, archive, &execution, &writes, trashed)?;
         if is_upgrade && state.feature_level() >= feature_level::VAULT_MIGRATION {
-            changes.effects.extend(kv_upgrade::effects(state, archive)?);
+            changes.effects.extend(legacy::effects(state, archive)?);
         }
         for effect in &changes.effects {
             state.apply(effect);
@@ -143,7 +143,7 @@ pub fn reads_archive(state: &State, envelope: &Envelope) -> bool {
         && (origin(command).is_some()
             || matches!(command, Command::Journal(_))
             || kv_trash::is_affected_by(state, command)
-            || kv_upgrade::is_due(state, command))
+            || legacy::is_due(state, command))
 }
 
 /// `None` if the command cannot change the policy.

@@ -5,20 +5,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::{Archive, Changes, Write};
-use crate::command::Command;
-use crate::effect::{Effect, Row, RowKey};
-use crate::event::Event;
-use crate::evolve::{Execution, destruction_effects};
-use crate::feature_level::VAULT_MIGRATION;
-use crate::id::ResourceId;
-use crate::journal_types::JournalEvent;
-use crate::kv;
-use crate::kv_types::{
+use crate::model::command::Command;
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::VAULT_MIGRATION;
+use crate::model::journal::JournalEvent;
+use crate::model::kv::{
     KvEvent, KvHistory, KvLifecycle, KvPath, KvTrash, KvTrashedValue, VersionAction,
 };
-use crate::records::{Availability, SecretVersion, Version};
+use crate::model::records::{Availability, SecretVersion, Version};
+use crate::rules::evolve::{Execution, destruction_effects};
+use crate::rules::kv;
 use crate::state::State;
-use crate::time::LogIndex;
+use crate::types::id::ResourceId;
+use crate::types::time::LogIndex;
 
 /// The values that one entry has moved to the trash, by path.
 pub(super) type Added = BTreeMap<KvPath, Vec<KvTrashedValue>>;

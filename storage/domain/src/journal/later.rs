@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::archive::Archive;
 use super::delta::{Delta, Origin, RowChange, Summary};
 use super::rows::{anchor, enclosing_policies, grantee};
-use crate::effect::{Row, RowKey};
-use crate::id::Id;
-use crate::records::Resource;
+use crate::model::effect::{Row, RowKey};
+use crate::model::records::Resource;
 use crate::state::State;
-use crate::time::LogIndex;
+use crate::types::id::Id;
+use crate::types::time::LogIndex;
 
 /// The later removals and undos that concern one entry. The state alone cannot tell a row that the entry removed
 /// from one that was added back and then revoked.

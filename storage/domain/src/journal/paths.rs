@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::effect::{Row, RowKey};
-use crate::feature_level::VAULT_MIGRATION;
-use crate::id::ResourceId;
-use crate::journal_types::Attachment;
-use crate::kv::{own_settings, variables};
-use crate::kv_types::{KvPath, KvSettings};
-use crate::records::Version;
+use crate::model::effect::{Row, RowKey};
+use crate::model::feature_level::VAULT_MIGRATION;
+use crate::model::journal::Attachment;
+use crate::model::kv::{KvPath, KvSettings};
+use crate::model::records::Version;
+use crate::rules::kv::{own_settings, variables};
 use crate::state::State;
+use crate::types::id::ResourceId;
 
 /// A row of a path or mount that goes to the trash when it is deleted.
 pub(super) fn path_row(state: &State, key: &RowKey) -> Option<Row> {

@@ -9,15 +9,15 @@ use super::deleters;
 use super::delta::{Delta, Origin, RowChange, Scope, Summary};
 use super::paths::path_row;
 use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
-use crate::command::{Actor, Command, Envelope};
-use crate::effect::{Effect, Row, RowKey};
-use crate::feature_level::REVOCATION;
-use crate::id::{ResourceId, ResourceKind, RoleId};
-use crate::outcome::Rejection;
-use crate::outcome::reason;
-use crate::records::SecretVersion;
+use crate::model::command::{Actor, Command, Envelope};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::feature_level::REVOCATION;
+use crate::model::outcome::Rejection;
+use crate::model::outcome::reason;
+use crate::model::records::SecretVersion;
 use crate::state::State;
-use crate::time::LogIndex;
+use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::time::LogIndex;
 
 /// Most bytes of values that one entry may move to the trash. They pass through memory on every member.
 pub const TRASH_BYTES_MAX: usize = 128 << 20;

@@ -1,13 +1,13 @@
 //! What the journal needs to know about each kind of row.
 #![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most kinds of rows")]
 
-use crate::effect::{Row, RowKey};
-use crate::folder;
-use crate::id::{Id, ResourceId, ResourceKind};
-use crate::journal_types::Attachment;
-use crate::records::{Credential, Digest, Sealed};
+use crate::access::folder;
+use crate::model::effect::{Row, RowKey};
+use crate::model::journal::Attachment;
+use crate::model::records::{Credential, Digest, Sealed};
 use crate::state::State;
-use crate::time::Timestamp;
+use crate::types::id::{Id, ResourceId, ResourceKind};
+use crate::types::time::Timestamp;
 
 /// A row as a delta has it. Of a credential, only its existence and its address restrictions are policy.
 pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {

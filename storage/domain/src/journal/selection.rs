@@ -9,13 +9,13 @@ use super::rows::{
     anchor, created_at, declaring_policy, enclosing_policies, grantee, is_equivalent, is_grant,
     policy_row, subject,
 };
-use crate::effect::{Row, RowKey};
-use crate::feature_level::TEMPORARY_ACCESS;
-use crate::id::{Id, ResourceKind};
-use crate::rbac::default_owner;
-use crate::records::Resource;
+use crate::access::rbac::default_owner;
+use crate::model::effect::{Row, RowKey};
+use crate::model::feature_level::TEMPORARY_ACCESS;
+use crate::model::records::Resource;
 use crate::state::State;
-use crate::time::LogIndex;
+use crate::types::id::{Id, ResourceKind};
+use crate::types::time::LogIndex;
 
 /// Why an undo leaves a row as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum Verdict {
     Conflict,
 }
 
-/// The verdict by the current row alone, which is the only rule below [`crate::feature_level::REVOCATION`].
+/// The verdict by the current row alone, which is the only rule below [`crate::model::feature_level::REVOCATION`].
 pub(super) fn compare(state: &State, change: &RowChange) -> Verdict {
     let current = policy_row(state, &change.key);
     if current.as_ref() == change.after.as_deref() && change.before != change.after {

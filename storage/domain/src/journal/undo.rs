@@ -15,22 +15,22 @@ use super::rows::{
     anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
 };
 use super::selection::{Selection, SkipReason, Verdict, compare, may_inherit};
-use crate::effect::{Effect, Row, RowKey};
-use crate::event::Event;
-use crate::evolve::removal_effects;
-use crate::feature_level::REVOCATION;
-use crate::folder;
-use crate::id::{Id, ResourceId, ResourceKind};
-use crate::issuer::issuer_policy;
-use crate::journal_types::{Attachment, JournalEvent};
-use crate::kv_types::KvEvent;
-use crate::mfa;
-use crate::outcome::Rejection;
-use crate::outcome::reason;
-use crate::rbac::{Subject, admin_role, is_allowed};
-use crate::records::{Credential, Role};
+use crate::access::folder;
+use crate::access::rbac::{Subject, admin_role, is_allowed};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::REVOCATION;
+use crate::model::issuer::issuer_policy;
+use crate::model::journal::{Attachment, JournalEvent};
+use crate::model::kv::KvEvent;
+use crate::model::outcome::Rejection;
+use crate::model::outcome::reason;
+use crate::model::records::{Credential, Role};
+use crate::rules::evolve::removal_effects;
+use crate::rules::mfa;
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::types::id::{Id, ResourceId, ResourceKind};
+use crate::types::time::{LogIndex, Timestamp};
 
 /// Why an entry cannot be undone in the current state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

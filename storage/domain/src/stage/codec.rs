@@ -4,15 +4,15 @@
 //! a length and that many bytes. The first frame is the command without its planned changes, and each further one is a
 //! change. Lengths have 32 bits, and are little-endian.
 
-use crate::codec::{decode_body, encode_body};
-use crate::command::{self, Command, Envelope};
-use crate::digest::sha256;
-use crate::event::Event;
-use crate::event::v1::{CiphertextMode, EventV1};
-use crate::outcome::{Rejection, reason};
-use crate::stage_types::{Part, StageId};
+use crate::model::command::{self, Command, Envelope};
+use crate::model::event::Event;
+use crate::model::event::v1::{CiphertextMode, EventV1};
+use crate::model::outcome::{Rejection, reason};
+use crate::model::stage::{Part, StageId};
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::types::codec::{decode_body, encode_body};
+use crate::types::digest::sha256;
+use crate::types::time::{LogIndex, Timestamp};
 
 /// Most bytes of a staged command before compression.
 pub const CHANGE_BYTES_MAX: usize = 128 << 20;

@@ -7,16 +7,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::Command;
-use crate::effect::{Effect, Row, RowKey};
-use crate::event::Event;
-use crate::id::{Id, ResourceId, ResourceKind};
 use crate::journal::Archive;
 use crate::journal::rows::key_of;
-use crate::journal_types::JournalCommand;
-use crate::kv_types::KvPath;
-use crate::pki::rows::{CaRow, CaRowKey};
+use crate::model::command::Command;
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::journal::JournalCommand;
+use crate::model::kv::KvPath;
+use crate::model::pki::rows::{CaRow, CaRowKey};
 use crate::state::State;
+use crate::types::id::{Id, ResourceId, ResourceKind};
 
 /// The part of everyday traffic that a change has read or written.
 #[derive(Debug, Default)]

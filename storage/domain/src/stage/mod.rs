@@ -15,10 +15,10 @@ mod prepared;
 pub use self::codec::{CHANGE_BYTES_MAX, PART_BYTES, Stage, Staged, TooLarge, assemble, split};
 pub use self::footprint::without_payload;
 pub use self::prepared::{Bulk, Prepared, prepare, refuse, replay};
-use crate::command::{Command, Envelope};
-use crate::event::Event;
-use crate::rbac::{admin_role, root_policy};
-use crate::stage_types::{StageCommand, StageId};
+use crate::access::rbac::{admin_role, root_policy};
+use crate::model::command::{Command, Envelope};
+use crate::model::event::Event;
+use crate::model::stage::{StageCommand, StageId};
 use crate::state::State;
 
 /// The stage that an entry commits.

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use super::codec::Staged;
 use super::footprint::Footprint;
-use crate::command::{Actor, Command, Envelope};
-use crate::decide::job_records;
-use crate::effect::{Effect, Row, RowKey};
-use crate::event::Event;
-use crate::evolve::{self, Execution, discard_effects, store_reply};
-use crate::id::AccountName;
 use crate::journal::{self, Archive, Summary, Write};
-use crate::lease;
-use crate::outcome::{self, Outcome, Rejection, Reply, reason};
-use crate::records::{RequestId, Revision};
-use crate::stage_types::StageId;
+use crate::model::command::{Actor, Command, Envelope};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
+use crate::model::records::{RequestId, Revision};
+use crate::model::stage::StageId;
+use crate::rules::evolve::{self, Execution, discard_effects, store_reply};
+use crate::rules::job_records;
+use crate::rules::lease;
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::types::id::AccountName;
+use crate::types::time::{LogIndex, Timestamp};
 
 /// The part of a change that grows with its size. The commit changes none of it, except that it replaces
 /// [`Staged::index`] in the keys of the archive.

@@ -1,12 +1,12 @@
 //! The requests for temporary access, and the memberships that they have started.
 
-use crate::access_request_types::{
+use crate::model::access_request::{
     AccessRequest, RequestKey, RequestNumber, TemporaryKey, TemporaryMembership,
 };
-use crate::effect::Row;
-use crate::id::{AccountName, RoleId};
-use crate::persistent::{InlineMap, Map, Set};
-use crate::time::{LogIndex, Timestamp};
+use crate::model::effect::Row;
+use crate::state::persistent::{InlineMap, Map, Set};
+use crate::types::id::{AccountName, RoleId};
+use crate::types::time::{LogIndex, Timestamp};
 
 /// All requests and temporary memberships, with their indexes.
 #[derive(Debug, Default, Clone)]

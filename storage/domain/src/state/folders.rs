@@ -1,13 +1,13 @@
-//! The index of the folders that have permits, and the queries of [`crate::folder`].
+//! The index of the folders that have permits, and the queries of [`crate::access::folder`].
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::{Folders, Handle, Slot, State, sorted};
-use crate::folder_scope::Scope;
-use crate::id::{AccountName, ResourceId, ResourceKind};
-use crate::persistent::InlineMap;
-use crate::records::{Permission, PermissionKey, Resource};
+use crate::model::records::{Permission, PermissionKey, Resource};
+use crate::state::persistent::InlineMap;
+use crate::types::folder_scope::Scope;
+use crate::types::id::{AccountName, ResourceId, ResourceKind};
 
 type ByPath = InlineMap<Arc<str>, Handle>;
 

@@ -1,11 +1,11 @@
-//! The queries of [`crate::kv`].
+//! The queries of [`crate::rules::kv`].
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::State;
-use crate::id::{AccountName, ResourceId, ResourceKind};
-use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
+use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
+use crate::types::id::{AccountName, ResourceId, ResourceKind};
 
 impl State {
     /// The variables of an account whose identifier is `first` or greater, sorted.
@@ -48,7 +48,7 @@ impl State {
         !self.kv_mounts.is_empty() || !self.kv_histories.is_empty()
     }
 
-    /// The stored history of a path; see also [`crate::kv::history`].
+    /// The stored history of a path; see also [`crate::rules::kv::history`].
     pub fn kv_history(&self, path: &KvPath) -> Option<&KvHistory> {
         self.kv_histories.get(path)
     }

@@ -1,11 +1,11 @@
 //! The leases and token extensions in memory, with their indexes.
 
-use crate::effect::Row;
-use crate::id::{ResourceId, RoleId};
-use crate::lease_types::{Lease, LeaseId, Phase, TokenId};
-use crate::persistent::{InlineMap, Map, Set};
-use crate::records::IssuerKey;
-use crate::time::Timestamp;
+use crate::model::effect::Row;
+use crate::model::lease::{Lease, LeaseId, Phase, TokenId};
+use crate::model::records::IssuerKey;
+use crate::state::persistent::{InlineMap, Map, Set};
+use crate::types::id::{ResourceId, RoleId};
+use crate::types::time::Timestamp;
 
 const FIRST: LeaseId = LeaseId([0; 16]);
 const LAST: LeaseId = LeaseId([u8::MAX; 16]);

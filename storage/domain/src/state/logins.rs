@@ -1,12 +1,12 @@
-//! The queries of [`crate::login_revocation`].
+//! The queries of [`crate::rules::login_revocation`].
 
 use super::State;
-use crate::id::{ResourceId, RoleId};
-use crate::records::LoginKey;
+use crate::model::records::LoginKey;
+use crate::types::id::{ResourceId, RoleId};
 
 impl State {
     /// A number that changes whenever the logins of a role through an authenticator are revoked. It is 0 below
-    /// [`crate::feature_level::LOGIN_EPOCHS`].
+    /// [`crate::model::feature_level::LOGIN_EPOCHS`].
     pub fn login_epoch(&self, role: &RoleId, webservice: &ResourceId) -> i64 {
         let of = |subject| self.login_revocations.get(subject)?.get(webservice).copied();
         // Both only increase, so their sum never repeats.

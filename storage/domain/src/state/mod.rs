@@ -15,6 +15,8 @@ mod handle;
 mod kv;
 mod leases;
 mod logins;
+pub(crate) mod persistent;
+pub mod pki;
 mod replies;
 mod secret_ids;
 mod slots;
@@ -26,28 +28,28 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::access_request_types::{TemporaryKey, TemporaryMembership};
-use crate::audit::AuditHead;
-use crate::cluster_ca::{CertificateKey, CertificateRecord};
-use crate::cluster_types::ClusterSettings;
-use crate::effect::Row;
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::journal_types::Retention;
-use crate::keys::{Compromise, RetiredRootKey, RootKeys};
-use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
-use crate::persistent::{InlineMap, Map, Set};
-use crate::pki::state::CaState;
-use crate::records::{
+use crate::model::access_request::{TemporaryKey, TemporaryMembership};
+use crate::model::audit::AuditHead;
+use crate::model::cluster::ClusterSettings;
+use crate::model::cluster_ca::{CertificateKey, CertificateRecord};
+use crate::model::effect::Row;
+use crate::model::journal::Retention;
+use crate::model::keys::{Compromise, RetiredRootKey, RootKeys};
+use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
+use crate::model::records::{
     Account, Annotation, AuthenticatorConfig, Availability, ClusterMember, Credential, Digest,
     Fingerprint, HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey,
     Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource, Role, Secret,
     StoredReply, Version, WrappedKeyring,
 };
-use crate::recovery_set::{RecoveryRecord, RecoverySet};
-use crate::retention_time::RetentionTime;
-use crate::site_types::Sites;
-use crate::stage_types::{StageId, StagedPart};
-use crate::time::{LogIndex, Timestamp};
+use crate::model::recovery_set::{RecoveryRecord, RecoverySet};
+use crate::model::retention_time::RetentionTime;
+use crate::model::site::Sites;
+use crate::model::stage::{StageId, StagedPart};
+use crate::state::persistent::{InlineMap, Map, Set};
+use crate::state::pki::CaState;
+use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::types::time::{LogIndex, Timestamp};
 pub use access_requests::AccessRequests;
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
@@ -620,7 +622,7 @@ impl State {
         &self.last_audit_sequences
     }
 
-    /// The cluster's feature level; see [`crate::feature_level`].
+    /// The cluster's feature level; see [`crate::model::feature_level`].
     pub fn feature_level(&self) -> u32 {
         self.feature_level.unwrap_or_default()
     }
@@ -793,7 +795,7 @@ impl State {
     }
 }
 
-/// Access for [`crate::rbac`].
+/// Access for [`crate::access::rbac`].
 impl State {
     /// The handle of an id that some row refers to.
     pub(crate) fn find(&self, id: &ResourceId) -> Option<Handle> {

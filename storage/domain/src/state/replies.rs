@@ -5,9 +5,9 @@
 
 use std::cell::LazyCell;
 
-use crate::persistent::{HashIndex, Map};
-use crate::records::{RequestId, StoredReply};
-use crate::time::LogIndex;
+use crate::model::records::{RequestId, StoredReply};
+use crate::state::persistent::{HashIndex, Map};
+use crate::types::time::LogIndex;
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct StoredReplies {

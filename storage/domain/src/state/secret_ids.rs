@@ -1,10 +1,10 @@
 //! The secret IDs of hosts, and the recent revocations that an undo must respect.
 
-use crate::effect::Row;
-use crate::id::RoleId;
-use crate::persistent::{InlineMap, Map, Set};
-use crate::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
-use crate::time::{LogIndex, Timestamp};
+use crate::model::effect::Row;
+use crate::model::secret_id::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
+use crate::state::persistent::{InlineMap, Map, Set};
+use crate::types::id::RoleId;
+use crate::types::time::{LogIndex, Timestamp};
 
 /// All secret IDs, with their indexes.
 #[derive(Debug, Default, Clone)]

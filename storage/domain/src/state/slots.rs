@@ -9,9 +9,9 @@ use std::ops::{Deref, Index, IndexMut};
 use std::sync::Arc;
 
 use super::handle::{Handle, HandleSet};
-use crate::id::{AccountName, Id, ResourceKind};
-use crate::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
-use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
+use crate::model::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
+use crate::state::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
+use crate::types::id::{AccountName, Id, ResourceKind};
 
 /// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
 const PAGE_SLOTS: usize = 8;

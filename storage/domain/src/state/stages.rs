@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use super::{Handle, State};
-use crate::id::Id;
-use crate::stage_types::{StageId, StagedPart};
+use crate::model::stage::{StageId, StagedPart};
+use crate::types::id::Id;
 
 impl State {
     /// The parts of all stages, sorted by stage and number.

@@ -7,15 +7,15 @@ use super::slots::{MembershipEntry, PermissionEntry, Privilege};
 use super::{
     CERTIFICATE_ANNOTATION, KV_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position,
 };
-use crate::access_request_types::{TemporaryKey, TemporaryMembership};
-use crate::effect::{Effect, Row, RowKey};
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::persistent::InlineMap;
-use crate::records::{
+use crate::model::access_request::{TemporaryKey, TemporaryMembership};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, Resource, Role, SecretVersion, Version,
 };
-use crate::time::Timestamp;
+use crate::state::persistent::InlineMap;
+use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::types::time::Timestamp;
 
 impl State {
     /// Applies one write. Deleting a row that does not exist does nothing.

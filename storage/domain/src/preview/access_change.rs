@@ -1,0 +1,282 @@
+//! Predicts the state after the events of a plan, and which roles gain or lose access by them.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use crate::access::folder::covers;
+use crate::access::rbac::{self, Subject};
+use crate::model::effect::{Effect, RowKey};
+use crate::model::event::Event;
+use crate::rules::evolve::evolve;
+use crate::state::{Handle, Slot, State};
+use crate::types::budget::{Budget, Exhausted};
+use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::time::{LogIndex, Timestamp};
+
+/// Stands for all privileges, which an owner has.
+pub const ALL_PRIVILEGES: &str = "*";
+/// Most resources that are compared.
+const RESOURCES_MAX: usize = 100_000;
+/// Most memberships that a comparison follows or looks up.
+const STEPS_MAX: usize = 2_000_000;
+/// Most changes that are listed.
+const CHANGES_MAX: usize = 1000;
+
+/// A role whose privileges on a resource change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccessChange {
+    /// The role.
+    pub role: RoleId,
+    /// The resource.
+    pub resource: ResourceId,
+    /// Its privileges now.
+    pub before: BTreeSet<String>,
+    /// Its privileges after the events.
+    pub after: BTreeSet<String>,
+}
+
+/// The result of a comparison.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AccessChanges {
+    /// By resource and role. Without policies as roles, since nobody acts as one, and without the owners
+    /// of what is created or deleted. What a role gains or loses through a folder is listed for that folder only.
+    pub changes: Vec<AccessChange>,
+    /// Resources with changes that the viewer sees neither before nor afterwards.
+    pub hidden_resources: usize,
+    /// Roles whose access to a visible resource changes, but which the viewer may not see.
+    pub hidden_roles: usize,
+    /// Whether a limit was reached, so that there may be more changes.
+    pub is_truncated: bool,
+}
+
+/// A state before and after some events, which are applied to a clone only.
+#[derive(Debug)]
+pub struct Preview<'a> {
+    /// The state without the events.
+    pub before: &'a State,
+    /// The state with the events.
+    pub after: State,
+    /// Resources that are added or deleted, or whose owner or permissions change, and folders whose permits change.
+    pub changed_resources: BTreeSet<ResourceId>,
+    /// Roles that gain or lose a member.
+    granted_roles: HashSet<RoleId>,
+}
+
+impl<'a> Preview<'a> {
+    /// Applies the events to a clone of the state.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn of(before: &'a State, events: &[Event], budget: Budget<'_>) -> Result<Self, Exhausted> {
+        let mut preview = Self::of_effects(before, &[], budget)?;
+        for event in events {
+            preview
+                .apply(&evolve(&preview.after, LogIndex(u64::MAX), Timestamp(0), event), budget)?;
+        }
+        Ok(preview)
+    }
+
+    /// Applies the effects to a clone of the state.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn of_effects(
+        before: &'a State,
+        effects: &[Effect],
+        budget: Budget<'_>,
+    ) -> Result<Self, Exhausted> {
+        let (changed_resources, granted_roles) = (BTreeSet::new(), HashSet::new());
+        let mut preview = Self { before, after: before.clone(), changed_resources, granted_roles };
+        preview.apply(effects, budget)?;
+        Ok(preview)
+    }
+
+    fn apply(&mut self, effects: &[Effect], budget: Budget<'_>) -> Result<(), Exhausted> {
+        for effect in effects {
+            budget.check()?;
+            self.after.apply(effect);
+            let key = effect.key();
+            if let RowKey::Membership(key) = key {
+                self.granted_roles.insert(key.role);
+            } else if let RowKey::TemporaryMembership(key) = key {
+                self.granted_roles.insert(key.group);
+            } else if let RowKey::Permission(key) = key {
+                self.changed_resources.insert(key.resource);
+            } else if let RowKey::Resource(id) = key {
+                self.changed_resources.insert(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares access before and after the events, as far as the viewer may know it.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn access_changes(
+        &self,
+        viewer: Subject<'_>,
+        budget: Budget<'_>,
+    ) -> Result<AccessChanges, Exhausted> {
+        let states = [self.before, &self.after];
+        let sees = |id: &ResourceId| states.iter().any(|state| rbac::is_visible(state, viewer, id));
+        let resources = self.affected_resources();
+        let mut result = AccessChanges {
+            is_truncated: resources.len() > RESOURCES_MAX,
+            ..AccessChanges::default()
+        };
+        let mut hidden_roles = HashSet::new();
+        let mut holders = Holders { states, by_role: HashMap::new(), steps: 0 };
+        for resource in resources.into_iter().take(RESOURCES_MAX) {
+            budget.check()?;
+            let changes = holders.changes_on(resource);
+            if sees(resource) {
+                for change in changes {
+                    if sees(&change.role) || rbac::holds(self.before, viewer, &change.role) {
+                        result.changes.push(change);
+                    } else {
+                        hidden_roles.insert(change.role);
+                    }
+                }
+            } else if !changes.is_empty() {
+                result.hidden_resources += 1;
+            }
+            if result.changes.len() > CHANGES_MAX || holders.steps > STEPS_MAX {
+                result.changes.truncate(CHANGES_MAX);
+                result.is_truncated = true;
+                break;
+            }
+        }
+        result.hidden_roles = hidden_roles.len();
+        Ok(result)
+    }
+
+    /// The changed resources, and those that a role with changed members can reach.
+    fn affected_resources(&self) -> BTreeSet<&ResourceId> {
+        let state = self.before;
+        let mut resources: BTreeSet<&ResourceId> = self.changed_resources.iter().collect();
+        let mut pending: Vec<_> =
+            self.granted_roles.iter().filter_map(|role| state.find(role)).collect();
+        let mut seen: HashSet<_> = pending.iter().copied().collect();
+        let mut reached = HashSet::<Handle>::new();
+        while let Some(role) = pending.pop() {
+            let slot = state.slot(role);
+            pending.extend(slot.memberships().filter(|held| seen.insert(*held)));
+            if let Some(data) = &slot.role_data {
+                reached.extend(data.owned_resources.iter().chain(data.permitted_resources.iter()));
+            }
+        }
+        resources.extend(reached.into_iter().map(|handle| &state.slot(handle).id));
+        resources
+    }
+}
+
+/// The roles that hold one role, directly or not.
+struct Members<'a> {
+    /// Before and after the events.
+    sides: [HashSet<&'a RoleId>; 2],
+    /// Those that are on one side only.
+    moved: Vec<&'a RoleId>,
+}
+
+/// Finds the members of each role once, since many resources grant to the same roles.
+struct Holders<'a> {
+    states: [&'a State; 2],
+    by_role: HashMap<&'a RoleId, Members<'a>>,
+    steps: usize,
+}
+
+impl<'a> Holders<'a> {
+    /// The changes on one resource, by role. Incomplete once the steps exceed [`STEPS_MAX`].
+    fn changes_on(&mut self, resource: &ResourceId) -> Vec<AccessChange> {
+        let is_folder = resource.kind() == ResourceKind::Folder;
+        let exists = self.states.map(|state| is_folder || state.resource(resource).is_some());
+        let stays = exists[0] && exists[1];
+        let direct = self.states.map(|state| {
+            grants_on(state, state.find(resource).map(|handle| state.slot(handle)).into_iter())
+        });
+        // A permit on the keys of a folder must not hide a new one on the whole folder.
+        let inherited = self.states.map(|state| {
+            grants_on(
+                state,
+                state.folders_above(resource).filter(|slot| covers(&slot.id, resource)),
+            )
+        });
+        self.steps += inherited[0].len() + inherited[1].len();
+        for (role, _) in direct.iter().chain(&inherited).flatten() {
+            if self.steps > STEPS_MAX {
+                return Vec::new();
+            }
+            self.find_members(role);
+        }
+        // Only a member that has moved, or a member of a role whose grant has changed, can differ.
+        let mut candidates = BTreeSet::<&RoleId>::new();
+        let own = (direct[0].union(&direct[1]))
+            .map(|grant| (grant.0, direct.iter().all(|side| side.contains(grant))));
+        let of_folders = inherited[0].iter().filter(|_| !stays).map(|grant| (grant.0, false));
+        for (role, is_unchanged) in own.chain(of_folders) {
+            let members = &self.by_role[role];
+            if self.steps > STEPS_MAX {
+                break;
+            } else if is_unchanged {
+                self.steps += 1 + members.moved.len();
+                candidates.extend(&members.moved);
+            } else {
+                self.steps += members.sides[0].len() + members.sides[1].len();
+                candidates.extend(members.sides.iter().flatten());
+            }
+        }
+        let mut changes = Vec::new();
+        for role in candidates.into_iter().filter(|role| role.kind() != ResourceKind::Policy) {
+            self.steps += direct.iter().chain(&inherited).map(BTreeSet::len).sum::<usize>();
+            if self.steps > STEPS_MAX {
+                break;
+            }
+            let [own, above] = [&direct, &inherited]
+                .map(|grants| [0, 1].map(|side| self.privileges(role, &grants[side], side)));
+            // A variable that is added to a shared folder, or deleted from it, is not explained by the folder's entry.
+            let is_listed = own[0] != own[1] || (!stays && !above[0].is_disjoint(&above[1]));
+            let [before, after] = [0, 1].map(|side| {
+                let has_all = own[side].contains(ALL_PRIVILEGES);
+                let above = above[side].iter().filter(|_| exists[side] && !has_all);
+                own[side].iter().chain(above).cloned().collect::<BTreeSet<String>>()
+            });
+            let is_owner = before.union(&after).any(|name| name == ALL_PRIVILEGES);
+            if is_listed && before != after && (stays || !is_owner) {
+                let (role, resource) = (role.clone(), resource.clone());
+                changes.push(AccessChange { role, resource, before, after });
+            }
+        }
+        changes
+    }
+
+    fn find_members(&mut self, role: &'a RoleId) {
+        if !self.by_role.contains_key(role) {
+            let sides = self.states.map(|state| with_members(state, role));
+            let moved = sides[0].symmetric_difference(&sides[1]).copied().collect();
+            self.steps += sides[0].len() + sides[1].len();
+            self.by_role.insert(role, Members { sides, moved });
+        }
+    }
+
+    fn privileges(&self, role: &RoleId, grants: &Grants<'a>, side: usize) -> BTreeSet<String> {
+        let held = grants.iter().filter(|(to, _)| self.by_role[to].sides[side].contains(role));
+        let names: Option<BTreeSet<String>> =
+            held.map(|(_, privilege)| privilege.map(str::to_owned)).collect();
+        names.unwrap_or_else(|| BTreeSet::from([ALL_PRIVILEGES.to_owned()]))
+    }
+}
+
+/// Roles with a privilege each; `None` for the owner.
+type Grants<'a> = BTreeSet<(&'a RoleId, Option<&'a str>)>;
+
+fn grants_on<'a>(state: &'a State, slots: impl Iterator<Item = &'a Slot>) -> Grants<'a> {
+    let all = slots.flat_map(|slot| {
+        let permits = slot.permissions.iter().map(|grant| (grant.role, Some(&*grant.privilege)));
+        permits.chain(slot.owner.map(|owner| (owner, None)))
+    });
+    all.map(|(role, privilege)| (&state.slot(role).id, privilege)).collect()
+}
+
+fn with_members<'a>(state: &'a State, role: &RoleId) -> HashSet<&'a RoleId> {
+    rbac::members_of(state, state.find(role).into_iter().collect()).collect()
+}

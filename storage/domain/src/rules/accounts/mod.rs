@@ -1,0 +1,3 @@
+//! The creation and deletion of accounts.
+
+pub(crate) mod decide;

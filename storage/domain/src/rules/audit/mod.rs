@@ -1,0 +1,3 @@
+//! Extending and trimming the audit chain.
+
+pub(crate) mod decide;

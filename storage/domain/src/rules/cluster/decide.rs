@@ -1,0 +1,45 @@
+//! Decides the commands for the cluster's settings and the addresses of its members.
+
+use crate::model::cluster::{ClusterCommand, ClusterEvent, ClusterSettings};
+use crate::model::outcome::{Rejection, reason};
+use crate::state::State;
+
+pub(crate) fn decide(
+    state: &State,
+    command: &ClusterCommand,
+) -> Result<Vec<ClusterEvent>, Rejection> {
+    let none = ClusterSettings::default();
+    let settings = state.cluster_settings().map_or(&none, AsRef::as_ref);
+    let members = state.cluster_members();
+    Ok(match command {
+        ClusterCommand::ChangeSettings { changes, by } => changes
+            .iter()
+            .filter(|(key, to)| settings.stored.get(*key) != to.as_ref())
+            .map(|(key, to)| ClusterEvent::SettingChanged {
+                key: key.clone(),
+                from: settings.stored.get(key).cloned(),
+                to: to.clone(),
+                by: by.clone(),
+            })
+            .collect(),
+        ClusterCommand::RecordFiles(files) => files
+            .iter()
+            .filter(|(node, _)| members.contains_key(*node))
+            .map(|(node, values)| ClusterEvent::FileRecorded {
+                node: *node,
+                values: values.clone(),
+            })
+            .collect(),
+        ClusterCommand::MoveMember { node, peer_address, api_url } => {
+            let member =
+                members.get(node).ok_or_else(|| Rejection::Invalid(reason::unknown_node(node)))?;
+            let has_moved = (&member.peer_address, &member.api_url) != (peer_address, api_url);
+            Vec::from_iter(has_moved.then(|| ClusterEvent::MemberMoved {
+                node: *node,
+                name: member.name.clone(),
+                peer_address: peer_address.clone(),
+                api_url: api_url.clone(),
+            }))
+        }
+    })
+}

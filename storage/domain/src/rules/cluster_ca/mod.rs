@@ -1,0 +1,3 @@
+//! The certificates of the cluster's own CA.
+
+pub(crate) mod decide;

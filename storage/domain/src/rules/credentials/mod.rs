@@ -1,0 +1,3 @@
+//! The API keys and passwords of roles.
+
+pub(crate) mod decide;

@@ -1,0 +1,9 @@
+//! Host factories, their tokens, and the hosts that enroll with them.
+
+pub(crate) mod decide;
+mod enrollment;
+
+pub use self::enrollment::{
+    ALLOWED_ANNOTATIONS, EnrolmentKind, SWEEP_TOKENS_MAX, layers, validate_annotations,
+    validate_enrolment, validate_requested_annotations,
+};

@@ -1,0 +1,94 @@
+//! What other changes mean for leases, whichever command causes them.
+
+use super::decide::revoke;
+use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::DISABLED_USERS;
+use crate::model::issuer::issuer_variable;
+use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason};
+use crate::model::outcome::Rejection;
+use crate::state::State;
+use crate::state::persistent::Set;
+use crate::types::id::RoleId;
+use crate::types::time::Timestamp;
+
+pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect> {
+    let mut effects = vec![effect_of(event.clone())];
+    if let LeaseEvent::TokenExpired(token) = event
+        && state.leases().is_periodic(*token)
+    {
+        effects.push(Effect::Delete(RowKey::PeriodicToken(*token)));
+    }
+    effects
+}
+
+/// A new API key invalidates the role's tokens, so they no longer count against its limit.
+pub(crate) fn effects_of_new_api_key(state: &State, role: &RoleId) -> Vec<Effect> {
+    let tokens = state.leases().periodic_tokens(role).into_iter().flat_map(Set::iter);
+    let keys =
+        tokens.flat_map(|token| [RowKey::TokenExtension(*token), RowKey::PeriodicToken(*token)]);
+    keys.map(Effect::Delete).collect()
+}
+
+fn effect_of(event: LeaseEvent) -> Effect {
+    match event {
+        LeaseEvent::Changed(id, lease) => Effect::put(Row::Lease(id, lease)),
+        LeaseEvent::Removed(id) => Effect::Delete(RowKey::Lease(id)),
+        LeaseEvent::TokenExtended(token, until) => Effect::put(Row::TokenExtension(token, until)),
+        LeaseEvent::TokenExpired(token) => Effect::Delete(RowKey::TokenExtension(token)),
+        LeaseEvent::TokenCounted(token, role) => Effect::put(Row::PeriodicToken(token, role)),
+    }
+}
+
+/// The writes to leases that follow from an entry, which `state` already contains.
+pub(crate) fn effects_of_entry(
+    state: &State,
+    at: Timestamp,
+    events: &[Event],
+    effects: &[Effect],
+) -> Vec<Effect> {
+    let leases = state.leases();
+    if leases.is_empty() {
+        return Vec::new();
+    }
+    // A new timeline has lost the latest renewals, so it assumes that every lease was renewed.
+    if events.first().is_some_and(Event::starts_timeline) {
+        let active = leases.all().filter(|(_, lease)| lease.state == LeaseState::Active);
+        let renewed =
+            |lease: &Lease| Box::new(Lease { expires_at: lease.max_expires_at, ..lease.clone() });
+        return active.map(|(id, lease)| Effect::put(Row::Lease(id, renewed(lease)))).collect();
+    }
+    let ended = effects.iter().filter_map(|effect| match effect {
+        Effect::Delete(RowKey::Resource(id)) => Some((id, RevocationReason::Deleted)),
+        // The leader's own check could come after the role has been enabled again.
+        Effect::Put(row) if state.feature_level() >= DISABLED_USERS => {
+            let Row::Credential(id, credential) = &**row else { return None };
+            credential.is_disabled().then_some((id, RevocationReason::Unauthorized))
+        }
+        Effect::Put(_) | Effect::Delete(_) => None,
+    });
+    ended
+        .flat_map(|(id, reason)| {
+            let affected = leases.of_variable(id).chain(leases.of_holder(id));
+            affected.filter_map(move |(id, lease)| revoke(id, lease, at, reason))
+        })
+        .map(effect_of)
+        .collect()
+}
+
+/// Rejects a policy change that removes what the leader needs to revoke existing leases.
+pub fn check_deletions(before: &State, after: &State) -> Result<(), Rejection> {
+    for key in before.leases().issuers() {
+        let engine = |state| DatabaseIssuer::of(state, key).map(|issuer| issuer.engine);
+        let mut variables = ISSUER_VARIABLES.iter().filter_map(|name| issuer_variable(key, name));
+        let loses_setting = variables.any(|id| {
+            before.resource(&id).is_some() && after.resource(&id).is_none()
+                || before.secret(&id).is_some() && after.secret(&id).is_none()
+        });
+        if loses_setting || engine(before) != engine(after) {
+            return Err(Rejection::IssuerInUse { issuer: key.issuer.clone() });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,264 @@
+//! Ends the Vault tokens and console sessions that a role has obtained through an authenticator.
+//!
+//! The cluster does not store these credentials. Each contains the [epoch](State::login_epoch) of its login instead,
+//! and an entry that revokes the login starts a new epoch. Allowing the login again therefore restores none of them.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use serde_json::Value;
+
+use crate::access::rbac::members_of;
+use crate::model::cluster::{ClusterSettings, SettingValues};
+use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::records::LoginKey;
+use crate::rules::mfa::{TRUSTED_ANNOTATION, is_trusted};
+use crate::state::{Handle, State};
+use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::time::{LogIndex, Timestamp};
+
+/// How the names of authenticators begin, and those of the annotations that bound a role's logins.
+pub const AUTHENTICATOR_PREFIX: &str = "authn-";
+const AUTHENTICATE: &str = "authenticate";
+const SERVICE_PREFIX: &str = "conjur/authn-";
+/// Follows the type of an authenticator in the annotations whose value is a JSON array of allowed values.
+const LIST_SUFFIX: &str = "-match";
+pub(crate) const ENABLED_SETTING: &str = "api.authenticators";
+
+/// The writes that follow from an entry, whose `effects` have changed `before` into `after`.
+pub(crate) fn consequences(
+    before: &State,
+    after: &State,
+    (index, at): (LogIndex, Timestamp),
+    effects: &[Effect],
+) -> Vec<Effect> {
+    let mut entry = Entry::new(before, after);
+    for effect in effects {
+        entry.follow(effect);
+    }
+    entry.revoke_refused();
+    if entry.deletes_authenticator {
+        let all = after.login_revocations().map(|(key, _)| key);
+        entry.obsolete.extend(all.filter(|key| after.resource(&key.webservice).is_none()));
+    }
+    // A restored cluster can repeat an index, and a clock can repeat a time.
+    let stamp = at.0.saturating_add_unsigned(index.0);
+    let started = entry.revoked.into_iter().map(|key| {
+        let next =
+            after.login_revocation(&key).map_or(stamp, |last| stamp.max(last.saturating_add(1)));
+        Effect::put(Row::LoginRevocation(key, next))
+    });
+    let obsolete = entry.obsolete.into_iter().map(RowKey::LoginRevocation);
+    obsolete.map(Effect::Delete).chain(started).collect()
+}
+
+struct Entry<'a> {
+    before: &'a State,
+    after: &'a State,
+    /// The authenticators that each role was itself permitted to use, or owned.
+    permitted: OnceCell<HashMap<Handle, Vec<&'a ResourceId>>>,
+    /// For each authenticator, the roles that may have lost it together with their members. Handles are of `before`.
+    suspects: BTreeMap<ResourceId, HashSet<Handle>>,
+    revoked: BTreeSet<LoginKey>,
+    obsolete: BTreeSet<LoginKey>,
+    deletes_authenticator: bool,
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "most rows have no bearing on logins")]
+impl<'a> Entry<'a> {
+    fn new(before: &'a State, after: &'a State) -> Self {
+        Self {
+            before,
+            after,
+            permitted: OnceCell::new(),
+            suspects: BTreeMap::new(),
+            revoked: BTreeSet::new(),
+            obsolete: BTreeSet::new(),
+            deletes_authenticator: false,
+        }
+    }
+
+    fn follow(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Put(row) => match &**row {
+                Row::Resource(id, _) | Row::AuthenticatorConfig(id, _) => self.follow_service(id),
+                Row::Annotation(role, name, _) => self.follow_bound(role, name),
+                Row::ClusterSettings(_) => self.follow_settings(),
+                _ => {}
+            },
+            Effect::Delete(RowKey::AuthenticatorConfig(id)) => self.follow_service(id),
+            Effect::Delete(RowKey::Annotation(role, name)) => self.follow_bound(role, name),
+            Effect::Delete(RowKey::Permission(key)) if key.privilege == AUTHENTICATE => {
+                self.suspect(&key.role, &key.resource);
+            }
+            // The members of a deleted role lose their own memberships.
+            Effect::Delete(RowKey::Membership(key)) if self.after.role(&key.member).is_some() => {
+                for webservice in self.usable_by(&key.role) {
+                    self.suspect(&key.member, webservice);
+                }
+            }
+            Effect::Delete(RowKey::TemporaryMembership(key))
+                if self.after.role(&key.member).is_some() =>
+            {
+                for webservice in self.usable_by(&key.group) {
+                    self.suspect(&key.member, webservice);
+                }
+            }
+            Effect::Delete(RowKey::Resource(id)) if self.after.resource(id).is_none() => {
+                self.obsolete.extend(self.after.login_revocations_of(id));
+                self.deletes_authenticator |= is_authenticator(id);
+            }
+            Effect::Delete(_) => {}
+        }
+    }
+
+    fn follow_service(&mut self, id: &ResourceId) {
+        if !is_authenticator(id) {
+            return;
+        }
+        let Some(current) = self.after.resource(id) else { return };
+        match self.before.resource(id) {
+            Some(former) if is_enabled(self.after, id) || !is_enabled(self.before, id) => {
+                if former.owner != current.owner {
+                    self.suspect(&former.owner, id);
+                }
+            }
+            // A new one starts an epoch too, because an undo restores the time of its creation.
+            _ => self.revoke(id, id),
+        }
+    }
+
+    fn follow_settings(&mut self) {
+        let (kept, listed) = (enabled_by_settings(self.after), enabled_by_settings(self.before));
+        if !listed.is_subset(&kept) {
+            for id in authenticators(self.after) {
+                self.follow_service(id);
+            }
+        }
+    }
+
+    /// Whoever met the earlier bound may not meet the new one.
+    fn follow_bound(&mut self, role: &RoleId, name: &str) {
+        if name == TRUSTED_ANNOTATION
+            && is_authenticator(role)
+            && self.after.resource(role).is_some()
+            && is_trusted(self.before, role)
+            && !is_trusted(self.after, role)
+        {
+            return self.revoke(role, role);
+        }
+        let parts = name.split_once('/').filter(|_| name.starts_with(AUTHENTICATOR_PREFIX));
+        let Some((kind, rest)) = parts else { return };
+        let states = [self.before, self.after];
+        let [old, new] = states.map(|state| state.annotation(role, name).map(|one| &*one.value));
+        let list_kind = kind.strip_suffix(LIST_SUFFIX);
+        if old == new
+            || states.iter().any(|state| state.credential(role).is_none())
+            || list_kind.is_some() && old.zip(new).is_some_and(|(old, new)| is_subset(old, new))
+        {
+            return;
+        }
+        let prefix = format!("conjur/{}/", list_kind.unwrap_or(kind));
+        let service = rest.split_once('/').map(|(service, _)| service);
+        for webservice in self.usable_by(role) {
+            let own = webservice.identifier().strip_prefix(&prefix);
+            if own.is_some_and(|own| service.is_none_or(|service| service == own)) {
+                self.revoke(role, webservice);
+            }
+        }
+    }
+
+    /// The authenticators on which a role had `authenticate` before the entry.
+    fn usable_by(&self, role: &RoleId) -> BTreeSet<&'a ResourceId> {
+        let permitted = self.permitted.get_or_init(|| {
+            let mut permitted = HashMap::<_, Vec<_>>::new();
+            for webservice in authenticators(self.before) {
+                for grantee in grantees(self.before, webservice) {
+                    permitted.entry(grantee).or_default().push(webservice);
+                }
+            }
+            permitted
+        });
+        let role = self.before.find(role).filter(|_| !permitted.is_empty());
+        let Some(held) = role.map(|role| self.before.closure_of(role)) else {
+            return BTreeSet::new();
+        };
+        held.iter().filter_map(|role| permitted.get(&role)).flatten().copied().collect()
+    }
+
+    fn suspect(&mut self, role: &RoleId, webservice: &ResourceId) {
+        if is_authenticator(webservice) && self.after.resource(webservice).is_some() {
+            self.suspects.entry(webservice.clone()).or_default().extend(self.before.find(role));
+        }
+    }
+
+    fn revoke_refused(&mut self) {
+        let (before, after) = (self.before, self.after);
+        for (webservice, roles) in std::mem::take(&mut self.suspects) {
+            // A webservice can have thousands of permits, which a permission check would read for each role.
+            let grantees: HashSet<Handle> = grantees(after, &webservice).collect();
+            let is_admitted =
+                |role| after.closure_of(role).iter().any(|one| grantees.contains(&one));
+            for role in members_of(before, roles.into_iter().collect()) {
+                if after.credential(role).is_some() && !after.find(role).is_some_and(is_admitted) {
+                    self.revoke(role, &webservice);
+                }
+            }
+        }
+    }
+
+    fn revoke(&mut self, subject: &ResourceId, webservice: &ResourceId) {
+        if self.after.resource(webservice).is_some() {
+            let (subject, webservice) = (subject.clone(), webservice.clone());
+            self.revoked.insert(LoginKey { subject, webservice });
+        }
+    }
+}
+
+fn is_authenticator(id: &ResourceId) -> bool {
+    id.kind() == ResourceKind::Webservice && id.identifier().starts_with(SERVICE_PREFIX)
+}
+
+fn authenticators(state: &State) -> impl Iterator<Item = &ResourceId> {
+    state.accounts().flat_map(|(account, _)| {
+        let ids = state.ids_from(account, ResourceKind::Webservice, SERVICE_PREFIX);
+        ids.take_while(|id| is_authenticator(id))
+    })
+}
+
+/// The owner of a webservice, and the roles with a permit to authenticate.
+fn grantees<'a>(state: &'a State, id: &ResourceId) -> impl Iterator<Item = Handle> + use<'a> {
+    state.find(id).map(|handle| state.slot(handle)).into_iter().flat_map(|slot| {
+        let permits = slot.permissions.iter().filter(|grant| *grant.privilege == *AUTHENTICATE);
+        permits.map(|grant| grant.role).chain(slot.owner)
+    })
+}
+
+fn is_enabled(state: &State, webservice: &ResourceId) -> bool {
+    let name = webservice.identifier().trim_start_matches("conjur/");
+    state.authenticator_config(webservice).is_some_and(|config| config.enabled)
+        || enabled_by_settings(state).contains(name)
+}
+
+/// The authenticators that the stored setting enables, or else the file of any member.
+fn enabled_by_settings(state: &State) -> BTreeSet<String> {
+    let Some(settings) = state.cluster_settings() else { return BTreeSet::new() };
+    names_in(&settings.stored).unwrap_or_else(|| enabled_by_files(settings))
+}
+
+pub(crate) fn enabled_by_files(settings: &ClusterSettings) -> BTreeSet<String> {
+    settings.files.values().filter_map(names_in).flatten().collect()
+}
+
+fn names_in(values: &SettingValues) -> Option<BTreeSet<String>> {
+    values.get(ENABLED_SETTING).map(|text| serde_json::from_str(text).unwrap_or_default())
+}
+
+/// Whether both are JSON arrays, and the second has every item of the first.
+fn is_subset(old: &str, new: &str) -> bool {
+    let [old, new] = [old, new].map(|text| {
+        let items: Vec<Value> = serde_json::from_str(text).ok()?;
+        Some(items.iter().map(Value::to_string).collect::<BTreeSet<String>>())
+    });
+    old.zip(new).is_some_and(|(old, new)| old.is_subset(&new))
+}

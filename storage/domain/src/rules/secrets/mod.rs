@@ -1,0 +1,3 @@
+//! The values of variables, their versions and their rotation.
+
+pub(crate) mod decide;

@@ -1,0 +1,160 @@
+//! Shared by all binary formats of this crate: a version byte, then bincode of that version's
+//! types.
+//!
+//! Decoding limits memory, rejects trailing bytes, and reports clearly when the bytes were written
+//! by a newer version.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Largest decoded size of one value, in bytes.
+pub const DECODED_BYTES_MAX: usize = 64 << 20;
+
+/// Why bytes could not be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    /// The input is empty.
+    #[error("no bytes where a {what} was expected")]
+    Empty {
+        /// What was expected, for example "a command".
+        what: &'static str,
+    },
+    /// The bytes were written by a newer version of Conclave.
+    #[error(
+        "{what} has format version {found}, but this node supports only versions up to {newest}: \
+         upgrade this node"
+    )]
+    TooNew {
+        /// What was expected, for example "a command".
+        what: &'static str,
+        /// The version in the bytes.
+        found: u8,
+        /// The newest version known.
+        newest: u8,
+    },
+    /// Version 0, which no program has ever written.
+    #[error("{what} has format version {found}, which does not exist")]
+    InvalidVersion {
+        /// What was expected, for example "a command".
+        what: &'static str,
+        /// The version in the bytes.
+        found: u8,
+    },
+    /// The bytes do not fit the format.
+    #[error("{what} is malformed: {reason}")]
+    Malformed {
+        /// What was expected, for example "a command".
+        what: &'static str,
+        /// What is wrong.
+        reason: String,
+    },
+    /// More bytes follow than the value takes.
+    #[error("{what} has {bytes} unexpected bytes at the end")]
+    Trailing {
+        /// What was read.
+        what: &'static str,
+        /// How many bytes are left over.
+        bytes: usize,
+    },
+}
+
+fn config() -> bincode::config::Configuration<
+    bincode::config::LittleEndian,
+    bincode::config::Varint,
+    bincode::config::Limit<DECODED_BYTES_MAX>,
+> {
+    bincode::config::standard().with_limit::<DECODED_BYTES_MAX>()
+}
+
+/// Writes the version byte and the body, into a buffer that has room for `usual_bytes`.
+pub(crate) fn encode<T: Serialize>(version: u8, body: &T, usual_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(usual_bytes);
+    bytes.push(version);
+    append_body(bytes, body)
+}
+
+/// Like [`encode`], without the version byte, for a value inside another one.
+pub(crate) fn encode_body<T: Serialize>(body: &T) -> Vec<u8> {
+    append_body(Vec::new(), body)
+}
+
+fn append_body<T: Serialize>(mut bytes: Vec<u8>, body: &T) -> Vec<u8> {
+    #[expect(
+        clippy::expect_used,
+        reason = "the bodies are plain structs, enums and sequences of known length, and a Vec \
+                  takes any number of bytes"
+    )]
+    bincode::serde::encode_into_std_write(body, &mut bytes, config())
+        .expect("plain data is always encodable");
+    bytes
+}
+
+/// Splits off the version byte and rejects unknown versions.
+pub(crate) fn split_version<'a>(
+    what: &'static str,
+    newest: u8,
+    bytes: &'a [u8],
+) -> Result<(u8, &'a [u8]), DecodeError> {
+    match bytes.split_first() {
+        None => Err(DecodeError::Empty { what }),
+        Some((&found, _)) if found > newest => Err(DecodeError::TooNew { what, found, newest }),
+        Some((&0, _)) => Err(DecodeError::InvalidVersion { what, found: 0 }),
+        Some((&version, body)) => Ok((version, body)),
+    }
+}
+
+/// Decodes a body and rejects trailing bytes.
+pub(crate) fn decode_body<T: DeserializeOwned>(
+    what: &'static str,
+    body: &[u8],
+) -> Result<T, DecodeError> {
+    let (value, taken) = bincode::serde::decode_from_slice(body, config())
+        .map_err(|error| DecodeError::Malformed { what, reason: error.to_string() })?;
+    match body.len() - taken {
+        0 => Ok(value),
+        bytes => Err(DecodeError::Trailing { what, bytes }),
+    }
+}
+
+/// A byte string that is encoded in one piece instead of byte by byte.
+/// For `#[serde(with)]` on a `Vec<u8>`. The encoding is the same, but it is copied at once instead of
+/// byte by byte.
+pub(crate) mod bytes {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(bytes)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        crate::types::codec::Bytes::deserialize(from).map(|bytes| bytes.0)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Bytes(pub(crate) Vec<u8>);
+
+impl Serialize for Bytes {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Bytes {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl serde::de::Visitor<'_> for Visitor {
+            type Value = Bytes;
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("a byte string")
+            }
+            fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Bytes, E> {
+                Ok(Bytes(bytes.to_vec()))
+            }
+            fn visit_byte_buf<E>(self, bytes: Vec<u8>) -> Result<Bytes, E> {
+                Ok(Bytes(bytes))
+            }
+        }
+        deserializer.deserialize_byte_buf(Visitor)
+    }
+}
