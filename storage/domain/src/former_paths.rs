@@ -9,7 +9,6 @@ pub use crate::model::{
     stage as stage_types, user as user_types,
 };
 pub use crate::preview::{access_change, nesting};
-pub use crate::rules::evolve;
 pub use crate::rules::pki::policy as ca_policy;
 pub use crate::rules::{
     access_request, folder_write, host_factory, kv, lease, login_revocation, mfa, secret_id, user,
@@ -19,6 +18,13 @@ pub use crate::types::{budget, codec, digest, duration, folder_scope, id, spelli
 #[doc(hidden)]
 pub mod decide {
     pub use crate::rules::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, STAGED_BYTES_MAX, decide};
+}
+
+#[doc(hidden)]
+pub mod evolve {
+    pub use crate::execute::{Execution, execute};
+    pub use crate::rules::evolve;
+    pub use crate::rules::replies::{STORED_REPLIES_MAX, store_reply};
 }
 
 #[doc(hidden)]

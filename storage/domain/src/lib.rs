@@ -12,6 +12,7 @@
 //! here, even if the HTTP API has already checked them.
 
 pub mod access;
+mod execute;
 mod former_paths;
 pub mod journal;
 pub mod model;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::{Archive, Changes, Write};
+use crate::execute::Execution;
 use crate::model::command::Command;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
@@ -14,8 +15,8 @@ use crate::model::kv::{
     KvEvent, KvHistory, KvLifecycle, KvPath, KvTrash, KvTrashedValue, VersionAction,
 };
 use crate::model::records::{Availability, SecretVersion, Version};
-use crate::rules::evolve::{Execution, destruction_effects};
 use crate::rules::kv;
+use crate::rules::secrets::destruction_effects;
 use crate::state::State;
 use crate::types::id::ResourceId;
 use crate::types::time::LogIndex;

@@ -6,7 +6,7 @@ use crate::access::folder::covers;
 use crate::access::rbac::{self, Subject};
 use crate::model::effect::{Effect, RowKey};
 use crate::model::event::Event;
-use crate::rules::evolve::evolve;
+use crate::rules::evolve;
 use crate::state::{Handle, Slot, State};
 use crate::types::budget::{Budget, Exhausted};
 use crate::types::id::{ResourceId, ResourceKind, RoleId};

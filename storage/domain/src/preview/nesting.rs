@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::model::event::Event;
 use crate::model::records::MembershipKey;
-use crate::rules::evolve::evolve;
+use crate::rules::evolve;
 use crate::state::State;
 use crate::types::id::{ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};

@@ -20,12 +20,23 @@ pub(super) struct DecisionContext<'a> {
     pub(super) actor: &'a Actor,
     /// Groups of the actor according to an identity provider.
     pub(super) groups: &'a [RoleId],
+    pub(super) client_ip: &'a str,
 }
 
 impl<'a> DecisionContext<'a> {
     /// The actor with its groups, for permission checks.
     pub(super) fn subject(&self, role: &'a RoleId) -> Subject<'a> {
         Subject { role, groups: self.groups }
+    }
+
+    /// The subject that sent the command; `None` for a node.
+    pub(super) fn caller(&self) -> Option<Subject<'a>> {
+        let Actor::Role(role) = self.actor else { return None };
+        Some(self.subject(role))
+    }
+
+    pub(super) fn require_role(&self) -> Result<Subject<'a>, Rejection> {
+        self.caller().ok_or(Rejection::Unauthenticated)
     }
 
     pub(super) fn authorize(
@@ -57,6 +68,10 @@ impl<'a> DecisionContext<'a> {
 #[expect(clippy::unnecessary_wraps, reason = "most commands end with it")]
 pub(super) fn single_event(event: Event) -> Decision {
     Ok((vec![event], Outcome::Done))
+}
+
+pub(super) fn done(events: Vec<Event>) -> (Vec<Event>, Outcome) {
+    (events, Outcome::Done)
 }
 
 pub(super) fn not_found(resource: &ResourceId) -> Rejection {

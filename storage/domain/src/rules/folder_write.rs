@@ -12,6 +12,7 @@ pub use crate::model::kv::FolderWrite;
 use crate::model::kv::KvPath;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::records::{NewValue, Revision};
+use crate::rules::context::{Decision, DecisionContext, done};
 use crate::rules::kv::place::{Place, is_valid_key, set_value, shown};
 use crate::rules::kv::{self, KEY_BYTES_MAX, KEYS_MAX, convention};
 use crate::state::State;
@@ -43,6 +44,12 @@ pub fn may_create(state: &State, subject: Subject<'_>, folder: &ResourceId) -> b
             let place = Place::of(state, &path);
             place.allows_adding(subject) && place.require_unmanaged().is_ok()
         })
+}
+
+impl DecisionContext<'_> {
+    pub(crate) fn write_folder(&self, write: &FolderWrite) -> Decision {
+        decide(self.state, self.require_role()?, write).map(done)
+    }
 }
 
 /// The events of a write. A rejection is the same for a variable that the actor cannot see as for one that does not

@@ -1,6 +1,8 @@
-//! Decides what a command does: a list of events, or a rejection. The HTTP API checks requests
-//! first to fail fast, but only the result here is binding, because the state may have changed
-//! since.
+//! What each command does. [`decide`] turns a command into events or a rejection, and [`evolve`] turns an event into
+//! writes of rows. This file only dispatches: each feature has one module with its decisions and its writes.
+//!
+//! The HTTP API checks requests first to fail fast, but only the result here is binding, because the state may have
+//! changed since.
 //!
 //! A node that acts for itself or its operator has every privilege, and only a node may change
 //! cluster members, join tokens and the keyring.
@@ -15,7 +17,6 @@ mod cluster;
 mod cluster_ca;
 mod context;
 mod credentials;
-pub mod evolve;
 pub mod folder_write;
 pub mod host_factory;
 pub(crate) mod incarnation;
@@ -26,24 +27,28 @@ pub mod login_revocation;
 pub mod mfa;
 pub mod pki;
 pub(crate) mod policy;
+pub mod replies;
+mod retention;
+pub(crate) mod revisions;
 pub mod secret_id;
 pub(crate) mod secrets;
-mod stages;
+pub(crate) mod stages;
 pub mod user;
+mod writer;
 
-pub(crate) use self::audit::decide::job_records;
-pub use self::cluster::members::JOIN_TOKEN_CIDRS_MAX;
-use self::context::{Decision, DecisionContext, single_event};
-pub use self::keys::keyring::RESEAL_VALUES_MAX;
+pub use self::cluster::JOIN_TOKEN_CIDRS_MAX;
+use self::context::{Decision, DecisionContext, done};
+pub use self::keys::RESEAL_VALUES_MAX;
 pub use self::stages::STAGED_BYTES_MAX;
+use self::writer::EffectWriter;
 use crate::model::command::{Command, Envelope};
+use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
+use crate::model::journal::JournalEvent;
+use crate::model::kv::KvEvent;
 use crate::model::outcome::{Outcome, Rejection, reason};
-use crate::model::user::UserAction;
-use crate::rules::pki::decide::decision::CaDecision;
 use crate::state::State;
-use crate::types::id::ResourceId;
-use crate::types::time::LogIndex;
+use crate::types::time::{LogIndex, Timestamp};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -60,24 +65,49 @@ pub fn decide(
     envelope.check_incarnation(state)?;
     let current = envelope.without_expired_access(state);
     let (state, (groups, command)) = (current.as_ref().unwrap_or(state), envelope.unwrapped());
-    let context = DecisionContext { state, index, at: envelope.at, actor: &envelope.actor, groups };
-    let (mut events, outcome) = context.decide(envelope, command)?;
+    let context = DecisionContext {
+        state,
+        index,
+        at: envelope.at,
+        actor: &envelope.actor,
+        groups,
+        client_ip: &envelope.client_ip,
+    };
+    let (mut events, outcome) = context.decide(command)?;
     if let Command::WithAudit { node, records, .. } = &envelope.body {
-        events.extend(job_records(state, *node, records)?);
+        events.extend(audit::job_records(state, *node, records)?);
     }
     Ok((events, outcome))
 }
 
+/// The writes for an event. `state` is the state before the event, `at` the time of the command.
+pub fn evolve(state: &State, index: LogIndex, at: Timestamp, event: &Event) -> Vec<Effect> {
+    let mut writes = EffectWriter { state, index, at, effects: Vec::new() };
+    writes.write_event(event);
+    writes.update_revisions();
+    writes.effects
+}
+
+/// The writes of an accepted command that only keeps the cluster's own notes, and is therefore not part of the history.
+pub(crate) fn effects_without_event(
+    state: &State,
+    index: LogIndex,
+    envelope: &Envelope,
+) -> Vec<Effect> {
+    let mut writes = EffectWriter { state, index, at: envelope.at, effects: Vec::new() };
+    writes.write_command(envelope.unwrapped().1);
+    writes.effects
+}
+
 impl DecisionContext<'_> {
-    fn decide(&self, envelope: &Envelope, command: &Command) -> Decision {
+    fn decide(&self, command: &Command) -> Decision {
         match command {
             Command::InstallKeyring { keyring } => self.install_keyring(keyring),
             Command::CreateAccount { account, signing_key, admin_key } => {
                 self.create_account(account, signing_key, admin_key)
             }
             Command::LoadPolicy { policy, mode, text, text_sha256, changes, based_on } => {
-                let changes = self.validate_policy_changes(policy, *mode, changes, *based_on)?;
-                Ok(self.policy_loaded(policy, changes, &envelope.client_ip, text, text_sha256))
+                self.load_policy(policy, *mode, text, text_sha256, changes, *based_on)
             }
             Command::SetSecret { resource, value, fingerprint } => {
                 self.set_secret(resource, None, value, *fingerprint)
@@ -91,28 +121,12 @@ impl DecisionContext<'_> {
             Command::ChangePassword { role, password_hash, proof } => {
                 self.change_password(role, password_hash, proof)
             }
-            Command::AddSecretIds(new) => {
-                Ok((secret_id::add(self.state, envelope.subject(), new)?, Outcome::Done))
-            }
+            Command::AddSecretIds(new) => secret_id::add(self.state, self.caller(), new).map(done),
             Command::RevokeSecretId(key) => {
-                Ok((secret_id::revoke(self.state, envelope.subject(), key)?, Outcome::Done))
+                secret_id::revoke(self.state, self.caller(), key).map(done)
             }
-            Command::Access(command) => {
-                let entry = (self.index, self.at);
-                Ok((
-                    access_request::decide(self.state, envelope.subject(), command, entry)?,
-                    Outcome::Done,
-                ))
-            }
-            Command::User(command) => {
-                let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;
-                if let UserAction::Enroll { factor, .. } = &command.action
-                    && let Some(totp) = factor.totp()
-                {
-                    self::keys::decide::ensure_current_key(self.state, &totp.seed)?;
-                }
-                Ok((user::decide(self.state, actor, command, envelope.at)?, Outcome::Done))
-            }
+            Command::Access(command) => self.change_access(command),
+            Command::User(command) => self.change_user(command),
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),
             Command::IssueJoinToken { digest, token } => {
@@ -121,24 +135,11 @@ impl DecisionContext<'_> {
             Command::IssueSiteJoinToken { digest, token, site } => {
                 self.issue_join_token(*digest, token, Some(site))
             }
-            Command::Sites(command) => {
-                self.require_node("change the sites")?;
-                single_event(self::cluster::sites::decide(
-                    self.state, self.index, self.at, command,
-                )?)
-            }
-            Command::Cluster(command) => {
-                self.require_node("change the cluster")?;
-                let events = self::cluster::decide::decide(self.state, command)?.into_iter();
-                Ok((events.map(|event| Event::Cluster(Box::new(event))).collect(), Outcome::Done))
-            }
-            // It has no event, because it would fill the history of an idle cluster.
-            Command::RetentionTime(_) => {
-                self.require_node("set the retention time")?;
-                Ok((Vec::new(), Outcome::Done))
-            }
+            Command::Sites(command) => self.change_sites(command),
+            Command::Cluster(command) => self.change_cluster(command),
+            Command::RetentionTime(_) => self.set_retention_time(),
             Command::AdmitMember { token, member } => {
-                self.admit_member(*token, &envelope.client_ip, member)
+                self.admit_member(*token, self.client_ip, member)
             }
             Command::RemoveMemberNode { node } => self.remove_member_node(*node),
             Command::DeleteAccount { account } => self.delete_account(account),
@@ -147,24 +148,22 @@ impl DecisionContext<'_> {
             }
             Command::RevokeHostFactoryToken { digest } => self.revoke_host_factory_token(*digest),
             Command::EnrolHost { token, host, key, annotations } => {
-                let client = envelope.client_ip.parse().ok();
-                self.enrol_host(*token, client, host, key, annotations)
+                self.enrol_host(*token, self.client_ip.parse().ok(), host, key, annotations)
             }
             Command::SweepHostFactoryTokens => self.sweep_host_factory_tokens(),
             Command::ToggleAuthenticator { webservice, enabled } => {
                 self.toggle_authenticator(webservice, *enabled)
             }
             Command::ChangeAccount { account, required_privileges: needs, changes, based_on } => {
-                let changes = self.validate_account_changes(account, needs, changes, *based_on)?;
-                Ok((changes, Outcome::Done))
+                self.validate_account_changes(account, needs, changes, *based_on).map(done)
             }
             Command::RotateSecret {
-                resource,
-                expected_version: after,
+                resource: id,
+                expected_version,
                 value,
                 fingerprint,
                 expires_at,
-            } => self.rotate_secret(resource, *after, value, *fingerprint, Some(*expires_at)),
+            } => self.rotate_secret(id, *expected_version, value, *fingerprint, Some(*expires_at)),
             Command::AppendAudit { node, first, lost, records } => {
                 self.append_audit_records(*node, *first, *lost, records)
             }
@@ -176,9 +175,7 @@ impl DecisionContext<'_> {
             Command::InstallCertificates { certificates } => {
                 self.install_certificates(certificates)
             }
-            Command::MarkCertificate { key, status: condition } => {
-                self.mark_certificate(key, condition)
-            }
+            Command::MarkCertificate { key, status } => self.mark_certificate(key, status),
             Command::RetireCertificate { key } => self.retire_certificate(key),
             Command::Reseal { values } => self.reseal(values),
             Command::RefoundCluster { node, member } => self.refound_cluster(*node, member),
@@ -188,53 +185,129 @@ impl DecisionContext<'_> {
             Command::Stage(command) => self.change_stage(command),
             Command::Keys(command) => self.change_keys(command),
             Command::RotateSecrets(values) => self.rotate_secrets(values),
-            Command::Kv(command) => kv::decide(
-                self.state,
-                envelope.subject().ok_or(Rejection::Unauthenticated)?,
-                command,
-            ),
-            Command::WriteFolder(write) => {
-                let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;
-                Ok((folder_write::decide(self.state, actor, write)?, Outcome::Done))
-            }
-            Command::Lease { now, command } => {
-                let events = lease::decide(self.state, envelope.subject(), *now, command)?;
-                Ok((events.into_iter().map(Event::Lease).collect(), Outcome::Done))
-            }
-            Command::ServiceCa(command) => {
-                let authorize =
-                    |privilege: &str, resource: &ResourceId| self.authorize(privilege, resource);
-                let decision = CaDecision {
-                    state: self.state,
-                    at: self.at,
-                    actor: self.actor,
-                    authorize: &authorize,
-                };
-                Ok((decision.decide(command)?, Outcome::Done))
-            }
+            Command::Kv(command) => kv::decide(self.state, self.require_role()?, command),
+            Command::WriteFolder(write) => self.write_folder(write),
+            Command::Lease { now, command } => self.change_leases(*now, command),
+            Command::ServiceCa(command) => self.change_service_ca(command),
             Command::AsMember { .. } | Command::WithAudit { .. } => {
                 Err(Rejection::Invalid(reason::nested_twice()))
             }
         }
     }
+}
 
-    fn raise_level(&self, level: u32) -> Decision {
-        self.require_node("raise the feature level")?;
-        let present = self.state.feature_level();
-        if level <= present {
-            let reason = reason::level_not_higher(present, level);
-            return Err(Rejection::Invalid(reason));
+impl EffectWriter<'_> {
+    fn write_event(&mut self, event: &Event) {
+        match event {
+            Event::KeyringInstalled { keyring } => self.put(Row::Keyring(keyring.clone())),
+            Event::AccountCreated { account, signing_key, admin_key } => {
+                self.account_created(account, signing_key, admin_key);
+            }
+            Event::RoleAdded { role, policy } => self.role_added(role, policy.as_ref()),
+            Event::RoleRemoved { role } => self.remove(role),
+            Event::ResourceAdded { resource, owner, policy } => {
+                self.resource_added(resource, owner, policy.as_ref());
+            }
+            Event::OwnerChanged { resource, owner } => self.owner_changed(resource, owner),
+            Event::ResourceRemoved { resource } => self.remove(resource),
+            Event::MembershipAdded { key, admin_option, policy } => {
+                self.membership_added(key, *admin_option, policy.as_ref());
+            }
+            Event::MembershipRemoved { key } => self.delete(RowKey::Membership(key.clone())),
+            Event::PermissionAdded { key, policy } => self.permission_added(key, policy.as_ref()),
+            Event::PermissionRemoved { key } => self.delete(RowKey::Permission(key.clone())),
+            Event::AnnotationSet { resource, name, annotation } => {
+                self.annotation_set(resource, name, annotation);
+            }
+            Event::AnnotationRemoved { resource, name } => self.annotation_removed(resource, name),
+            Event::CredentialCreated { role, key, restricted_to } => {
+                self.api_key_set(role, key, Some(restricted_to));
+            }
+            Event::RestrictionChanged { role, restricted_to } => {
+                self.restriction_changed(role, restricted_to);
+            }
+            Event::UserDisabled { role, disabled } => self.user_disabled(role, *disabled),
+            Event::Access(event) => {
+                self.extend(access_request::effects_of_event(self.state, event));
+            }
+            Event::Factor(user, event) => {
+                self.extend(mfa::effect(self.state, user, event, self.at));
+            }
+            Event::ApiKeyRotated { role, key } => self.api_key_set(role, key, None),
+            Event::SecretIdsAdded(new) => self.extend(secret_id::addition_effects(new, self.at)),
+            Event::SecretIdRevoked(key) => self.secret_id_revoked(key),
+            Event::PasswordChanged { role, password_hash } => {
+                self.password_changed(role, password_hash);
+            }
+            Event::PolicyLoaded { policy, version, role, client_ip, text, text_sha256 } => {
+                self.policy_loaded(policy, *version, role, client_ip, text, text_sha256);
+            }
+            Event::SecretVersionAdded { resource, version, fingerprint, value } => {
+                self.secret_version_added(resource, *version, *fingerprint, value.as_ref(), None);
+            }
+            Event::SecretRotated { resource: id, version, fingerprint, value, expires_at: due } => {
+                self.secret_version_added(id, *version, *fingerprint, value.as_ref(), Some(*due));
+            }
+            Event::SecretExpired { resource } => self.secret_expired(resource),
+            Event::JoinTokenIssued { digest, token } => self.join_token_issued(*digest, token),
+            Event::MemberAdmitted { node, member, token } => {
+                self.member_admitted(*node, member, token.as_ref());
+            }
+            Event::MemberRemoved { node } => self.member_removed(*node),
+            Event::ClusterRefounded { node, member } => self.cluster_refounded(*node, member),
+            Event::AccountDeleted { account } => self.account_deleted(account),
+            Event::HostFactoryTokensIssued { factory, tokens, cidr, expires_at, uses } => {
+                self.host_factory_tokens_issued(factory, tokens, cidr, *expires_at, *uses);
+            }
+            Event::HostFactoryTokenUsed { digest } => self.host_factory_token_used(digest),
+            Event::HostFactoryTokenRevoked { digest } => self.host_factory_token_revoked(*digest),
+            Event::HostFactoryTokensExpired { digests } => {
+                self.host_factory_tokens_expired(digests);
+            }
+            Event::AuthenticatorToggled { webservice, enabled } => {
+                self.authenticator_toggled(webservice, *enabled);
+            }
+            Event::IssuerSet { key, kind, max_ttl, data } => {
+                self.issuer_set(key, kind, *max_ttl, data.as_ref());
+            }
+            Event::IssuerRemoved { key } => self.delete(RowKey::Issuer(key.clone())),
+            Event::AuditAppended { node, first, lost, texts } => {
+                self.audit_appended(*node, *first, *lost, texts);
+            }
+            Event::AuditCheckpointed { checkpoint } => self.audit_checkpointed(checkpoint),
+            Event::AuditTrimmed { first, base } => self.audit_trimmed(*first, *base),
+            Event::CertificatesInstalled { certificates } => {
+                self.certificates_installed(certificates);
+            }
+            Event::CertificateMarked { key, status } => self.certificate_marked(key, status),
+            Event::CertificateRetired { key } => self.delete(RowKey::Certificate(key.clone())),
+            Event::Resealed { values } => values.iter().for_each(|value| self.reseal(value)),
+            Event::LevelRaised { level } => self.put(Row::Level(*level)),
+            Event::Journal(JournalEvent::Destroyed(id, version)) => {
+                self.value_destroyed(id, *version);
+            }
+            Event::Journal(JournalEvent::AvailabilityChanged(id, version, availability)) => {
+                self.availability_changed(id, *version, *availability);
+            }
+            Event::Kv(KvEvent::Configured(mount, settings)) => {
+                self.put(Row::KvConfig(mount.clone(), *settings));
+            }
+            Event::Journal(_) | Event::Kv(_) => {}
+            Event::Sites(event) => self.put(Row::Sites(Box::new(event.sites.clone()))),
+            Event::Cluster(event) => self.cluster_changed(event),
+            Event::Lease(event) => self.extend(lease::effects_of_event(self.state, event)),
+            Event::Keys(event) => self.keys_changed(event),
+            Event::ServiceCa(event) => self.write_ca(|writer| writer.write_event(event)),
         }
-        single_event(Event::LevelRaised { level })
     }
 
-    /// Only validates the command. History is not part of [`State`]; storage deletes it afterwards.
-    fn forget_history(&self, before: u64) -> Decision {
-        self.require_node("forget history")?;
-        if before > self.index.0 {
-            let reason = reason::entry_in_future(before, self.index.0);
-            return Err(Rejection::Invalid(reason));
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other commands have events")]
+    fn write_command(&mut self, command: &Command) {
+        match command {
+            Command::RetentionTime(command) => self.retention_time_set(command),
+            Command::RecordRejectedRotation(id, rejection) => self.rotation_rejected(id, rejection),
+            Command::Stage(command) => self.stage_changed(command),
+            _ => {}
         }
-        Ok((Vec::new(), Outcome::Done))
     }
 }

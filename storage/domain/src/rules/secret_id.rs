@@ -7,6 +7,7 @@ use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::secret_id::{NewSecretIds, SECRET_IDS_MAX, SecretId, SecretIdKey};
+use crate::rules::writer::EffectWriter;
 use crate::state::State;
 use crate::types::id::{ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
@@ -99,4 +100,11 @@ pub(crate) fn revocation_effects(
         effects.push(Effect::put(Row::SecretIdRevocation(record.digest, index)));
     }
     effects
+}
+
+impl EffectWriter<'_> {
+    pub(crate) fn secret_id_revoked(&mut self, key: &SecretIdKey) {
+        let revoked = self.state.secret_ids().get(key).map(|record| (key, record));
+        self.extend(revocation_effects(self.state, self.index, revoked.as_slice()));
+    }
 }

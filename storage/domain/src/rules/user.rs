@@ -3,13 +3,17 @@
 //! Being disabled is part of a user's credential, not of policy, so that reapplying a policy file brings nobody back.
 
 use crate::access::rbac::{Subject, admin_role, controls, is_visible};
+use crate::model::effect::Row;
 use crate::model::event::Event;
 use crate::model::factor::FactorEvent;
 use crate::model::keys::KeyEvent;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::records::Credential;
 use crate::model::user::{UserAction, UserCommand};
+use crate::rules::context::{Decision, DecisionContext, done};
+use crate::rules::keys::ensure_current_key;
 use crate::rules::mfa;
+use crate::rules::writer::EffectWriter;
 use crate::state::State;
 use crate::types::digest::sha256;
 use crate::types::id::{ResourceKind, RoleId};
@@ -72,7 +76,19 @@ pub fn login_digest(state: &State, user: &RoleId) -> Option<[u8; 32]> {
     ))
 }
 
-pub(crate) fn decide(
+impl DecisionContext<'_> {
+    pub(crate) fn change_user(&self, command: &UserCommand) -> Decision {
+        let actor = self.require_role()?;
+        if let UserAction::Enroll { factor, .. } = &command.action
+            && let Some(totp) = factor.totp()
+        {
+            ensure_current_key(self.state, &totp.seed)?;
+        }
+        decide(self.state, actor, command, self.at).map(done)
+    }
+}
+
+fn decide(
     state: &State,
     actor: Subject<'_>,
     UserCommand { user, action }: &UserCommand,
@@ -132,4 +148,13 @@ pub(crate) fn decide(
             vec![Event::Factor(role, mfa::decide_code(own_credential()?, factor, *step, now)?)]
         }
     })
+}
+
+impl EffectWriter<'_> {
+    pub(crate) fn user_disabled(&mut self, role: &RoleId, disabled: bool) {
+        if let Some(credential) = self.state.credential(role) {
+            let record = Credential { disabled, ..credential.clone() };
+            self.put(Row::Credential(role.clone(), record));
+        }
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::codec::Staged;
 use super::footprint::Footprint;
+use crate::execute::{self as evolve, Execution};
 use crate::journal::{self, Archive, Summary, Write};
 use crate::model::command::{Actor, Command, Envelope};
 use crate::model::effect::{Effect, Row, RowKey};
@@ -12,9 +13,10 @@ use crate::model::event::Event;
 use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
 use crate::model::records::{RequestId, Revision};
 use crate::model::stage::StageId;
-use crate::rules::evolve::{self, Execution, discard_effects, store_reply};
-use crate::rules::job_records;
+use crate::rules::audit::job_records;
 use crate::rules::lease;
+use crate::rules::replies::store_reply;
+use crate::rules::stages::discard_effects;
 use crate::state::State;
 use crate::types::id::AccountName;
 use crate::types::time::{LogIndex, Timestamp};
@@ -159,7 +161,11 @@ impl Prepared {
             self.numbered.values().map(|effect| self.renumbered(effect, index)).collect();
         evolve::apply(state, numbered, &mut effects);
         for event in &events {
-            evolve::apply(state, evolve::evolve(state, index, commit.at, event), &mut effects);
+            evolve::apply(
+                state,
+                crate::rules::evolve(state, index, commit.at, event),
+                &mut effects,
+            );
         }
         let mut execution = finish(state, index, commit, self.stage_id, Ok(self.outcome.clone()));
         effects.append(&mut execution.effects);

@@ -39,7 +39,7 @@ pub enum Event {
     /// a member of the role.
     RoleAdded { role: RoleId, policy: Option<ResourceId> },
     /// A role was removed, with its resource, memberships, permissions, credentials and everything
-    /// it owned; see [`crate::rules::evolve`] for the full list.
+    /// it owned; see `rules/policy/removal.rs` for the full list.
     RoleRemoved { role: RoleId },
     /// A resource was created. If a role with that id exists, the owner becomes its member.
     ResourceAdded { resource: ResourceId, owner: RoleId, policy: Option<ResourceId> },
@@ -47,7 +47,7 @@ pub enum Event {
     /// id.
     OwnerChanged { resource: ResourceId, owner: RoleId },
     /// A resource was removed, with the role of that id, its permissions, annotations, secrets and
-    /// policy versions, and, for a policy, the rows that it declared; see [`crate::rules::evolve`].
+    /// policy versions, and, for a policy, the rows that it declared; see `rules/policy/removal.rs`.
     ResourceRemoved { resource: ResourceId },
     /// A membership was added, or its admin option changed.
     MembershipAdded { key: MembershipKey, admin_option: bool, policy: Option<ResourceId> },

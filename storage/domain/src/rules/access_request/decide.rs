@@ -10,6 +10,7 @@ use crate::model::access_request::{
 };
 use crate::model::event::Event;
 use crate::model::outcome::{Rejection, reason};
+use crate::rules::context::{Decision, DecisionContext, done};
 use crate::state::State;
 use crate::types::duration::describe;
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
@@ -45,7 +46,13 @@ pub fn authorize(
     }
 }
 
-pub(crate) fn decide(
+impl DecisionContext<'_> {
+    pub(crate) fn change_access(&self, command: &AccessCommand) -> Decision {
+        decide(self.state, self.caller(), command, (self.index, self.at)).map(done)
+    }
+}
+
+fn decide(
     state: &State,
     actor: Option<Subject<'_>>,
     command: &AccessCommand,

@@ -9,7 +9,6 @@ mod decide;
 mod effects;
 mod rules;
 
-pub(crate) use decide::decide;
 pub use decide::{authorize, due, reviewed};
 pub(crate) use effects::{consequences, effects_of_event};
 pub use rules::{MAX_TTL_ANNOTATION, Rules, is_rule_annotation, may_decide, may_end, may_see};

@@ -1,3 +1,4 @@
 //! The creation and deletion of accounts.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;

@@ -1,3 +1,6 @@
 //! Extending and trimming the audit chain.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;
+
+pub(crate) use self::decide::job_records;

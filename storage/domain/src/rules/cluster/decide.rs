@@ -1,13 +1,30 @@
-//! Decides the commands for the cluster's settings and the addresses of its members.
+//! Decides the commands for the cluster's settings, its feature level and the addresses of its members.
 
 use crate::model::cluster::{ClusterCommand, ClusterEvent, ClusterSettings};
-use crate::model::outcome::{Rejection, reason};
+use crate::model::event::Event;
+use crate::model::outcome::{Outcome, Rejection, reason};
+use crate::rules::context::{Decision, DecisionContext, single_event};
 use crate::state::State;
 
-pub(crate) fn decide(
-    state: &State,
-    command: &ClusterCommand,
-) -> Result<Vec<ClusterEvent>, Rejection> {
+impl DecisionContext<'_> {
+    pub(crate) fn change_cluster(&self, command: &ClusterCommand) -> Decision {
+        self.require_node("change the cluster")?;
+        let events = decide(self.state, command)?.into_iter();
+        Ok((events.map(|event| Event::Cluster(Box::new(event))).collect(), Outcome::Done))
+    }
+
+    pub(crate) fn raise_level(&self, level: u32) -> Decision {
+        self.require_node("raise the feature level")?;
+        let present = self.state.feature_level();
+        if level <= present {
+            let reason = reason::level_not_higher(present, level);
+            return Err(Rejection::Invalid(reason));
+        }
+        single_event(Event::LevelRaised { level })
+    }
+}
+
+fn decide(state: &State, command: &ClusterCommand) -> Result<Vec<ClusterEvent>, Rejection> {
     let none = ClusterSettings::default();
     let settings = state.cluster_settings().map_or(&none, AsRef::as_ref);
     let members = state.cluster_members();

@@ -1,6 +1,8 @@
 //! The cluster itself: its members, sites, settings and feature level.
 
-pub(crate) mod decide;
-pub(crate) mod effects;
-pub(crate) mod members;
-pub(crate) mod sites;
+mod decide;
+mod effects;
+mod members;
+mod sites;
+
+pub use self::members::JOIN_TOKEN_CIDRS_MAX;

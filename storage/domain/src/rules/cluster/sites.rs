@@ -5,12 +5,20 @@ use crate::model::outcome::Rejection;
 use crate::model::outcome::reason::{self, Reason};
 use crate::model::records::{Digest, JoinToken, MemberRole};
 use crate::model::site::{Promotion, SITE_LEASE_S, SITE_NAME_MAX, SiteCommand, SiteEvent, Sites};
+use crate::rules::context::{Decision, DecisionContext, single_event};
 use crate::state::State;
 use crate::types::time::{LogIndex, Timestamp};
 
 const SITES_MAX: usize = 2;
 
-pub(crate) fn decide(
+impl DecisionContext<'_> {
+    pub(crate) fn change_sites(&self, command: &SiteCommand) -> Decision {
+        self.require_node("change the sites")?;
+        single_event(decide(self.state, self.index, self.at, command)?)
+    }
+}
+
+fn decide(
     state: &State,
     index: LogIndex,
     at: Timestamp,

@@ -1,3 +1,4 @@
 //! The certificates of the cluster's own CA.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;

@@ -1,3 +1,4 @@
 //! The API keys and passwords of roles.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;

@@ -1,6 +1,7 @@
 //! Host factories, their tokens, and the hosts that enroll with them.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;
 mod enrollment;
 
 pub use self::enrollment::{

@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::keys::{Compromise, KeyEvent, RetiredRootKey, RootKeys};
 use crate::model::records::{Account, Credential};
+use crate::rules::writer::EffectWriter;
 use crate::state::State;
 use crate::types::time::{LogIndex, Timestamp};
 
-pub(crate) fn evolve(
-    state: &State,
-    index: LogIndex,
-    at: Timestamp,
-    event: &KeyEvent,
-) -> Vec<Effect> {
+impl EffectWriter<'_> {
+    pub(crate) fn keys_changed(&mut self, event: &KeyEvent) {
+        self.effects.extend(evolve(self.state, self.index, self.at, event));
+    }
+}
+
+fn evolve(state: &State, index: LogIndex, at: Timestamp, event: &KeyEvent) -> Vec<Effect> {
     match event {
         KeyEvent::RootRotated(root) => {
             let retired = RetiredRootKey {

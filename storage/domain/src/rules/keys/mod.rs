@@ -1,5 +1,9 @@
 //! The rotation of keys, and the resealing of values with new ones.
 
-pub(crate) mod decide;
-pub(crate) mod effects;
-pub(crate) mod keyring;
+mod decide;
+mod effects;
+mod keyring;
+mod reseal;
+
+pub(super) use self::decide::ensure_current_key;
+pub use self::keyring::RESEAL_VALUES_MAX;

@@ -7,16 +7,17 @@ use super::policy::{DatabaseIssuer, Terms, is_dynamic};
 use super::token_period::{has_room_for_extension, token_period};
 use super::user_name::UserName;
 use crate::access::rbac::{Subject, is_allowed, is_visible};
+use crate::model::event::Event;
 use crate::model::feature_level;
 use crate::model::issuer::issuer_policy;
 use crate::model::keys::Mark;
 use crate::model::lease::{
     Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, Phase, RevocationReason, Step, TokenId,
 };
-use crate::model::outcome::Rejection;
-use crate::model::outcome::reason;
+use crate::model::outcome::{Rejection, reason};
 use crate::model::pki::acme::records::SpentId;
 use crate::model::records::{Credential, IssuerKey};
+use crate::rules::context::{Decision, DecisionContext, done};
 use crate::state::State;
 use crate::types::id::ResourceId;
 use crate::types::time::Timestamp;
@@ -65,8 +66,15 @@ pub fn may_forget(state: &State, subject: Subject<'_>, lease: &Lease) -> bool {
         .is_some_and(|policy| is_allowed(state, subject, "update", &policy))
 }
 
+impl DecisionContext<'_> {
+    pub(crate) fn change_leases(&self, now: Timestamp, command: &LeaseCommand) -> Decision {
+        let events = decide(self.state, self.caller(), now, command)?;
+        Ok(done(events.into_iter().map(Event::Lease).collect()))
+    }
+}
+
 /// `actor` is `None` for a node.
-pub(crate) fn decide(
+fn decide(
     state: &State,
     actor: Option<Subject<'_>>,
     now: Timestamp,

@@ -9,7 +9,6 @@ mod user_name;
 
 pub use consequences::check_deletions;
 pub(crate) use consequences::{effects_of_entry, effects_of_event, effects_of_new_api_key};
-pub(crate) use decide::decide;
 pub use decide::{
     BATCH_MAX, exposure_mark, is_entitled, is_exposed, may_forget, may_manage, step_applies,
 };

@@ -1,5 +1,5 @@
 //! The certificate authorities for services, whose rows are in [`crate::model::pki`].
 
-pub(crate) mod decide;
-pub(crate) mod effects;
+mod decide;
+mod effects;
 pub mod policy;

@@ -1,6 +1,10 @@
 //! What policies declare: roles, resources, memberships, permissions and annotations.
 
-pub(crate) mod folders;
-pub(crate) mod memberships;
-pub(crate) mod plans;
-pub(crate) mod removal;
+mod effects;
+mod folders;
+mod memberships;
+mod plans;
+mod removal;
+
+pub(crate) use self::effects::removal_effects;
+pub(super) use self::removal::CascadingRemoval;

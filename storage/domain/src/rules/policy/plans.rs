@@ -6,17 +6,30 @@ use super::folders;
 use crate::access::rbac::{admin_role, is_allowed, is_visible};
 use crate::model::command::{Actor, LoadMode, RequiredPrivilege};
 use crate::model::event::Event;
-use crate::model::outcome::reason::Reason;
-use crate::model::outcome::{Outcome, Rejection, reason};
+use crate::model::outcome::reason::{self, Reason};
+use crate::model::outcome::{Outcome, Rejection};
 use crate::model::records::{Revision, Version};
 use crate::rules::context::{Decision, DecisionContext, forbidden, not_found, single_event};
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 
 impl DecisionContext<'_> {
+    pub(crate) fn load_policy(
+        &self,
+        policy: &ResourceId,
+        mode: LoadMode,
+        text: &str,
+        text_sha256: &str,
+        changes: &[Event],
+        based_on: Revision,
+    ) -> Decision {
+        let changes = self.validate_policy_changes(policy, mode, changes, based_on)?;
+        Ok(self.policy_loaded(policy, changes, text, text_sha256))
+    }
+
     /// Checks the permission to load, that the plan was made from the current revision, and each
     /// change.
-    pub(crate) fn validate_policy_changes(
+    fn validate_policy_changes(
         &self,
         policy: &ResourceId,
         mode: LoadMode,
@@ -108,11 +121,10 @@ impl DecisionContext<'_> {
         })
     }
 
-    pub(crate) fn policy_loaded(
+    fn policy_loaded(
         &self,
         policy: &ResourceId,
         mut events: Vec<Event>,
-        client_ip: &str,
         text: &str,
         text_sha256: &str,
     ) -> (Vec<Event>, Outcome) {
@@ -127,7 +139,7 @@ impl DecisionContext<'_> {
             policy: policy.clone(),
             version,
             role,
-            client_ip: client_ip.to_owned(),
+            client_ip: self.client_ip.to_owned(),
             text: text.to_owned(),
             text_sha256: text_sha256.to_owned(),
         });

@@ -1,4 +1,14 @@
 //! Finds the rows that depend on a role or resource.
+//!
+//! Removals cascade, and the effects list every deleted row:
+//! - removing a role or resource also removes the other record with the same id, and everything
+//!   that refers to either: memberships and permissions on both sides, annotations, all versions of
+//!   the secret, credentials, secret IDs, policy versions (its own, and those it loaded), host factory
+//!   tokens, and the setting of an authenticator;
+//! - removing a role removes the resources that it owns in its account; those in other accounts get their
+//!   default owner, so an account survives the role that created it, and undeclared keys pass to their KV mount;
+//! - removing a policy removes the rows that it declared, and the issuer of dynamic secrets that it
+//!   stands for.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,7 +6,7 @@ use crate::model::event::Event;
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::model::records::{Fingerprint, RotatedValue, Sealed, Version};
 use crate::rules::context::{Decision, DecisionContext, not_found, single_event};
-use crate::rules::keys::decide::ensure_current_key;
+use crate::rules::keys::ensure_current_key;
 use crate::types::id::{ResourceId, ResourceKind};
 use crate::types::time::Timestamp;
 

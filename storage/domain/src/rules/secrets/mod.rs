@@ -1,3 +1,6 @@
 //! The values of variables, their versions and their rotation.
 
-pub(crate) mod decide;
+mod decide;
+mod effects;
+
+pub(crate) use self::effects::destruction_effects;

@@ -2,14 +2,13 @@
 
 mod acme;
 mod certificates;
-pub(crate) mod decision;
+mod decision;
 
 use crate::access::rbac::admin_role;
 use crate::model::command::Actor;
 use crate::model::event::Event;
 use crate::model::feature_level;
-use crate::model::outcome::Rejection;
-use crate::model::outcome::reason;
+use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::model::pki::KEPT_AFTER_END_MS;
 use crate::model::pki::command::{CaCommand, CaEvent, KeptKey};
 use crate::model::pki::issuance::SignedCertificate;
@@ -18,17 +17,29 @@ use crate::model::pki::records::{
     RevocationList, Serial, SigningMaterial,
 };
 use crate::model::records::Revision;
+use crate::rules::context::{Decision, DecisionContext};
 use crate::rules::pki::decide::decision::{
     CERTIFICATE_BYTES_MAX, CaDecision, Events, invalid, outdated, resource, single,
 };
 use crate::rules::pki::policy::profile::RESERVED_CAS;
 use crate::rules::pki::policy::trust::guardian_of_removed;
+use crate::types::id::ResourceId;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// Most generations of one CA.
 const GENERATIONS_MAX: usize = 64;
 /// Most certificates removed by one command.
 const SWEPT_MAX: usize = 1000;
+
+impl DecisionContext<'_> {
+    pub(crate) fn change_service_ca(&self, command: &CaCommand) -> Decision {
+        let authorize =
+            |privilege: &str, resource: &ResourceId| self.authorize(privilege, resource);
+        let decision =
+            CaDecision { state: self.state, at: self.at, actor: self.actor, authorize: &authorize };
+        Ok((decision.decide(command)?, Outcome::Done))
+    }
+}
 
 impl CaDecision<'_> {
     pub(crate) fn decide(&self, command: &CaCommand) -> Events {

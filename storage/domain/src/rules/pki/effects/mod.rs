@@ -1,7 +1,7 @@
 //! The rows that an event of a service CA writes.
 
 mod certificates;
-pub(crate) mod writer;
+mod writer;
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,9 @@
 //! Collects the writes of an event of a service CA.
 
+use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::pki::records::{CaId, ServiceCa};
 use crate::model::pki::rows::{CaRow, CaRowKey};
+use crate::rules::writer::EffectWriter;
 use crate::state::pki::CaState;
 use crate::types::time::{LogIndex, Timestamp};
 
@@ -34,5 +36,17 @@ impl CaWriter<'_> {
             let ca = ServiceCa { generations_modified: self.index, ..ca.clone() };
             self.put(CaRow::Ca(id.clone(), ca));
         }
+    }
+}
+
+impl EffectWriter<'_> {
+    pub(crate) fn write_ca(&mut self, write: impl FnOnce(&mut CaWriter<'_>)) {
+        let (state, effects) = (self.state.service_cas(), Vec::new());
+        let mut writer = CaWriter { state, index: self.index, at: self.at, effects };
+        write(&mut writer);
+        self.extend(writer.effects.into_iter().map(|effect| match effect {
+            CaEffect::Put(row) => Effect::put(Row::ServiceCa(*row)),
+            CaEffect::Delete(key) => Effect::Delete(RowKey::ServiceCa(key)),
+        }));
     }
 }
