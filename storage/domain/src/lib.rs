@@ -1,18 +1,28 @@
 //! The rules of Conclave as pure code: the state, permissions, and what each command does. This crate must
 //! not know about time sources, randomness, files, sockets, the database, HTTP, or the syntax of policies.
 //!
-//! Read it in this order: [`id`] and [`records`] (the rows), [`state`] (the rows in memory), [`rbac`] and [`folder`]
-//! (permissions), [`command`], [`decide`] (from a command to events), [`event`], and [`evolve`] (from an event
-//! to writes). [`cluster_ca`] has the rows of the cluster's own certificates, and [`pki`] those of the CAs
-//! for services. [`journal`] records policy changes and undoes them. [`kv`] groups variables into paths for
-//! Vault's clients, and [`lease`] tracks temporary database users. [`stage`] spreads a large change over several entries.
+//! Start with [`apply::apply`], which executes one log entry. Each module uses only those above it in this table.
 //!
-//! Invariants: `decide` and `evolve` depend only on their arguments, so every node that applies the
-//! same log has the same state; a rejected command changes nothing; permissions are checked again
-//! here, even if the HTTP API has already checked them.
+//! | Module | Contents |
+//! |---|---|
+//! | [`types`] | IDs, times, digests and encodings |
+//! | [`model`] | Rows, commands, events, outcomes and feature levels |
+//! | [`state`] | The rows in memory, with their indexes |
+//! | [`access`] | Who may do what, and why |
+//! | [`rules`] | For each feature, how commands become events, and events become writes |
+//! | [`preview`] | What a planned change would do |
+//! | [`journal`] | The record of policy changes, and their undo |
+//! | [`apply`] | The phases of an entry |
+//! | [`stage`] | Large changes that span several entries |
+//!
+//! Code that only earlier feature levels need is in a `legacy.rs` next to its feature.
+//!
+//! Invariants: applying an entry depends only on its arguments, so every node that applies the same log has the same
+//! state; a rejected command changes nothing but the stored replies; permissions are checked again here, even if the
+//! HTTP API has already checked them.
 
 pub mod access;
-mod execute;
+pub mod apply;
 mod former_paths;
 pub mod journal;
 pub mod model;

@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use conclave_domain::apply::{Execution, apply};
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::{self, Command, Envelope};
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::Execution;
 use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
-use conclave_domain::journal::{self, Write};
+use conclave_domain::journal::Write;
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
@@ -86,7 +86,7 @@ pub(super) fn apply_command(
     index: u64,
     envelope: &Envelope,
 ) -> Result<(Execution, bool), StorageError> {
-    let (execution, mut writes) = journal::execute(state, &journal, LogIndex(index), envelope)?;
+    let (execution, mut writes) = apply(state, &journal, LogIndex(index), envelope)?;
     for write in &mut writes {
         if let Write::Delta(_, delta) = write
             && points.has_bug(SeededBug::DeltaWithoutCascade)

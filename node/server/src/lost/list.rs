@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use conclave_domain::apply::apply;
 use conclave_domain::command::{Envelope, codec};
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_domain::{journal, outcome, stage};
+use conclave_domain::{outcome, stage};
 use conclave_raft::timeline::LostEntries;
 use conclave_storage::{StateStore, StorageError};
 use serde::{Deserialize, Serialize};
@@ -83,8 +84,7 @@ impl LostList {
             let envelope = decode_command(*index, command)?;
             let staged = stage::committed_by(&envelope).map(|stage| stage::assemble(&copy, stage));
             let envelope = staged.and_then(Result::ok).map_or(envelope, |staged| staged.envelope);
-            let (execution, _) =
-                journal::execute(&mut copy, &view.journal(), LogIndex(*index), &envelope)?;
+            let (execution, _) = apply(&mut copy, &view.journal(), LogIndex(*index), &envelope)?;
             if !execution.events.is_empty() {
                 let change = from_command(timeline, *index, &envelope, execution.events);
                 add(LostChange { is_committed: false, ..change });

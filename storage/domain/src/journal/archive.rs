@@ -63,11 +63,11 @@ pub enum Write {
 
 /// What an accepted command does.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
-    pub(super) events: Vec<Event>,
-    pub(super) effects: Vec<Effect>,
-    pub(super) writes: Vec<Write>,
+pub(crate) struct Changes {
+    pub(crate) events: Vec<Event>,
+    pub(crate) effects: Vec<Effect>,
+    pub(crate) writes: Vec<Write>,
 }
 
 /// The outer error stops the node; the inner one is the reply to the command.
-pub(super) type Decision<T, A> = Result<Result<T, Rejection>, <A as Archive>::Error>;
+pub(crate) type Decision<T, A> = Result<Result<T, Rejection>, <A as Archive>::Error>;

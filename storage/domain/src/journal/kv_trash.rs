@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::{Archive, Changes, Write};
-use crate::execute::Execution;
 use crate::model::command::Command;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
@@ -22,10 +21,10 @@ use crate::types::id::ResourceId;
 use crate::types::time::LogIndex;
 
 /// The values that one entry has moved to the trash, by path.
-pub(super) type Added = BTreeMap<KvPath, Vec<KvTrashedValue>>;
+pub(crate) type Added = BTreeMap<KvPath, Vec<KvTrashedValue>>;
 
 /// Whether a command sets a variable of a path that has values in the trash, and may therefore drop their versions.
-pub(super) fn is_affected_by(state: &State, command: &Command) -> bool {
+pub(crate) fn is_affected_by(state: &State, command: &Command) -> bool {
     let (Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. }) = command
     else {
         return false;
@@ -34,7 +33,7 @@ pub(super) fn is_affected_by(state: &State, command: &Command) -> bool {
 }
 
 /// The values that an entry has deleted from the paths that remain.
-pub(super) fn added(before: &State, after: &State, entry: LogIndex, effects: &[Effect]) -> Added {
+pub(crate) fn added(before: &State, after: &State, entry: LogIndex, effects: &[Effect]) -> Added {
     let mut added = Added::new();
     if after.feature_level() < VAULT_MIGRATION
         || after.retention().is_none_or(|row| row.undo_days == 0)
@@ -81,15 +80,16 @@ fn deleted_values(
 /// What follows for the trash from an entry that `state` already contains. `writes` are its changes of the archive.
 ///
 /// The `added` values stay as they are until the path changes again, so that their deletion can be undone.
-pub(super) fn follow<A: Archive>(
+pub(crate) fn follow<A: Archive>(
     state: &State,
     archive: &A,
-    execution: &Execution,
+    events: &[Event],
+    effects: &[Effect],
     writes: &[Write],
     mut added: Added,
 ) -> Result<Changes, A::Error> {
     let mut changes = Changes::default();
-    let paths = execution.effects.iter().filter_map(|effect| {
+    let paths = effects.iter().filter_map(|effect| {
         let Effect::Put(row) = effect else { return None };
         let Row::KvHistory(path, _) = row.as_ref() else { return None };
         (state.kv_trash(path).is_some() || added.contains_key(path)).then_some(path)
@@ -110,7 +110,7 @@ pub(super) fn follow<A: Archive>(
     for path in paths {
         let Some(history) = state.kv_history(path) else { continue };
         let lifecycle = state.kv_lifecycle(path).unwrap_or(&unchanged);
-        let action = execution.events.iter().find_map(|event| {
+        let action = events.iter().find_map(|event| {
             let Event::Kv(KvEvent::VersionsChanged(target, action, numbers)) = event else {
                 return None;
             };

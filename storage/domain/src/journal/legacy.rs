@@ -19,13 +19,16 @@ use crate::types::time::Timestamp;
 type Records = BTreeMap<Version, SecretVersion>;
 
 /// Whether a command takes the state to that level or beyond it.
-pub(super) fn is_due(state: &State, command: &Command) -> bool {
+pub(crate) fn is_kv_upgrade(state: &State, command: &Command) -> bool {
     state.feature_level() < VAULT_MIGRATION
         && matches!(command, Command::RaiseLevel { level } if *level >= VAULT_MIGRATION)
 }
 
 /// The rows of the paths whose versions contain values in the trash.
-pub(super) fn effects<A: Archive>(state: &State, archive: &A) -> Result<Vec<Effect>, A::Error> {
+pub(crate) fn link_kv_trash<A: Archive>(
+    state: &State,
+    archive: &A,
+) -> Result<Vec<Effect>, A::Error> {
     let Some(retention) = state.retention().filter(|_| state.uses_kv()) else {
         return Ok(Vec::new());
     };

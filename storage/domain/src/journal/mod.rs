@@ -7,23 +7,32 @@
 
 mod archive;
 mod authority;
+mod decide;
 mod deleters;
 mod delta;
 mod destroy;
-mod execute;
-mod kv_trash;
+pub(crate) mod kv_trash;
 mod later;
-mod legacy;
+pub(crate) mod legacy;
+mod memory;
+mod origin;
 mod paths;
 mod record;
+mod retention;
 pub mod rows;
 mod selection;
 pub mod undo;
 
+pub(crate) use self::archive::Changes;
 pub use self::archive::{Archive, Excerpt, Write};
 pub use self::authority::{Authority, Basis};
+pub(crate) use self::decide::decide;
 pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
-pub use self::execute::{execute, reads_archive};
+pub use self::memory::MemoryArchive;
+pub(crate) use self::origin::origin;
+pub use self::origin::reads_archive;
 pub use self::paths::{PathChanges, PathPart};
+pub(crate) use self::record::Applied;
 pub use self::record::{TRASH_BYTES_MAX, check_trash_size};
+pub(crate) use self::retention::next_retention;
 pub use self::selection::SkipReason;

@@ -48,17 +48,17 @@ fn trash_too_large() -> Rejection {
 }
 
 /// An entry that has been applied in memory.
-pub(super) struct Applied<'a> {
-    pub(super) before: &'a State,
-    pub(super) after: &'a State,
-    pub(super) effects: &'a [Effect],
-    pub(super) index: LogIndex,
-    pub(super) envelope: &'a Envelope,
-    pub(super) origin: Origin,
+pub(crate) struct Applied<'a> {
+    pub(crate) before: &'a State,
+    pub(crate) after: &'a State,
+    pub(crate) effects: &'a [Effect],
+    pub(crate) index: LogIndex,
+    pub(crate) envelope: &'a Envelope,
+    pub(crate) origin: Origin,
 }
 
 impl Applied<'_> {
-    pub(super) fn record<A: Archive>(self, archive: &A) -> Decision<Vec<Write>, A> {
+    pub(crate) fn record<A: Archive>(self, archive: &A) -> Decision<Vec<Write>, A> {
         let deleted = self.effects.iter().filter_map(|effect| match effect {
             Effect::Delete(key) => Some(key),
             Effect::Put(_) => None,

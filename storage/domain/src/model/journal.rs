@@ -80,7 +80,7 @@ pub struct TrashedValue {
     pub sealed: Sealed,
 }
 
-/// A command that [`crate::journal::execute`] carries out.
+/// A command that [`crate::journal`] carries out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JournalCommand {
     /// Reverts the policy changes of an entry.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::codec::Staged;
 use super::footprint::Footprint;
-use crate::execute::{self as evolve, Execution};
-use crate::journal::{self, Archive, Summary, Write};
+use crate::apply::{self, Execution};
+use crate::journal::{Archive, Summary, Write};
 use crate::model::command::{Actor, Command, Envelope};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
@@ -14,9 +14,9 @@ use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
 use crate::model::records::{RequestId, Revision};
 use crate::model::stage::StageId;
 use crate::rules::audit::job_records;
-use crate::rules::lease;
 use crate::rules::replies::store_reply;
 use crate::rules::stages::discard_effects;
+use crate::rules::{evolve, lease};
 use crate::state::State;
 use crate::types::id::AccountName;
 use crate::types::time::{LogIndex, Timestamp};
@@ -62,7 +62,7 @@ pub fn prepare<A: Archive>(
     Staged { envelope, index, .. }: &Staged,
 ) -> Result<Result<(Prepared, Bulk), Rejection>, A::Error> {
     let mut next = state.clone();
-    let (execution, mut writes) = journal::execute(&mut next, archive, *index, envelope)?;
+    let (execution, mut writes) = apply::apply(&mut next, archive, *index, envelope)?;
     let Execution { reply, events, mut effects, replayed } = execution;
     let outcome = match reply {
         _ if replayed => return Ok(Err(Rejection::Invalid(reason::stage_lost()))),
@@ -159,13 +159,9 @@ impl Prepared {
         let mut effects = Vec::new();
         let numbered =
             self.numbered.values().map(|effect| self.renumbered(effect, index)).collect();
-        evolve::apply(state, numbered, &mut effects);
+        state.apply_all(numbered, &mut effects);
         for event in &events {
-            evolve::apply(
-                state,
-                crate::rules::evolve(state, index, commit.at, event),
-                &mut effects,
-            );
+            state.apply_all(evolve(state, index, commit.at, event), &mut effects);
         }
         let mut execution = finish(state, index, commit, self.stage_id, Ok(self.outcome.clone()));
         effects.append(&mut execution.effects);
@@ -227,8 +223,8 @@ impl Prepared {
 
 /// Executes a commit whose request has been executed before; `None` for a new request.
 pub fn replay(state: &mut State, commit: &Envelope, stage_id: StageId) -> Option<Execution> {
-    let mut execution = evolve::replay(state, commit.request_id)?;
-    evolve::apply(state, discard_effects(state, stage_id), &mut execution.effects);
+    let mut execution = apply::replay(state, commit.request_id)?;
+    state.apply_all(discard_effects(state, stage_id), &mut execution.effects);
     Some(execution)
 }
 
@@ -252,7 +248,7 @@ fn finish(
     reply: Reply,
 ) -> Execution {
     let mut effects = Vec::new();
-    evolve::apply(state, discard_effects(state, stage_id), &mut effects);
+    state.apply_all(discard_effects(state, stage_id), &mut effects);
     let is_final = match &reply {
         Err(Rejection::Stale { .. }) => false,
         Err(Rejection::Invalid(reason)) => *reason != reason::stage_lost(),
@@ -260,7 +256,7 @@ fn finish(
     };
     if is_final {
         let bytes = outcome::codec::encode(&reply, state.feature_level());
-        evolve::apply(state, store_reply(state, index, commit.request_id, bytes), &mut effects);
+        state.apply_all(store_reply(state, index, commit.request_id, bytes), &mut effects);
     }
     Execution { reply, events: Vec::new(), effects, replayed: false }
 }

@@ -18,6 +18,14 @@ use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::time::Timestamp;
 
 impl State {
+    /// Applies new writes, and appends them to `effects`.
+    pub(crate) fn apply_all(&mut self, new: Vec<Effect>, effects: &mut Vec<Effect>) {
+        for effect in &new {
+            self.apply(effect);
+        }
+        effects.extend(new);
+    }
+
     /// Applies one write. Deleting a row that does not exist does nothing.
     pub fn apply(&mut self, effect: &Effect) {
         match effect {
