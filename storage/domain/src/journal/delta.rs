@@ -254,39 +254,4 @@ impl Delta {
         });
         rows.filter_map(|row| self.governor(state, row)).collect()
     }
-
-    /// As [`Self::governor`] below [`crate::model::feature_level::REVOCATION`], where a policy counts as the same
-    /// incarnation if it is not newer than `at`.
-    pub(super) fn governing_policy(
-        &self,
-        state: &State,
-        row: &Row,
-        at: Timestamp,
-    ) -> Option<ResourceId> {
-        let id = subject(row)?;
-        let declarer = |id: &ResourceId| match self.find(&RowKey::Resource(id.clone())) {
-            Some(change) => declaring_policy(change.rows().next()?),
-            None => state.resource(id)?.policy.as_ref(),
-        };
-        let is_attached = matches!(row, Row::Credential(..) | Row::SecretVersion(..));
-        let first = if is_attached { declarer(id) } else { declaring_policy(row) };
-        // A policy is declared by one with a shorter ID, or by root, so the search ends.
-        let mut policies = std::iter::successors(first, |policy| {
-            declarer(policy).filter(|outer| outer.identifier().len() < policy.identifier().len())
-        });
-        let found =
-            policies.find(|policy| state.resource(policy).is_some_and(|row| row.created_at <= at));
-        Some(found.cloned().unwrap_or_else(|| root_policy(id.account())))
-    }
-
-    /// The governing policies of all rows.
-    pub(super) fn governing_policies(&self, state: &State, at: Timestamp) -> BTreeSet<ResourceId> {
-        // Rows with the same declaring policy and account have the same result.
-        let mut previous = None;
-        let rows = self.changes.iter().flat_map(RowChange::rows).filter(|&row| {
-            let origin = declaring_policy(row).zip(subject(row).map(ResourceId::account));
-            origin.is_none_or(|origin| previous.replace(origin) != Some(origin))
-        });
-        rows.filter_map(|row| self.governing_policy(state, row, at)).collect()
-    }
 }

@@ -1,14 +1,13 @@
-//! Links the paths to the values that were in the trash before the level that keeps [`KvTrash`] rows.
-//!
-//! The deletion of a variable used to erase its key from the history, so only the times tell which versions had a value:
-//! the rows of one log entry have the same time. Times are compared only for equality, so a wrong clock does no harm.
+//! What only earlier feature levels need: the authority of the first undo, and the upgrade of the trash for KV paths.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::Archive;
-use super::delta::Summary;
+use super::delta::{Delta, RowChange, Summary};
+use super::rows::{declaring_policy, subject};
+use crate::access::rbac::root_policy;
 use crate::model::command::Command;
-use crate::model::effect::{Effect, Row};
+use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::feature_level::VAULT_MIGRATION;
 use crate::model::kv::{KvHistory, KvPath, KvTrash, KvTrashedValue};
 use crate::model::records::{SecretVersion, Version};
@@ -18,13 +17,53 @@ use crate::types::time::Timestamp;
 
 type Records = BTreeMap<Version, SecretVersion>;
 
-/// Whether a command takes the state to that level or beyond it.
+impl Delta {
+    /// As [`Self::governor`] below [`crate::model::feature_level::REVOCATION`], where a policy counts as the same
+    /// incarnation if it is not newer than `at`.
+    pub(super) fn governing_policy(
+        &self,
+        state: &State,
+        row: &Row,
+        at: Timestamp,
+    ) -> Option<ResourceId> {
+        let id = subject(row)?;
+        let declarer = |id: &ResourceId| match self.find(&RowKey::Resource(id.clone())) {
+            Some(change) => declaring_policy(change.rows().next()?),
+            None => state.resource(id)?.policy.as_ref(),
+        };
+        let is_attached = matches!(row, Row::Credential(..) | Row::SecretVersion(..));
+        let first = if is_attached { declarer(id) } else { declaring_policy(row) };
+        // A policy is declared by one with a shorter ID, or by root, so the search ends.
+        let mut policies = std::iter::successors(first, |policy| {
+            declarer(policy).filter(|outer| outer.identifier().len() < policy.identifier().len())
+        });
+        let found =
+            policies.find(|policy| state.resource(policy).is_some_and(|row| row.created_at <= at));
+        Some(found.cloned().unwrap_or_else(|| root_policy(id.account())))
+    }
+
+    /// The governing policies of all rows.
+    pub(super) fn governing_policies(&self, state: &State, at: Timestamp) -> BTreeSet<ResourceId> {
+        // Rows with the same declaring policy and account have the same result.
+        let mut previous = None;
+        let rows = self.changes.iter().flat_map(RowChange::rows).filter(|&row| {
+            let origin = declaring_policy(row).zip(subject(row).map(ResourceId::account));
+            origin.is_none_or(|origin| previous.replace(origin) != Some(origin))
+        });
+        rows.filter_map(|row| self.governing_policy(state, row, at)).collect()
+    }
+}
+
+/// Whether a command takes the state to the level that keeps [`KvTrash`] rows, or beyond it.
 pub(crate) fn is_kv_upgrade(state: &State, command: &Command) -> bool {
     state.feature_level() < VAULT_MIGRATION
         && matches!(command, Command::RaiseLevel { level } if *level >= VAULT_MIGRATION)
 }
 
-/// The rows of the paths whose versions contain values in the trash.
+/// Links the paths to the values that were in the trash before that level.
+///
+/// The deletion of a variable used to erase its key from the history, so only the times tell which versions had a value:
+/// the rows of one log entry have the same time. Times are compared only for equality, so a wrong clock does no harm.
 pub(crate) fn link_kv_trash<A: Archive>(
     state: &State,
     archive: &A,
