@@ -5,8 +5,8 @@
 //!
 //! Each constant below is the level from which on its feature applies.
 //!
-//! To add a feature: add a constant for the next level here, raise [`NEWEST`] to it, and return it from
-//! [`required_level`].
+//! A release adds at most one level, which all of its new rules share. To add a feature, add a constant for the level
+//! after the last one in [`RELEASED`], make sure that [`NEWEST`] is that level, and return it from [`required_level`].
 //! If an existing command is to be decided differently, check
 //! [`crate::state::State::feature_level`] in `decide`. Commands are proposed only if the cluster
 //! has reached their level, so no member ever sees one that it does not know.
@@ -22,7 +22,11 @@ use crate::types::folder_scope::Scope;
 use crate::types::id::{ResourceId, ResourceKind};
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 27;
+pub const NEWEST: u32 = 28;
+
+/// The newest level of each release, oldest first. What an entry does at or below these levels never changes.
+pub const RELEASED: &[(u32, &str)] =
+    &[(3, "before 0.1.0"), (8, "before 0.1.0"), (14, "0.1.0"), (27, "0.2.0")];
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -234,6 +238,14 @@ mod tests {
             client_ip: String::new(),
             body,
         })
+    }
+
+    #[test]
+    fn release_adds_at_most_one_level() {
+        assert!(RELEASED.is_sorted_by_key(|(level, _)| level));
+        let &(last, version) = RELEASED.last().unwrap();
+        let next = last + 1;
+        assert!((last..=next).contains(&NEWEST), "all rules since {version} share level {next}");
     }
 
     #[test]
