@@ -4,8 +4,8 @@ use crate::model::access_request::{
     AccessRequest, RequestKey, RequestNumber, TemporaryKey, TemporaryMembership,
 };
 use crate::model::effect::Row;
-use crate::state::persistent::{InlineMap, Map, Set};
 use crate::types::id::{AccountName, RoleId};
+use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::{LogIndex, Timestamp};
 
 /// All requests and temporary memberships, with their indexes.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::{Folders, Handle, Slot, State, sorted};
 use crate::model::records::{Permission, PermissionKey, Resource};
-use crate::state::persistent::InlineMap;
 use crate::types::folder_scope::Scope;
 use crate::types::id::{AccountName, ResourceId, ResourceKind};
+use crate::types::persistent::InlineMap;
 
 type ByPath = InlineMap<Arc<str>, Handle>;
 

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use crate::state::persistent::InlineMap;
+use crate::types::persistent::InlineMap;
 
 /// Index of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

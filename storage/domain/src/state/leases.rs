@@ -3,8 +3,8 @@
 use crate::model::effect::Row;
 use crate::model::lease::{Lease, LeaseId, Phase, TokenId};
 use crate::model::records::IssuerKey;
-use crate::state::persistent::{InlineMap, Map, Set};
 use crate::types::id::{ResourceId, RoleId};
+use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::Timestamp;
 
 const FIRST: LeaseId = LeaseId([0; 16]);

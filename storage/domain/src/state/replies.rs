@@ -6,7 +6,7 @@
 use std::cell::LazyCell;
 
 use crate::model::records::{RequestId, StoredReply};
-use crate::state::persistent::{HashIndex, Map};
+use crate::types::persistent::{HashIndex, Map};
 use crate::types::time::LogIndex;
 
 #[derive(Debug, Default, Clone)]

@@ -2,8 +2,8 @@
 
 use crate::model::effect::Row;
 use crate::model::secret_id::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
-use crate::state::persistent::{InlineMap, Map, Set};
 use crate::types::id::RoleId;
+use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::{LogIndex, Timestamp};
 
 /// All secret IDs, with their indexes.

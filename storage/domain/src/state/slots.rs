@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::handle::{Handle, HandleSet};
 use crate::model::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
-use crate::state::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
 use crate::types::id::{AccountName, Id, ResourceKind};
+use crate::types::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
 
 /// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
 const PAGE_SLOTS: usize = 8;

@@ -13,8 +13,8 @@ use crate::model::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, Resource, Role, SecretVersion, Version,
 };
-use crate::state::persistent::InlineMap;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::types::persistent::InlineMap;
 use crate::types::time::Timestamp;
 
 impl State {

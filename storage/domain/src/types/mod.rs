@@ -6,6 +6,7 @@ pub mod digest;
 pub mod duration;
 pub mod folder_scope;
 pub mod id;
+pub(crate) mod persistent;
 pub(crate) mod sealed;
 pub mod spelling;
 pub mod text;

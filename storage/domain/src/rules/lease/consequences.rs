@@ -9,8 +9,8 @@ use crate::model::issuer::issuer_variable;
 use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason};
 use crate::model::outcome::Rejection;
 use crate::state::State;
-use crate::state::persistent::Set;
 use crate::types::id::RoleId;
+use crate::types::persistent::Set;
 use crate::types::time::Timestamp;
 
 pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect> {

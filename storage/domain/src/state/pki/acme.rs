@@ -6,8 +6,8 @@ use crate::model::derived::Source;
 use crate::model::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, SpentId};
 use crate::model::pki::issuance::KeyDigest;
 use crate::model::pki::rows::CaRowKey;
-use crate::state::persistent::{InlineMap, Map, Set};
 use crate::types::id::{AccountName, RoleId};
+use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::Timestamp;
 
 /// Orders stay this long after their end, so that limits for a day can be checked.

@@ -10,9 +10,9 @@ use crate::model::pki::records::{
     IssuedCertificate, Leaf, LeafId, RevocationList, Serial, ServiceCa,
 };
 use crate::model::pki::rows::{CaRow, CaRowKey, CaSecret};
-use crate::state::persistent::{InlineMap, Map, Set};
 use crate::state::pki::acme::AcmeState;
 use crate::types::id::{AccountName, ResourceId, RoleId};
+use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::sealed::Sealed;
 use crate::types::time::Timestamp;
 
