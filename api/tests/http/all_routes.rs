@@ -9,7 +9,6 @@ use conclave_api_core::credentials::api_keys::seal_api_key;
 use conclave_api_core::ports::{ClusterPort, OperationCall, Refusal, ReportError, ScrubStatus};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::records::Digest;
 use conclave_domain::time::Timestamp;
@@ -148,7 +147,6 @@ async fn start_server() -> TestServer {
         settings.cluster_accounts = settings.seed_accounts.clone();
         settings.operator_accounts = settings.seed_accounts.clone();
     });
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.app.set_cluster_port(Arc::new(EmptyCluster));
     server.load_policy("demo", POLICY).await;
     server.send_as("demo/admin", &Method::POST, "/secrets/demo/variable/x", "canary-4711").await;

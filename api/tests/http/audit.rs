@@ -5,7 +5,6 @@ use std::time::Duration;
 use conclave_api_core::wire::time::parse_iso8601;
 use conclave_domain::audit::{AuditCheckpoint, gap_text};
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::records::Digest;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -181,7 +180,6 @@ async fn search_for_an_id_of_another_account_is_not_shown_to_that_account() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn account_that_is_created_again_under_a_slow_clock_sees_no_earlier_records() {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("other", POLICY).await;
     let root = async |method, uri| server.send_as("!/admin", &method, uri, "").await;
     assert!(root(Method::DELETE, "/accounts/other").await.status.is_success());
@@ -224,7 +222,6 @@ async fn indexed_search_finds_an_old_record_with_one_request() {
     let mut records = vec![audit_record("demo:host:web", "demo:variable:y", 1)];
     records.extend((2..=27_100).map(|at| audit_record("demo:user:bob", "demo:variable:x", at)));
     let server = server_with_records(&records).await;
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::AUDIT_SEGMENTS });
     while server.state.compact_audit_chain().unwrap() {}
     let ask = async |path: &str| server.send_as("demo/alice", &Method::GET, path, "").await;
     for path in [

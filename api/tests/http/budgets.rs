@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 
@@ -60,7 +59,7 @@ async fn long_search_leaves_a_small_audit_record() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run_until_it_can_be_staged() {
-    let server = TestServer::with_settings(|settings| {
+    let server = TestServer::at_level(feature_level::STAGED_CHANGES - 1, |settings| {
         settings.request_time_max = Duration::from_mins(1);
     });
     let privileges: Vec<_> = (0..4_500).map(|at| format!("p{at}")).collect();
@@ -74,7 +73,7 @@ async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run_until_it_can_
         assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{uri}");
         assert!(reply.text().contains("16 MiB"), "{:.300}", reply.text());
     }
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::STAGED_CHANGES });
+    server.upgrade();
     server.load_policy("demo", &text).await;
 }
 

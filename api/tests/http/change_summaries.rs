@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -17,7 +15,6 @@ const POLICY: &str = "
 
 async fn start() -> TestServer {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     server
 }

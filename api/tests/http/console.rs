@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -30,7 +28,6 @@ pub(crate) fn provider_login(kept: &str, url: &str) -> LoginState {
 
 async fn server_with_alice() -> (TestServer, Value) {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", "- !user alice\n- !variable x\n").await;
     let key = server.api_key("demo/alice");
     (server, json!({ "login": "alice", "password": key }))

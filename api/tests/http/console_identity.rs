@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -105,7 +103,6 @@ async fn changes_to_how_roles_log_in_require_the_proof() {
 - !variable conjur/ldap-sync/tls-ca-cert
 ";
     let server = server().await;
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", ROWS).await;
     let mut admin = Browser::new(&server, "admin").await;
     admin.reauthenticate(credentials(&server, "admin")).await;

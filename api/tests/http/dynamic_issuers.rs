@@ -3,7 +3,7 @@
 
 use conclave_domain::command::{Actor, Command, RequiredPrivilege};
 use conclave_domain::event::Event;
-use conclave_domain::feature_level;
+use conclave_domain::feature_level::{ISSUERS_DELETED_WITH_POLICIES, NEWEST};
 use conclave_domain::id::{AccountName, Id};
 use http::{Method, StatusCode};
 
@@ -80,17 +80,15 @@ async fn issuers_work_below_a_policy_made_by_an_earlier_version() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn issuer_is_deleted_with_its_policy_at_the_newest_feature_level() {
-    for (level, expected) in [(None, 1), (Some(feature_level::NEWEST), 0)] {
-        let server = start_server();
-        if let Some(level) = level {
-            server.propose(Actor::Node, Command::RaiseLevel { level });
-        }
+    for (level, expected) in [(ISSUERS_DELETED_WITH_POLICIES - 1, 1), (NEWEST, 0)] {
+        let server =
+            TestServer::at_level(level, |settings| settings.dynamic_secrets_enabled = true);
         let reply = server.send_as("demo/admin", &Method::POST, ISSUERS, issuer_json("one")).await;
         assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
         let reply = server.send_as("demo/admin", &Method::PUT, ROOT, "- !group only").await;
         assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
         let found = server.state.read(|view| view.state.issuers(&account()).count());
-        assert_eq!(found, expected, "at level {level:?}");
+        assert_eq!(found, expected, "at level {level}");
         // Either way the issuer is gone for clients, and its name is free.
         let one = format!("{ISSUERS}/one");
         let reply = server.send_as("demo/admin", &Method::GET, &one, "").await;

@@ -2,8 +2,6 @@
 
 use conclave_api_core::request::route_info::V2_MEDIA_TYPE;
 use conclave_api_core::settings::Settings;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -27,7 +25,6 @@ fn variable(id: &str, annotations: &str) -> String {
 
 async fn start() -> TestServer {
     let server = TestServer::with_outbound_calls(|_| ());
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let roles = "- !user eve\n- !policy {id: data/dynamic, owner: !user eve}\n";
     server.load_policy("demo", &(issuer("shop") + roles)).await;
     server

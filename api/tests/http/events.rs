@@ -6,7 +6,6 @@ use axum::body::Body;
 use conclave_api_core::capacity::{Client, Lane, Share};
 use conclave_api_core::outage::Outage;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::site_types::SiteCommand;
 use futures::FutureExt as _;
 use http::{Method, Request};
@@ -35,7 +34,6 @@ const POLICY: &str = "
 
 async fn start() -> TestServer {
     let server = TestServer::with_settings(|settings| settings.waiting_per_client_max = 4);
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     server
 }

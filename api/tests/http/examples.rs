@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use rustls::pki_types::CertificateDer;
@@ -96,7 +94,6 @@ async fn host_logs_in_with_its_api_key_as_documented() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn host_logs_in_with_its_vault_role_id_as_documented() {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let policy = Example::read("approle.md", None).policy;
     server.load_policy("demo", &policy).await;
     let role_id = policy.split_whitespace().skip_while(|word| *word != "vault/role-id:").nth(1);
@@ -114,7 +111,6 @@ async fn host_logs_in_with_its_vault_role_id_as_documented() {
 async fn machine_enrols_itself_as_documented() {
     let server = TestServer::new();
     Example::read("host-factories.md", None).run(&server, &[]).await;
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let path = "/host_factory_tokens?host_factory=demo:host_factory:app/factory\
                 &expiration=2027-01-01T00:00:00Z&max_uses=1";
     let reply = server.send_as("demo/admin", &Method::POST, path, "").await;
@@ -269,7 +265,6 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn provider_stands_in_for_a_second_factor_only_as_documented() {
     let (issuer, server) = (start_issuer().await, TestServer::with_outbound_calls(|_| {}));
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let url = &issuer.url;
     let metadata = json!({
         "issuer": url, "jwks_uri": format!("{url}/keys"),

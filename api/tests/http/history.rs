@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::time::Clock as _;
 use http::Method;
 use serde_json::{Value, json};
@@ -20,7 +19,6 @@ const POLICY: &str = "
 
 async fn start() -> TestServer {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     server
 }

@@ -77,7 +77,7 @@ async fn repeated_host_factory_requests_get_the_first_response() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn host_factory_token_is_refused_after_max_uses() {
-    let server = TestServer::new();
+    let server = TestServer::at_level(feature_level::LIMITED_USE_TOKENS - 1, |_| {});
     server.load_policy("demo", POLICY).await;
     let limited = |uses| format!("{TOKENS}&max_uses={uses}");
     for wrong in ["0", "-1", "many", "", "4294967296"] {
@@ -93,7 +93,7 @@ async fn host_factory_token_is_refused_after_max_uses() {
     assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE);
     let message = server.audit_records().last().unwrap()["message"].as_str().unwrap().to_owned();
     assert!(message.contains("requires feature level 3"), "{message}");
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.upgrade();
     let tokens = server.send_as("demo/admin", &Method::POST, &limited("2"), "").await.json();
     assert_eq!(tokens[0]["uses_left"], 2);
     let bearer = header(tokens[0]["token"].as_str().unwrap());
@@ -167,7 +167,6 @@ async fn host_factory_tokens_and_api_keys_are_not_in_the_audit_log() {
 #[tokio::test]
 async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     let plain = token(&server, "").await;
     let enroll = async |id: &str, name: &str| {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_domain::command::{Actor, Command};
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -138,8 +137,6 @@ async fn repeated_request_returns_only_the_credential_that_it_created() {
         "/host_factory_tokens?host_factory=demo:host_factory:f&expiration=2050-01-01&max_uses=1";
     // The clock stands still, so the time of a key cannot tell which request created it.
     let server = TestServer::new();
-    let level = conclave_domain::feature_level::NEWEST;
-    server.propose(Actor::Node, Command::RaiseLevel { level });
     let policy =
         "[!user bob, !host web, !policy app, !layer l, !host-factory {id: f, layers: !layer l}]";
     server.load_policy("demo", policy).await;
@@ -244,8 +241,6 @@ async fn write_that_no_leader_has_received_is_dropped_when_its_client_disconnect
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_of_the_vault_api_do_not_share_idempotency_keys() {
     let server = TestServer::new();
-    let level = conclave_domain::feature_level::NEWEST;
-    server.propose(Actor::Node, Command::RaiseLevel { level });
     server.load_policy("demo", "- !host a\n- !host b\n").await;
     for host in ["host/a", "host/b"] {
         let namespace = ("x-vault-namespace", "demo");

@@ -1,8 +1,6 @@
 //! Fields that a route does not read: a warning, or a refusal if they ask for a protection.
 
 use axum::body::Body;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -58,7 +56,6 @@ async fn write_with_an_unread_body_or_a_blank_parameter_is_refused_and_not_made(
         "POST /host_factory_tokens?host_factory=demo:host_factory:f&expiration=2050-01-01";
     const ROTATE: &str = "PUT /authn/demo/api_key?role=user:bob";
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     let login = json!({ "role_id": "admin", "secret_id": server.api_key("demo/admin") });
     let namespace = ("x-vault-namespace", "demo");

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_domain::command::{self, Actor, Command};
+use conclave_domain::command::{self};
 use conclave_domain::feature_level::{NEWEST, REVOCATION};
 use conclave_domain::time::Clock;
 use http::Method;
@@ -16,8 +16,7 @@ const POLICY: &str =
 const SECRET: &str = "/secrets/demo/variable/x";
 
 async fn start(level: u32) -> TestServer {
-    let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level });
+    let server = TestServer::at_level(level, |_| {});
     server.load_policy("demo", POLICY).await;
     server
 }
@@ -61,7 +60,7 @@ async fn successor_gets_its_own_token_within_the_same_second_and_with_a_clock_be
 async fn token_from_before_the_upgrade_works_until_its_role_is_replaced() {
     let server = start(REVOCATION - 1).await;
     let token = server.auth_header(APP).await;
-    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
+    server.upgrade();
     assert_eq!(write(&server, &token).await, 201);
     server.clock.advance(Duration::from_secs(1));
     replace_host(&server).await;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::{FOLDERS, NEWEST};
+use conclave_domain::feature_level::FOLDERS;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -25,7 +24,6 @@ const DENY: &str = "- !deny {role: !group apps, privilege: execute, resource: !f
 
 async fn start() -> TestServer {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     server.load_policy("demo", POLICY).await;
     server
 }
@@ -241,8 +239,7 @@ async fn generated_policy_permits_and_denies_a_folder() {
 
 #[tokio::test]
 async fn folder_permit_is_refused_until_the_upgrade_is_finished() {
-    let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: FOLDERS - 1 });
+    let server = TestServer::at_level(FOLDERS - 1, |_| {});
     for query in ["", "?dryRun=true"] {
         let refused = patch(&server, query, POLICY).await;
         assert_eq!(refused.status, 503);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::id::RoleId;
 use conclave_domain::keys::KeyCommand;
 use http::{Method, StatusCode};
@@ -24,7 +23,6 @@ const URI: &str = "/secrets/demo/variable/x";
 
 async fn start() -> (TestServer, String) {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", POLICY).await;
     let token = server.auth_header("demo/admin").await;
     (server, token)

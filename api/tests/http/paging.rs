@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::time::LogIndex;
 use http::Method;
@@ -24,7 +23,6 @@ const ROOT: &str = "
 
 async fn start() -> TestServer {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", ROOT).await;
     server
 }

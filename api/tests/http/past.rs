@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::time::{Clock, LogIndex};
 use http::Method;
@@ -30,7 +29,6 @@ const BASE: &str = "
 /// Also returns a time and an index before the first load.
 async fn start() -> (TestServer, [String; 2]) {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let empty = mark(&server);
     server.load_policy("demo", BASE).await;
     (server, empty)

@@ -6,8 +6,6 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::Method;
 
 use crate::harness::TestServer;
@@ -406,12 +404,6 @@ async fn permission_matrix_equals_the_reviewed_table() {
          # by matrix.rs.\n",
     );
     for (kind, id) in RESOURCES {
-        if kind == "folder" {
-            server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::FOLDERS });
-        } else if kind == "secret-id" {
-            let level = feature_level::VAULT_MIGRATION;
-            server.propose(Actor::Node, Command::RaiseLevel { level });
-        }
         write!(table, "\n{:<18}", format!("{kind} {}", id.replace("%2F", "/"))).unwrap();
         for role in ROLES {
             let name = role.strip_prefix("demo/").unwrap_or("stranger");

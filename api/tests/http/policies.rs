@@ -3,8 +3,6 @@
 
 use conclave_api_core::ports::Secret;
 use conclave_api_core::settings::{Settings, SettingsError, UserPasswords};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::FOLDERS;
 use conclave_policy::PolicyRules;
 use http::{Method, StatusCode};
 
@@ -117,7 +115,6 @@ async fn append_warns_about_ignored_annotations_of_visible_records_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn branch_that_the_api_deletes_leaves_no_folder_permit_to_its_successor() {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: FOLDERS });
     let permit = "!permit {role: !user /bob, privilege: read, resource: !folder prod}";
     let shop = |more: &str| format!("- !policy {{id: shop, body: [!variable prod/key, {more}]}}");
     server.load_policy("demo", &format!("- !user bob\n{}", shop(permit))).await;

@@ -7,8 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_types::mfa::{
     CODE_INVALID, CODE_REQUIRED, CODE_USED, CODES_BLOCKED, ENROLLMENT_REQUIRED, TOTP_HEADER,
 };
-use conclave_domain::command::{self, Actor, Command};
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::command::{self, Command};
 use conclave_domain::id::AccountName;
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::user::login_digest;
@@ -39,7 +38,6 @@ async fn start() -> TestServer {
         settings.failures_max = u32::MAX;
         settings.request_time_max = Duration::from_mins(1);
     });
-    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     server.load_policy("demo", POLICY).await;
     let header = ("authorization", &*basic_header("carol", &server.api_key("demo/carol")));
     assert_eq!(

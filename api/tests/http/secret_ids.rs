@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
-use conclave_domain::feature_level;
 use conclave_domain::secret_id_types::SECRET_IDS_MAX;
 use http::Method;
 use serde_json::{Value, json};
@@ -29,7 +27,6 @@ impl Fixture {
             settings.failures_max = failures_max;
             settings.request_time_max = Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         server.load_policy("demo", POLICY).await;
         Self(server)
     }

@@ -2,7 +2,6 @@
 //! settings name.
 
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
@@ -22,10 +21,7 @@ const AUTOMATION: &str = "demo/host/automation";
 /// A server that issues seeds for these accounts, in a cluster at this feature level.
 async fn server_with_seeds(accounts: &[&str], level: u32) -> TestServer {
     let accounts: Vec<_> = accounts.iter().map(|name| AccountName::new(name).unwrap()).collect();
-    let server = TestServer::with_settings(|settings| settings.seed_accounts = accounts);
-    if level > 0 {
-        server.propose(Actor::Node, Command::RaiseLevel { level });
-    }
+    let server = TestServer::at_level(level, |settings| settings.seed_accounts = accounts);
     server.load_policy("demo", POLICY).await;
     server
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::AccountName;
 use http::Method;
 use serde_json::{Value, json};
@@ -19,7 +17,6 @@ async fn start() -> TestServer {
         settings.vault_account = AccountName::new("demo").ok();
         settings.failures_max = u32::MAX;
     });
-    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     server.load_policy("demo", "[!user alice, !user bob]").await;
     server
 }

@@ -10,7 +10,6 @@ use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::route_info::Access;
 use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
 use conclave_domain::site_types::SiteCommand;
 use http::Method;
@@ -34,7 +33,6 @@ async fn start() -> TestServer {
         settings.health_ok_for.follower = false;
         settings.health_ok_for.standby = false;
     });
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", "- !variable a").await;
     server.set_variable("a", "kept").await;
     server

@@ -8,8 +8,8 @@ use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_domain::command::{self, Actor, Command};
 use conclave_domain::id::Id;
 use conclave_domain::keys::KeyCommand;
+use conclave_domain::stage;
 use conclave_domain::stage_types::StageCommand;
-use conclave_domain::{feature_level, stage};
 use http::{Method, StatusCode};
 use tokio::sync::oneshot;
 
@@ -22,7 +22,6 @@ const VARIABLES: usize = 2_100;
 async fn server() -> TestServer {
     let server =
         TestServer::with_settings(|settings| settings.request_time_max = Duration::from_mins(1));
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     let base = "[!policy big, !user ann, !user bo, !group ops, !grant {role: !group ops, members: [!user ann]},
                  !permit {role: !group ops, privileges: [create, update], resource: !policy big}]";
     server.load_policy("demo", base).await;

@@ -36,10 +36,9 @@ struct Team(TestServer);
 
 impl Team {
     async fn at_level(level: u32) -> Self {
-        let server = TestServer::with_settings(|settings| {
+        let server = TestServer::at_level(level, |settings| {
             settings.request_time_max = Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level });
         server.load_policy("demo", POLICY).await;
         server.set_variable("key", "value").await;
         Self(server)

@@ -1,8 +1,6 @@
 //! Groups from an identity provider: a login makes a role member of them for the life of its access
 //! token.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -37,7 +35,6 @@ impl TokenGroupsFixture {
         let jwt = jwt::start_fixture().await;
         jwt.server.load_policy("demo", POLICY).await;
         jwt.set_variable("ci", "groups-claim", "groups").await;
-        jwt.server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         let fixture = Self { jwt };
         let path = "/secrets/demo/variable/shop%2Fpassword";
         let set = fixture.jwt.server.send_as("demo/admin", &Method::POST, path, "first").await;

@@ -42,8 +42,7 @@ async fn start() -> TestServer {
 }
 
 async fn start_at(level: u32) -> TestServer {
-    let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level });
+    let server = TestServer::at_level(level, |_| {});
     server.load_policy("demo", ROOT).await;
     assert_eq!(load(&server, Method::PUT, "team", TEAM).await, None);
     for (id, value) in [("a", "canary-1"), ("a", "canary-2"), ("b", "canary-3")] {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level::{DISABLED_USERS, NEWEST};
 use http::Method;
 use serde_json::{Value, json};
@@ -24,11 +23,10 @@ const POLICY: &str = "
 ";
 
 async fn start(level: u32) -> TestServer {
-    let server = TestServer::with_settings(|settings| {
+    let server = TestServer::at_level(level, |settings| {
         settings.failures_max = u32::MAX;
         settings.request_time_max = Duration::from_mins(1);
     });
-    server.propose(Actor::Node, Command::RaiseLevel { level });
     server.load_policy("demo", POLICY).await;
     server
 }

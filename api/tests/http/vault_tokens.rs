@@ -45,11 +45,10 @@ impl Fixture {
     }
 
     async fn at_level(level: u32) -> Self {
-        let server = TestServer::with_settings(|settings| {
+        let server = TestServer::at_level(level, |settings| {
             settings.vault_token_seconds = 600;
             settings.request_time_max = Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level });
         server.load_policy("demo", ISSUER).await;
         server.load_policy("demo", POLICY).await;
         Self(server)
@@ -443,7 +442,7 @@ async fn period_must_be_valid_and_applies_after_the_upgrade() {
     assert_eq!(fixture.set_period("2764800").await, 201);
     let token = fixture.log_in().await;
     assert_eq!(fixture.renew_after(400, &token).await, Some(200));
-    fixture.0.propose(Actor::Node, Command::RaiseLevel { level: feature_level::VAULT_MIGRATION });
+    fixture.0.upgrade();
     // This token does not name its source.
     assert_eq!(fixture.renew_after(0, &token).await, Some(200));
     let token = fixture.log_in().await;

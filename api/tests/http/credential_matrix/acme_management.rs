@@ -85,7 +85,7 @@ async fn new_api_key_ends_only_the_acme_access_that_the_host_gave_itself() {
 
 #[tokio::test]
 async fn own_binding_that_reaches_the_log_after_a_rotation_is_rejected() {
-    let server = TestServer::new();
+    let server = TestServer::at_level(feature_level::REVOCATION - 1, |_| {});
     server.load_policy("demo", "- !host web").await;
     let host: Id = "demo:host:web".parse().unwrap();
     let digest = || server.state.read(|view| view.state.credential(&host).unwrap().api_key_digest);
@@ -106,7 +106,6 @@ async fn own_binding_that_reaches_the_log_after_a_rotation_is_rejected() {
         || server.state.read(|view| view.state.service_cas().acme().binding(&id("old")).is_some());
 
     // Members of the earlier release keep the binding, so all must.
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::REVOCATION - 1 });
     server.propose(
         Actor::Node,
         acme(AcmeCommand::AddBinding { id: id("old"), binding: binding.clone() }),
@@ -114,7 +113,7 @@ async fn own_binding_that_reaches_the_log_after_a_rotation_is_rejected() {
     rotate("second");
     assert!(has_old());
 
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::REVOCATION });
+    server.upgrade();
     let late = AcmeCommand::AddOwnBinding { id: id("late"), binding, api_key_digest: digest().0 };
     rotate("third");
     assert!(!has_old());

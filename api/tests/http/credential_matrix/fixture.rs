@@ -7,7 +7,6 @@ use axum::body::Body;
 use conclave_api_core::credentials::api_keys::seal_api_key;
 use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::command::{Actor, Command, Proof};
-use conclave_domain::feature_level;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::time::Timestamp;
 use http::Method;
@@ -170,7 +169,6 @@ impl<'a> Fixture<'a> {
             settings.connect =
                 Some(ConnectSettings { account, datacenter, allows_by_default: false });
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         server.app.set_cluster_port(Arc::new(EmptyCluster));
         server.load_policy("demo", &[CALLERS, RESOURCES].concat()).await;
         server.set_variable("x", CANARY).await;

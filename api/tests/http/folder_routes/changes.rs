@@ -224,13 +224,13 @@ async fn lagging_node_compares_with_the_newest_value() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn change_is_refused_below_the_feature_level_and_on_a_follower() {
-    let (shop, body) = (Shop { server: TestServer::new() }, json!({"values": {"A": "1"}}));
-    shop.server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::FOLDERS - 1 });
+    let server = TestServer::at_level(feature_level::FOLDERS - 1, |_| {});
+    let (shop, body) = (Shop { server }, json!({"values": {"A": "1"}}));
     assert!(shop.refuses("admin", DEV, body.clone(), 503).await.contains("upgrade all members"));
     let listing = shop.get("admin", DEV).await.ok();
     assert_eq!((&listing["can_create"], &listing["can_share"]), (&json!(false), &json!(false)));
 
-    shop.server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::FOLDERS });
+    shop.server.upgrade();
     shop.set(DEV, json!({"B": "1"})).await;
     *shop.server.consensus.role.lock().unwrap() = RaftRole::Follower;
     shop.refuses("admin", DEV, body, 405).await;

@@ -2,8 +2,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -38,7 +36,6 @@ impl Shop {
             settings.dynamic_secrets_enabled = true;
             settings.request_time_max = std::time::Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         server.load_policy("demo", POLICY).await;
         Self { server }
     }

@@ -30,6 +30,7 @@ use conclave_api_core::credentials::api_keys::new_account;
 use conclave_api_core::ports::{Cipher, Clock, StateStore};
 use conclave_domain::audit::AuditTexts;
 use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::AccountName;
 use conclave_domain::records::{ClusterMember, MemberRole, RequestId};
 use conclave_storage::Datadir;
@@ -127,6 +128,11 @@ impl TestServer {
     }
 
     pub(crate) fn with_settings(adjust: impl FnOnce(&mut Settings)) -> Self {
+        Self::at_level(NEWEST, adjust)
+    }
+
+    /// A server whose cluster was created at this feature level, for tests of earlier rules and of upgrades.
+    pub(crate) fn at_level(level: u32, adjust: impl FnOnce(&mut Settings)) -> Self {
         let disk = Arc::new(SimDisk::new(1));
         let datadir = Datadir::on_disk(disk, Path::new("/node"), no_fail_points()).unwrap();
         let state = StateStore::open(&datadir).unwrap();
@@ -171,11 +177,19 @@ impl TestServer {
             api_keys: Mutex::default(),
             secrets: Vec::new(),
         };
+        if level > 0 {
+            server.propose(Actor::Node, Command::RaiseLevel { level });
+        }
         for SharedAccount { name, creation, admin_key } in &shared.accounts {
             server.api_keys.lock().unwrap().insert(format!("{name}/admin"), admin_key.clone());
             server.propose(Actor::Node, creation.clone());
         }
         server
+    }
+
+    /// Raises the feature level to the newest, as the leader does when all members are upgraded.
+    pub(crate) fn upgrade(&self) {
+        self.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     }
 
     pub(crate) fn envelope(&self, actor: Actor, body: Command) -> Vec<u8> {

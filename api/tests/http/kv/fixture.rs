@@ -52,11 +52,10 @@ impl Kv {
     }
 
     pub(super) async fn at_level(level: u32) -> Self {
-        let kv = Self(TestServer::with_settings(|settings| {
+        let kv = Self(TestServer::at_level(level, |settings| {
             settings.vault_account = AccountName::new("demo").ok();
             settings.request_time_max = std::time::Duration::from_mins(1);
         }));
-        kv.propose(Actor::Node, Command::RaiseLevel { level });
         kv.load_policy("demo", POLICY).await;
         kv.conjur("PUT /policies/demo/policy/secret", MOUNT).await.is(201);
         kv.load_policy("demo", GRANTS).await;

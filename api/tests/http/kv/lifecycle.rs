@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::id::Id;
@@ -261,7 +260,7 @@ async fn versions_reach_values_that_were_in_the_trash_before_the_upgrade() {
             let undo = move_to_trash(&kv, "secret", "a/k").await;
             kv.clock.advance(Duration::from_secs(1));
             kv.put("a", json!({"kept": 3})).await;
-            kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+            kv.upgrade();
             kv.conjur(ROOT, ANNOTATIONS).await.is(201);
             assert_eq!(values_in_trash(&kv), 2);
             change(&kv, "destroy", &[1, 2]).await;
@@ -293,7 +292,7 @@ async fn trash_before_upgrade(seconds: [u64; 4]) -> (Kv, String) {
     }
     kv.clock.advance(deletion);
     let undo = move_to_trash(&kv, "secret", "a/k").await;
-    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.upgrade();
     kv.conjur(ROOT, ANNOTATIONS).await.is(201);
     (kv, undo)
 }
@@ -413,7 +412,7 @@ async fn upgrade_keeps_the_versions_of_a_key_that_was_removed_before_its_deletio
         kv.clock.advance(Duration::from_secs(1));
     }
     let undo = move_to_trash(&kv, "secret", "a/k").await;
-    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.upgrade();
     kv.conjur(ROOT, ANNOTATIONS).await.is(201);
     kv.conjur(&undo, "").await.is(200);
     assert_eq!(kv.get("a?version=1").await, json!({"k": "canary", "kept": 1}));
@@ -430,7 +429,7 @@ async fn trashed_value_of_a_reused_key_needs_the_privilege_on_the_folder() {
     move_to_trash(&kv, "secret", "mixed/hidden").await;
     kv.clock.advance(Duration::from_secs(1));
     kv.put("mixed", json!({"allowed": 1, "hidden": 2})).await;
-    kv.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    kv.upgrade();
     kv.conjur(ROOT, ANNOTATIONS).await.is(201);
     kv.refuses("partial", "PUT secret/destroy/mixed", FIRST, 403).await;
     assert_eq!(values_in_trash(&kv), 1);

@@ -6,7 +6,7 @@ use conclave_api_core::ports::Clock;
 use conclave_api_core::wire::base64;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::lease_types::{LeaseCommand, LeaseId, Phase, Step};
-use conclave_domain::{feature_level, outcome};
+use conclave_domain::outcome;
 use serde_json::{Value, json};
 
 use crate::harness::{Reply, TestServer};
@@ -48,7 +48,6 @@ impl Shop {
             settings.request_time_max = Duration::from_secs(30);
             settings.vault_account = conclave_domain::id::AccountName::new("demo").ok();
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         server.load_policy("demo", ISSUER).await;
         server.load_policy("demo", VARIABLES).await;
         Self { server }

@@ -1,7 +1,5 @@
 //! A service that the console shares with the command line.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -69,7 +67,6 @@ async fn service_for_the_console_alone_always_returns_to_its_redirect_uri() {
 async fn session_stays_invalid_when_its_login_is_allowed_again() {
     let fixture = OidcCodeFixture::new().await;
     let server = &fixture.server;
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     fixture.set_variable("idp", "allowed-redirect-uris", CONSOLE).await;
     let log_in = async || cookie(&finish(&fixture, &start(&fixture, CONSOLE).await, "alice").await);
     let status = async |cookie: &str| ask(server, cookie, "/ui/api/whoami").await.status;

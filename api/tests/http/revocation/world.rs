@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::open_api_key;
-use conclave_domain::command::{Actor, Command};
 use conclave_domain::derived::Kind;
 use conclave_domain::id::{AccountName, Id};
 use http::Method;
@@ -69,13 +68,12 @@ pub(super) struct World {
 
 impl World {
     pub(super) async fn new(level: u32) -> Self {
-        let server = TestServer::with_settings(|settings| {
+        let server = TestServer::at_level(level, |settings| {
             settings.vault_account = AccountName::new("demo").ok();
             settings.console.account = AccountName::new("demo").ok();
             settings.failures_max = u32::MAX;
             settings.request_time_max = Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level });
         server.load_policy("demo", ROOT).await;
         let now = Snapshot::of(server.state.read(|view| view.state.clone()));
         let (access, model, held, sent, tokens) = Default::default();

@@ -12,8 +12,6 @@ mod lockout;
 use std::time::Duration;
 
 use conclave_api::Settings;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::NEWEST;
 use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -93,7 +91,6 @@ impl LdapFixture {
             adjust(settings);
         })
         .with_secrets(&["Secret1!", SEARCHER_PASSWORD]);
-        server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
         server.load_policy("demo", USERS_POLICY).await;
         Self { server, slapd }
     }

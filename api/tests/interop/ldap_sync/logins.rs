@@ -1,7 +1,5 @@
 //! Users that LDAP Sync has created log in with `authn-ldap`.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::NEWEST;
 use http::{Method, StatusCode};
 
 use super::{LdapSyncFixture, small_directory_ldif};
@@ -12,7 +10,6 @@ use crate::slapd::SEARCHER_PASSWORD;
 async fn start_with_service() -> LdapSyncFixture {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     let server = &fixture.server;
-    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
     // Admits the node, whose audit records travel with a load.
     server.append_audit_records(&[]);
     fixture.add_profile("corp", &[]).await;

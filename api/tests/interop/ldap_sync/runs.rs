@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
 use conclave_domain::id::ResourceId;
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -211,8 +209,7 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_keeps_a_revocation_that_was_made_while_it_read_the_directory() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
-    fixture.server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
-    // Admits the node, whose audit records travel with the load at this level.
+    // Admits the node, whose audit records travel with the load.
     fixture.server.append_audit_records(&[]);
     fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
     fixture.run_sync("corp").await;
