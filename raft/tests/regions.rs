@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::Id;
 use conclave_domain::records::RequestId;
 use conclave_domain::time::Timestamp;
@@ -174,12 +175,19 @@ async fn leader(nodes: &[RaftHandle]) -> RaftHandle {
 
 /// A command that changes nothing; the number makes it unique.
 fn command(number: u128) -> Vec<u8> {
+    encoded(
+        number,
+        Command::ExpireSecret { resource: Id::parse("acct:variable:none", None).unwrap() },
+    )
+}
+
+fn encoded(number: u128, body: Command) -> Vec<u8> {
     command::codec::encode(&Envelope {
         request_id: RequestId(number.to_be_bytes()),
         actor: Actor::Node,
         at: Timestamp(1_700_000_000_000),
         client_ip: String::new(),
-        body: Command::ExpireSecret { resource: Id::parse("acct:variable:none", None).unwrap() },
+        body,
     })
 }
 
@@ -190,6 +198,8 @@ async fn run_failover(round_trip_ms: u64) -> Duration {
     let network = TestNetwork { round_trip, servers: Arc::default() };
     let mut nodes = vec![start(&network, 1, Vec::new()).await];
     nodes[0].initialize(info(1)).await.unwrap();
+    let raise = encoded(u128::MAX, Command::RaiseLevel { level: NEWEST });
+    leader(&nodes).await.propose(raise).await.unwrap();
     for id in 2..=3 {
         let first = leader(&nodes).await;
         first.add_follower(id, info(id)).await.unwrap();

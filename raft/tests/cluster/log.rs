@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use conclave_domain::feature_level::LEADER_VALIDATES_COMMANDS;
 use conclave_domain::outcome;
 use conclave_raft::{Config, NodeRole, ProposeError, apply_committed};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
@@ -29,7 +30,7 @@ async fn unreadable_command_is_refused_before_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreadable_command_in_log_is_skipped_at_every_start() {
-    let mut cluster = TestCluster::start(1).await;
+    let mut cluster = TestCluster::at_level(LEADER_VALIDATES_COMMANDS - 1, 1).await;
     cluster.restart(1, |node| node.checks_commands = false).await;
     cluster.add(NodeRole::Follower).await;
     let committed = cluster.node(1).handle().propose(UNREADABLE.to_vec()).await.unwrap();

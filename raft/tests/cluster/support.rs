@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::Id;
 use conclave_domain::records::{Digest, Fingerprint, JoinToken, MemberRole, RequestId, Sealed};
 use conclave_domain::time::Timestamp;
@@ -247,17 +248,28 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// A cluster of that many voters.
     pub(crate) async fn start(voters: u64) -> Self {
-        Self::start_with_link(voters, None).await
+        Self::create(NEWEST, voters, None).await
     }
 
     /// Like [`Self::start`], with this link to each voter.
     pub(crate) async fn start_with_link(voters: u64, link: Option<Link>) -> Self {
+        Self::create(NEWEST, voters, link).await
+    }
+
+    /// A cluster that was created at this feature level, for tests of earlier rules.
+    pub(crate) async fn at_level(level: u32, voters: u64) -> Self {
+        Self::create(level, voters, None).await
+    }
+
+    async fn create(level: u32, voters: u64, link: Option<Link>) -> Self {
         let mut cluster = Self { authority: TestAuthority::new(), link, nodes: Vec::new() };
         let mut first = cluster.next_node(NodeRole::Voter).await;
         first.start(cluster.authority.tls(), &[]).await;
         first.handle().initialize(first.info()).await.unwrap();
         cluster.nodes.push(first);
         cluster.leader().await;
+        let raise = encoded(next_tag(), Command::RaiseLevel { level });
+        cluster.node(1).handle().propose(raise).await.unwrap();
         for _ in 1..voters {
             cluster.add(NodeRole::Voter).await;
         }

@@ -44,7 +44,11 @@ fn append(store: &StateStore, count: u64, lost: u64, text: impl Fn(u64) -> Strin
     apply(store, Command::ChainAudit { node: 1, first, lost, texts });
 }
 
-fn empty_store(datadir: &Datadir, level: u32) -> StateStore {
+fn empty_store(datadir: &Datadir) -> StateStore {
+    store_at_level(datadir, feature_level::NEWEST)
+}
+
+fn store_at_level(datadir: &Datadir, level: u32) -> StateStore {
     let store = StateStore::open(datadir).unwrap();
     store.apply(&[membership(0), only_member(1)]).unwrap();
     apply(&store, Command::RaiseLevel { level });
@@ -69,7 +73,7 @@ fn fill(store: &StateStore) {
 }
 
 fn filled_store(datadir: &Datadir) -> StateStore {
-    let store = empty_store(datadir, feature_level::AUDIT_SEGMENTS);
+    let store = empty_store(datadir);
     fill(&store);
     store
 }
@@ -155,7 +159,7 @@ fn compaction_changes_neither_the_records_nor_the_state_hash() {
 
 #[test]
 fn compaction_waits_until_all_members_can_read_segments() {
-    let store = empty_store(&new_datadir(), feature_level::AUDIT_SEGMENTS - 1);
+    let store = store_at_level(&new_datadir(), feature_level::AUDIT_SEGMENTS - 1);
     fill(&store);
     assert_eq!(compact(&store), 0);
     apply(&store, Command::RaiseLevel { level: feature_level::AUDIT_SEGMENTS });
@@ -176,7 +180,7 @@ fn compaction_runs_concurrently_with_itself_and_with_appends() {
 
 #[test]
 fn longest_and_shortest_records_survive_compaction() {
-    let store = empty_store(&new_datadir(), feature_level::AUDIT_SEGMENTS);
+    let store = empty_store(&new_datadir());
     for _ in 0..10 {
         append(&store, 4, 0, |_| "ÿ".repeat(128 << 10));
         append(&store, 1024, 0, |_| String::new());
@@ -312,7 +316,7 @@ fn search_fails_if_rows_are_missing_or_truncated() {
 #[test]
 fn segment_encoding_matches_its_golden_file() {
     let datadir = new_datadir();
-    let store = empty_store(&datadir, feature_level::AUDIT_SEGMENTS);
+    let store = empty_store(&datadir);
     append(&store, 2, 3, text);
     for _ in 0..8 {
         append(&store, 1024, 0, |_| format!(r#"{{"at":"{}","subject":{{}}{:900}}}"#, time(9), ""));

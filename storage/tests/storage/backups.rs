@@ -65,7 +65,7 @@ fn shared_backup() -> &'static TestBackup {
     MADE.get_or_init(|| {
         let store = StateStore::open(&simulated_datadir(&SimDisk::new(1)).0).unwrap();
         create_account_and_variable(&store);
-        store.apply(&(4..3000).map(issue_token).collect::<Vec<_>>()).unwrap();
+        store.apply(&(5..3000).map(issue_token).collect::<Vec<_>>()).unwrap();
         let backup = make_backup(&store);
         assert!(backup.bytes.len() > backup.header + 3 * CHUNK, "{}", backup.bytes.len());
         backup
@@ -81,7 +81,7 @@ fn restored_backup_has_same_state_hash() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let store = StateStore::open(&real_datadir(one.path())).unwrap();
     create_account_and_variable(&store);
-    store.apply(&(4..500).map(issue_token).collect::<Vec<_>>()).unwrap();
+    store.apply(&(5..500).map(issue_token).collect::<Vec<_>>()).unwrap();
     let backup = make_backup(&store);
     let size = backup.bytes.len() as u64;
     let mut read = 0;
@@ -105,7 +105,7 @@ fn restored_backup_has_same_state_hash() {
 #[test]
 fn backup_reveals_no_plaintext() {
     let TestBackup { bytes, .. } = shared_backup();
-    let plain: [&[u8]; 5] = [b"sealed 3", b"acme", b"node-77", &[9; 32], &[1; 32]];
+    let plain: [&[u8]; 5] = [b"sealed 4", b"acme", b"node-77", &[9; 32], &[1; 32]];
     for canary in plain {
         assert!(!bytes.windows(canary.len()).any(|window| window == canary));
     }

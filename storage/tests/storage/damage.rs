@@ -152,7 +152,7 @@ fn flipped_bit_in_table_file_is_detected() {
         let datadir = real_datadir(folder.path());
         let store = StateStore::open(&datadir).unwrap();
         create_account_and_variable(&store);
-        store.apply(&(4..200).map(set_secret).collect::<Vec<_>>()).unwrap();
+        store.apply(&(5..200).map(set_secret).collect::<Vec<_>>()).unwrap();
         // Building a snapshot writes the rows out to a table file; the snapshot itself then goes.
         store.build_snapshot().unwrap();
         datadir.state_dir().join(format!("{:020}", 1))
@@ -180,7 +180,7 @@ fn table_that_was_damaged_before_its_first_snapshot_gets_into_none() {
         if has_earlier_snapshot {
             store.build_snapshot().unwrap();
         }
-        store.apply(&(4..2000).map(set_secret).collect::<Vec<_>>()).unwrap();
+        store.apply(&(5..2000).map(set_secret).collect::<Vec<_>>()).unwrap();
         store.sync().unwrap();
         let table = files(&datadir.state_dir().join(format!("{:020}", 1)), "sst").pop().unwrap();
         flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);

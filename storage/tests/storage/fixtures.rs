@@ -6,6 +6,7 @@ use std::sync::Arc;
 use conclave_domain::audit::AuditTexts;
 use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
 use conclave_domain::event::Event;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id, ResourceKind};
 use conclave_domain::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, MemberRole, NewApiKey, RequestId, Revision,
@@ -174,22 +175,21 @@ pub(crate) fn append_audit(index: u64, records: &[&str]) -> CommittedEntry {
     command_entry(index, Actor::Node, body)
 }
 
-/// Applies the entries that make the account and its variable; the next index is 4.
-pub(crate) fn create_account_and_variable(store: &StateStore) {
-    store.apply(&[membership(0), create_account(1)]).unwrap();
+/// Founds a cluster at the newest feature level, with the account and its variable. Returns the entries that it applied;
+/// the next index is 5.
+pub(crate) fn create_account_and_variable(store: &StateStore) -> Vec<CommittedEntry> {
+    let founding = [membership(0), raise_level(1, NEWEST), create_account(2)];
+    store.apply(&founding).unwrap();
     let revision = store.read(|view| view.state.account(&account("acme")).unwrap().revision);
-    store.apply(&[declare_variable(2, revision), set_secret(3)]).unwrap();
+    let writes = [declare_variable(3, revision), set_secret(4)];
+    store.apply(&writes).unwrap();
     assert!(store.read(|view| view.state.secret(&variable()).is_some()), "the founding failed");
+    founding.into_iter().chain(writes).collect()
 }
 
-/// The revision after [`create_account`] alone, for replaying what [`found`] does.
+/// The entries that [`create_account_and_variable`] applies.
 pub(crate) fn account_and_variable_entries() -> Vec<CommittedEntry> {
-    let disk = SimDisk::new(0);
-    let (datadir, _) = simulated_datadir(&disk);
-    let store = StateStore::open(&datadir).unwrap();
-    store.apply(&[membership(0), create_account(1)]).unwrap();
-    let revision = store.read(|view| view.state.account(&account("acme")).unwrap().revision);
-    vec![membership(0), create_account(1), declare_variable(2, revision), set_secret(3)]
+    create_account_and_variable(&StateStore::open(&simulated_datadir(&SimDisk::new(0)).0).unwrap())
 }
 
 /// Forgets history before an index.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{FOLDERS, JOURNAL, REVOCATION};
+use conclave_domain::feature_level::{JOURNAL, NEWEST, REVOCATION};
 use conclave_domain::id::Id;
 use conclave_domain::journal::{Archive, TRASH_BYTES_MAX, check_trash_size};
 use conclave_domain::journal_types::JournalCommand;
@@ -36,7 +36,7 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new() -> Self {
-        Self::at_level(JOURNAL)
+        Self::at_level(NEWEST)
     }
 
     fn at_level(level: u32) -> Self {
@@ -147,15 +147,15 @@ fn new_owner_of_a_reused_policy_name_cannot_reach_the_old_values() {
 #[test]
 fn restored_policy_does_not_govern_what_was_deleted_in_its_absence() {
     // The entry may be older than the feature level, and then names no incarnations.
-    for level in [JOURNAL, REVOCATION] {
+    for level in [JOURNAL, NEWEST] {
         let node = Node::at_level(level);
         let first = node.delete("policy:app").unwrap();
         let declaration = node.declare("policy:root", "policy:app", "user:bob");
         node.declare("policy:app", SECRET, "policy:app");
         node.set(vec![2]);
         let of_bob = node.delete(SECRET).unwrap();
-        if level < REVOCATION {
-            node.run(Actor::Node, Command::RaiseLevel { level: REVOCATION }).unwrap();
+        if level < NEWEST {
+            node.run(Actor::Node, Command::RaiseLevel { level: NEWEST }).unwrap();
         }
         node.undo(declaration).unwrap();
         node.undo(first).unwrap();
@@ -183,7 +183,7 @@ fn unshare(node: &Node, branch: &str) -> LogIndex {
 
 #[test]
 fn folder_permit_is_restored_but_not_into_the_next_policy_of_that_name() {
-    let node = Node::at_level(FOLDERS);
+    let node = Node::new();
     let is_shared =
         || node.store.read(|view| view.state.permission(&folder_permit("app")).is_some());
     share(&node, "policy:app");
@@ -202,7 +202,7 @@ fn folder_permit_is_restored_but_not_into_the_next_policy_of_that_name() {
 
 #[test]
 fn deleted_value_is_not_restored_into_a_folder_that_its_restorer_has_shared_since() {
-    let node = Node::at_level(FOLDERS);
+    let node = Node::new();
     let deletion = node.delete(SECRET).unwrap();
     share(&node, "policy:app");
     assert_eq!(node.ask("alice", JournalCommand::Undo(deletion)), Err(Rejection::UndoConflict));
@@ -221,7 +221,7 @@ fn deleted_value_is_not_restored_into_a_folder_that_its_restorer_has_shared_sinc
 
 #[test]
 fn deltas_for_the_access_to_a_variable_have_the_permits_of_its_folders() {
-    let node = Node::at_level(FOLDERS);
+    let node = Node::new();
     let entry = share(&node, "policy:app");
     for (resource, expected) in [("variable:app/a/b", 1), ("folder:app", 1), ("variable:b/c", 0)] {
         let mut count = 0;
@@ -309,7 +309,7 @@ fn deletion_beyond_the_limit_of_the_trash_changes_nothing() {
 
 #[test]
 fn journal_encoding_matches_its_golden_files() {
-    assert_golden("journal_v1.txt", &encoded_journal(&Node::new()));
+    assert_golden("journal_v1.txt", &encoded_journal(&Node::at_level(JOURNAL)));
     assert_golden("journal_v2.txt", &encoded_journal(&Node::at_level(REVOCATION)));
 }
 

@@ -6,7 +6,6 @@ use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{SECRET_DELIVERY, VAULT_MIGRATION};
 use conclave_domain::journal::Archive as _;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange, VersionAction};
@@ -30,7 +29,6 @@ fn path() -> KvPath {
 
 fn mounted() -> Node {
     let node = Node::new();
-    node.run(Actor::Node, Command::RaiseLevel { level: SECRET_DELIVERY }).unwrap();
     let annotation = Annotation { value: "2".into(), policy: Some(id("policy:root")) };
     let mount =
         Event::AnnotationSet { resource: id("policy:app"), name: KV_ANNOTATION.into(), annotation };
@@ -40,7 +38,6 @@ fn mounted() -> Node {
 
 fn deleting_like_vault() -> Node {
     let node = mounted();
-    node.run(Actor::Node, Command::RaiseLevel { level: VAULT_MIGRATION }).unwrap();
     let annotation =
         Annotation { value: kv::VAULT_DELETION.into(), policy: Some(id("policy:root")) };
     let (resource, name) = (id("policy:app"), KV_DELETION_ANNOTATION.into());

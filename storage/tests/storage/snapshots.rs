@@ -21,7 +21,7 @@ fn on_both_disks(check: impl Fn(&Datadir, &Datadir)) {
 fn state_with_entries(datadir: &Datadir, upto: u64) -> StateStore {
     let store = StateStore::open(datadir).unwrap();
     create_account_and_variable(&store);
-    store.apply(&(4..=upto).map(set_secret).collect::<Vec<_>>()).unwrap();
+    store.apply(&(5..=upto).map(set_secret).collect::<Vec<_>>()).unwrap();
     store
 }
 
@@ -50,7 +50,7 @@ fn installed_snapshot_has_same_state_hash() {
         let learner = StateStore::open(two).unwrap();
         assert_eq!(learner.state_hash().unwrap(), leader.state_hash().unwrap());
         assert_eq!(two.durable_snapshot_index(), 500);
-        let value = learner.read(|view| view.secret_value(&variable(), Version(499)).unwrap());
+        let value = learner.read(|view| view.secret_value(&variable(), Version(498)).unwrap());
         assert_eq!(value, Some(Sealed(b"sealed 501".to_vec())));
     });
 }

@@ -21,14 +21,14 @@ fn view_reads_state_and_secret_values() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    let replies = store.apply(&[set_secret(4)]).unwrap();
+    let replies = store.apply(&[set_secret(5)]).unwrap();
     let reply = outcome::codec::decode(&replies[0]).unwrap();
     assert_eq!(reply, Ok(Outcome::SecretSet { version: Version(2), added: true }));
     store.read(|view| {
-        assert_eq!(view.applied.0, 4);
+        assert_eq!(view.applied.0, 5);
         let value = |version| view.secret_value(&variable(), Version(version)).unwrap();
-        assert_eq!(value(1), Some(Sealed(b"sealed 3".to_vec())));
-        assert_eq!(value(2), Some(Sealed(b"sealed 4".to_vec())));
+        assert_eq!(value(1), Some(Sealed(b"sealed 4".to_vec())));
+        assert_eq!(value(2), Some(Sealed(b"sealed 5".to_vec())));
         assert_eq!(value(3), None);
     });
 }
@@ -38,10 +38,10 @@ fn try_apply_refuses_what_could_take_long_and_changes_nothing_then() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    assert!(store.try_apply(&[set_secret(4), forget_history(5, 2)]).is_none());
-    assert_eq!(store.applied_index(), 3);
-    assert_eq!(store.try_apply(&[set_secret(4)]).unwrap().unwrap().len(), 1);
+    assert!(store.try_apply(&[set_secret(5), forget_history(6, 2)]).is_none());
     assert_eq!(store.applied_index(), 4);
+    assert_eq!(store.try_apply(&[set_secret(5)]).unwrap().unwrap().len(), 1);
+    assert_eq!(store.applied_index(), 5);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn version_whose_write_failed_is_never_visible() {
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
     disk.fail_write(1);
-    store.apply(&[set_secret(4)]).unwrap_err();
+    store.apply(&[set_secret(5)]).unwrap_err();
     store.read(|view| {
         let newest = view.state.secret(&variable()).unwrap().versions.keys().copied().max();
         assert_eq!(newest, Some(Version(1)));
@@ -66,11 +66,11 @@ fn view_delays_no_write_and_keeps_values_that_are_evicted_meanwhile() {
         create_account_and_variable(&store);
         store.read(|view| {
             let first = view.secret_value(&variable(), Version(1)).unwrap().unwrap();
-            for index in 4..30 {
+            for index in 5..30 {
                 store.apply(&[set_secret(index)]).unwrap();
             }
             assert_eq!(store.read(|new| new.secret_value(&variable(), Version(1))).unwrap(), None);
-            assert_eq!(view.applied.0, 3);
+            assert_eq!(view.applied.0, 4);
             assert_eq!(view.state.secret(&variable()).unwrap().versions.keys().count(), 1);
             assert_eq!(view.secret_value(&variable(), Version(1)).unwrap(), Some(first));
         });
@@ -82,11 +82,11 @@ fn only_the_last_20_secret_versions_have_a_value() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    store.apply(&(4..48).map(set_secret).collect::<Vec<_>>()).unwrap();
+    store.apply(&(5..49).map(set_secret).collect::<Vec<_>>()).unwrap();
     store.read(|view| {
         for version in 1..=46 {
             let value = view.secret_value(&variable(), Version(version)).unwrap();
-            let expected = Sealed(format!("sealed {}", version + 2).into_bytes());
+            let expected = Sealed(format!("sealed {}", version + 3).into_bytes());
             assert_eq!(value, (26..=45).contains(&version).then_some(expected), "{version}");
         }
     });
@@ -133,7 +133,7 @@ fn version_1_secret_rows_are_migrated_at_open() {
         let before = {
             let store = StateStore::open(&real_datadir(folder.path())).unwrap();
             create_account_and_variable(&store);
-            store.apply(&(4..48).map(set_secret).collect::<Vec<_>>()).unwrap();
+            store.apply(&(5..49).map(set_secret).collect::<Vec<_>>()).unwrap();
             (store.read(|view| view.state.rows()), store.state_hash().unwrap())
         };
         downgrade_secret_rows(&real_datadir(folder.path()), records, values);
@@ -141,8 +141,8 @@ fn version_1_secret_rows_are_migrated_at_open() {
         assert!(before.0 == store.read(|view| view.state.rows()), "memory differs");
         assert_eq!(before.1, store.state_hash().unwrap());
         let value = store.read(|view| view.secret_value(&variable(), Version(45)).unwrap());
-        assert_eq!(value, Some(Sealed(b"sealed 47".to_vec())));
-        store.apply(&[set_secret(48)]).unwrap();
+        assert_eq!(value, Some(Sealed(b"sealed 48".to_vec())));
+        store.apply(&[set_secret(49)]).unwrap();
         let value = store.read(|view| view.secret_value(&variable(), Version(26)).unwrap());
         assert_eq!(value, None);
     }
@@ -154,7 +154,7 @@ fn reopened_state_is_unchanged() {
     let before = {
         let store = StateStore::open(&real_datadir(folder.path())).unwrap();
         create_account_and_variable(&store);
-        store.apply(&(4..100).map(set_secret).collect::<Vec<_>>()).unwrap();
+        store.apply(&(5..100).map(set_secret).collect::<Vec<_>>()).unwrap();
         let rows = store.read(|view| view.state.rows());
         (rows, store.state_hash().unwrap(), store.applied())
     };
@@ -172,18 +172,18 @@ fn history_records_role_time_address_and_events() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    store.apply(&[issue_token(4), membership(5), set_secret(6)]).unwrap();
+    store.apply(&[issue_token(5), membership(6), set_secret(7)]).unwrap();
     let history = store.history(0, 100).unwrap();
     let indexes: Vec<u64> = history.iter().map(|entry| entry.index).collect();
-    assert_eq!(indexes, [1, 2, 3, 4, 6]);
-    let set = &history[4];
+    assert_eq!(indexes, [1, 2, 3, 4, 5, 7]);
+    let set = &history[5];
     assert_eq!(set.role.as_ref().unwrap().to_string(), "acme:user:admin");
     assert_eq!(set.client_ip, "192.0.2.7");
-    assert_eq!(set.at.0, 1_700_000_000_006);
+    assert_eq!(set.at.0, 1_700_000_000_007);
     assert_eq!(set.events.len(), 1);
-    assert_eq!(history[3].role, None);
-    assert_eq!(store.history(3, 1).unwrap()[0].index, 3);
-    assert_eq!(history[4].request_id, RequestId([0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 0]));
+    assert_eq!(history[4].role, None);
+    assert_eq!(store.history(4, 1).unwrap()[0].index, 4);
+    assert_eq!(history[5].request_id, RequestId([0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0]));
 }
 
 #[test]
@@ -191,8 +191,8 @@ fn audit_records_of_a_job_are_in_the_chain_but_not_in_its_history() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    store.apply(&[only_member(4), issue_token_with_audit(5)]).unwrap();
-    let history = store.history(5, 1).unwrap();
+    store.apply(&[only_member(5), issue_token_with_audit(6)]).unwrap();
+    let history = store.history(6, 1).unwrap();
     assert_eq!(history[0].events.len(), 1, "{:?}", history[0].events);
     assert_eq!(store.audit_records(1, 10, 1000).unwrap().len(), 1);
 }
@@ -203,7 +203,7 @@ fn forgetting_history_gives_same_hash_on_all_nodes() {
         [1, 2].map(|seed| StateStore::open(&simulated_datadir(&SimDisk::new(seed)).0).unwrap());
     for store in &stores {
         create_account_and_variable(store);
-        store.apply(&(4..20).map(set_secret).collect::<Vec<_>>()).unwrap();
+        store.apply(&(5..20).map(set_secret).collect::<Vec<_>>()).unwrap();
     }
     let [store, other] = &stores;
     // Entries are a millisecond apart.
@@ -236,8 +236,8 @@ fn out_of_order_apply_stops_the_state_store() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    assert!(matches!(store.apply(&[set_secret(3)]), Err(StorageError::InvalidOperation(_))));
-    assert!(matches!(store.apply(&[set_secret(4)]), Err(StorageError::Stopped { .. })));
+    assert!(matches!(store.apply(&[set_secret(4)]), Err(StorageError::InvalidOperation(_))));
+    assert!(matches!(store.apply(&[set_secret(5)]), Err(StorageError::Stopped { .. })));
 }
 
 #[test]
@@ -291,8 +291,8 @@ fn state_hash_ignores_grouping_of_audit_records() {
     let before = {
         let store = StateStore::open(&real_datadir(folder.path())).unwrap();
         create_account_and_variable(&store);
-        let short = store.apply(&[only_member(4)]).map(|_| store.state_hash().unwrap()).unwrap();
-        store.apply(&[append_audit(5, &["one", "two", "three"])]).unwrap();
+        let short = store.apply(&[only_member(5)]).map(|_| store.state_hash().unwrap()).unwrap();
+        store.apply(&[append_audit(6, &["one", "two", "three"])]).unwrap();
         assert_ne!(short.hash, store.state_hash().unwrap().hash);
         look(&store)
     };
@@ -308,7 +308,8 @@ fn unreadable_entry(index: u64) -> CommittedEntry {
 
 #[test]
 fn unreadable_command_is_rejected_below_level_commands_read_first() {
-    let entries = [issue_token(0), unreadable_entry(1), issue_token(2)];
+    let level = feature_level::LEADER_VALIDATES_COMMANDS - 1;
+    let entries = [raise_level(0, level), unreadable_entry(1), issue_token(2)];
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     let replies = store.apply(&entries).unwrap();
