@@ -116,14 +116,62 @@ fn client_config_builder(
 
 #[cfg(test)]
 mod tests {
+    use rustls::server::WebPkiClientVerifier;
+    use rustls::{ClientConnection, Connection, Error, ServerConfig, ServerConnection};
+
     use super::*;
 
+    /// A server that requires a client certificate.
+    fn server(files: &TlsFiles) -> ServerConnection {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(&files.ca).unwrap()).unwrap();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let chain = vec![CertificateDer::from_pem_file(&files.certificate).unwrap()];
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(verifier.build().unwrap())
+            .with_single_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap())
+            .unwrap();
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
+        ServerConnection::new(config.into()).unwrap()
+    }
+
+    /// Runs a handshake in memory, and returns the negotiated protocol.
+    fn handshake(
+        client: Arc<ClientConfig>,
+        name: &'static str,
+        files: &TlsFiles,
+    ) -> Result<Vec<u8>, Error> {
+        let mut sender = Connection::from(ClientConnection::new(client, name.try_into().unwrap())?);
+        let mut receiver = Connection::from(server(files));
+        while sender.wants_write() {
+            let mut flight = Vec::new();
+            sender.write_tls(&mut flight).unwrap();
+            let mut unread = flight.as_slice();
+            while !unread.is_empty() {
+                receiver.read_tls(&mut unread).unwrap();
+                receiver.process_new_packets()?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        assert!(!sender.is_handshaking() && !receiver.is_handshaking());
+        Ok(sender.alpn_protocol().unwrap().to_vec())
+    }
+
     #[test]
-    fn tls_files_give_a_client_config_and_a_missing_ca_fails() {
-        let folder = tempfile::tempdir().unwrap();
-        let material = TlsFiles::create(folder.path()).unwrap();
-        assert_eq!(material.mtls_config(b"h2").unwrap().alpn_protocols, [b"h2".to_vec()]);
-        assert!(client_config(&material.ca).is_ok());
-        assert!(client_config(&folder.path().join("none.pem")).is_err());
+    fn load_generator_and_server_authenticate_each_other() {
+        let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [files, foreign] =
+            folders.each_ref().map(|folder| TlsFiles::create(folder.path()).unwrap());
+        let client = files.mtls_config(b"h2").unwrap();
+        for name in [SERVER_NAME, "127.0.0.1"] {
+            assert_eq!(handshake(client.clone(), name, &files).unwrap(), b"h2");
+        }
+        let untrusted = handshake(client, SERVER_NAME, &foreign);
+        assert!(matches!(untrusted, Err(Error::InvalidCertificate(_))), "{untrusted:?}");
+        let anonymous = client_config(&files.ca).unwrap();
+        assert_eq!(handshake(anonymous, SERVER_NAME, &files), Err(Error::NoCertificatesPresented));
     }
 }

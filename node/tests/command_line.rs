@@ -33,8 +33,12 @@ fn version_names_the_commit_of_the_build() {
 
 #[test]
 fn dev_run_sets_environment_and_returns_exit_code_of_the_command() {
-    let script = "test -n \"$CONJUR_APPLIANCE_URL$CONJUR_CERT_FILE\" && \
-                  test \"$CONJUR_ACCOUNT/$CONJUR_AUTHN_LOGIN\" = dev/admin && exit 42";
+    let script = r#"set -e
+        test "${CONJUR_APPLIANCE_URL%%:*}" = https
+        grep -q 'BEGIN CERTIFICATE' "$CONJUR_CERT_FILE"
+        test "$CONJUR_ACCOUNT/$CONJUR_AUTHN_LOGIN" = dev/admin
+        test -n "$CONJUR_AUTHN_API_KEY"
+        exit 42"#;
     let args = ["dev", "--voters", "1", "--followers", "0", "--run", "sh", "-c", script];
     let status = conclave().args(args).status().unwrap();
     assert_eq!(status.code(), Some(42));
