@@ -164,9 +164,7 @@ $conclave role members layer:farm/boxes | grep -qx dev:host:box-1
 $conclave hostfactory tokens revoke --token-file token | grep -qx 'Token has been revoked'
 test "$(code $conclave hostfactory hosts create -i box-2 --token-file token)" = 4
 echo "$key" | $conclave login -i admin
-for _ in $(seq 100); do # Works once the leader has raised the feature level.
-  $conclave hostfactory tokens create -i farm/factory --one-time > tokens && break || sleep 0.1
-done
+$conclave hostfactory tokens create -i farm/factory --one-time > tokens
 grep -q '"uses_left": 1' tokens
 sed -n 's/.*"token": "\([a-z0-9]*\)".*/\1/p' tokens > token
 $conclave hostfactory hosts create -i box-2 --token-file token --key-file box.key | grep -q box-2

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use reqwest::{Method, StatusCode};
 
-use crate::fixture::{DevCluster, run, wait_until};
+use crate::fixture::{DevCluster, run};
 
 const LAST: &str = "big/v2099";
 
@@ -12,12 +12,6 @@ const LAST: &str = "big/v2099";
 async fn large_load_deletion_and_undo_through_a_standby_reach_every_member() {
     let cluster = DevCluster::builder().voters(3).followers(1).start().await;
     let (leader, admin) = (cluster.leader().await, cluster.admin().await);
-    wait_until("the cluster is at the newest feature level", async || {
-        let output = leader.operator_cli(&["cluster", "status", "--output", "json"]).await;
-        let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
-        status["level"] == conclave_domain::feature_level::NEWEST
-    })
-    .await;
     let mut standbys = cluster.voters().filter(|node| node.name() != leader.name());
     let (standby, stopped) = (admin.at(standbys.next().unwrap()), standbys.next().unwrap());
     let mut policy = "- !policy\n  id: big\n  body:\n".to_owned();

@@ -27,7 +27,6 @@ async fn unconfigured_issuer_fails_requests_and_is_reported_by_every_member_unti
         })
         .await;
     };
-    expect("the newest feature level", |status| status["level"] == status["level_max"]).await;
     admin.load_policy(ISSUER).await;
     admin.load_policy(VARIABLE).await;
     expect("an unused issuer", |status| status["issuers"][0]["failing"] == false).await;

@@ -116,12 +116,6 @@ async fn passive_site_is_healthy_until_it_is_stopped_and_again_after_its_return(
 async fn removal_while_down_and_unfinished_key_rotation_are_reported() {
     let cluster = DevCluster::builder().followers(2).start().await;
     let (leader, follower) = (cluster.leader().await, cluster.follower());
-    wait_for("the cluster is at the newest feature level", async || {
-        let status: Value =
-            serde_json::from_str(&leader.operator_cli(&CHECK).await.stdout).unwrap();
-        (status["level"] == status["level_max"]).then_some(()).ok_or(status)
-    })
-    .await;
     let admin = cluster.admin().await;
     follower.kill().await;
     leader.operator_cli(&["cluster", "remove", follower.name()]).await.assert_success();

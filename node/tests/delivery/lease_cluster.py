@@ -45,7 +45,6 @@ class Cluster:
         founded, _ = first.run("cluster", "init", "--account", ACCOUNT)
         self.root = founded["root_certificate"]
         self.nodes = [first.start()]
-        until("the feature level", lambda: (status := first.status())["level"] == status["level_max"])
         self.nodes += [first.bring_in(f"{name}{number}") for number in range(2, voters + 1)]
         until("all votes", lambda: sum(one["votes"] for one in first.status()["members"]) == voters)
         self.key, self.headers = founded["account"]["api_key"], {}

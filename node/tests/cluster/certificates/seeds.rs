@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use conclave_domain::feature_level::REVOCATION;
+use conclave_domain::feature_level::{NEWEST, REVOCATION};
 use conclave_server::membership::seed::{self, Seed};
 use time::{Duration, OffsetDateTime};
 
@@ -28,7 +28,7 @@ async fn join_at_level(level: u32) -> (Seed, String) {
 
 #[tokio::test]
 async fn certificate_of_a_seed_is_for_a_client_and_expires_with_the_seed() {
-    let (seed, received) = join_at_level(REVOCATION).await;
+    let (seed, received) = join_at_level(NEWEST).await;
     let (chain, verifier) =
         (Chain::new(&seed.certificate_pem, &seed.key_pem), Verifier::new(&seed.root_pem));
     let peer_name = format!("{}.conclave.internal", seed.cluster_id);
