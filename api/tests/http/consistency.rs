@@ -105,7 +105,7 @@ async fn read_waits_for_the_requested_index_and_then_gets_503() {
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let reply = server.send(&Method::GET, "/whoami", &headers, "").await;
         assert_eq!(reply.status, status);
-        assert_eq!(reply.header("x-conclave-index"), "3");
+        assert_eq!(reply.header("x-conclave-index"), server.state.applied_index().to_string());
     }
 }
 

@@ -6,6 +6,7 @@ use axum::body::Body;
 use conclave_api_core::capacity::{Client, Lane, Share};
 use conclave_api_core::outage::Outage;
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level::JOURNAL;
 use conclave_domain::site_types::SiteCommand;
 use futures::FutureExt as _;
 use http::{Method, Request};
@@ -368,7 +369,8 @@ async fn progress_moves_the_cursor_of_an_idle_stream() {
 
 #[tokio::test]
 async fn unusable_cursors_and_filters_are_refused() {
-    assert_eq!(poll(&TestServer::new(), ADMIN, "").await.status, 503);
+    let without_journal = TestServer::at_level(JOURNAL - 1, |_| {});
+    assert_eq!(poll(&without_journal, ADMIN, "").await.status, 503);
     let server = start().await;
     let oldest = server.state.applied_index();
     server.set_variable("app/a", "x").await;

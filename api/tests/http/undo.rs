@@ -383,7 +383,8 @@ async fn expired_change_is_gone_and_names_the_oldest_valid_one() {
     for invalid in ["x", "-1", "999", "18446744073709551615", "1?dryRun=yes"] {
         expect(422, &undo(&server, ADMIN, invalid).await);
     }
-    expect(503, &undo(&TestServer::new(), ADMIN, 1).await);
+    let without_journal = TestServer::at_level(feature_level::JOURNAL - 1, |_| {});
+    expect(503, &undo(&without_journal, ADMIN, 1).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -407,7 +408,8 @@ async fn lists_are_paged_and_show_other_roles_changes_to_auditors_only() {
     expect(200, &undo(&server, ALICE, entry).await);
     for (who, can_undo, status) in [
         (ALICE, json!([true, false, true]), 200),
-        ("demo/auditor", json!([false, false, false, false]), 200),
+        // The oldest entry is the creation of the account.
+        ("demo/auditor", json!([false, false, false, false, false]), 200),
         ("demo/eve", json!([]), 404),
     ] {
         let page = expect(200, &get(&server, who, "/undo/demo?all=true").await);

@@ -39,7 +39,7 @@ impl Node {
         Self::at_level(NEWEST)
     }
 
-    fn at_level(level: u32) -> Self {
+    pub(crate) fn at_level(level: u32) -> Self {
         let (datadir, _) = simulated_datadir(&SimDisk::new(0));
         let node = Self { store: StateStore::open(&datadir).unwrap(), datadir };
         node.store.apply(&[membership(0), raise_level(1, level), create_account(2)]).unwrap();

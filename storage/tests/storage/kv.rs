@@ -6,6 +6,7 @@ use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
+use conclave_domain::feature_level::SECRET_DELIVERY;
 use conclave_domain::journal::Archive as _;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange, VersionAction};
@@ -27,8 +28,7 @@ fn path() -> KvPath {
     KvPath(id("variable:app"))
 }
 
-fn mounted() -> Node {
-    let node = Node::new();
+fn mounted(node: Node) -> Node {
     let annotation = Annotation { value: "2".into(), policy: Some(id("policy:root")) };
     let mount =
         Event::AnnotationSet { resource: id("policy:app"), name: KV_ANNOTATION.into(), annotation };
@@ -37,7 +37,7 @@ fn mounted() -> Node {
 }
 
 fn deleting_like_vault() -> Node {
-    let node = mounted();
+    let node = mounted(Node::new());
     let annotation =
         Annotation { value: kv::VAULT_DELETION.into(), policy: Some(id("policy:root")) };
     let (resource, name) = (id("policy:app"), KV_DELETION_ANNOTATION.into());
@@ -77,8 +77,9 @@ fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
         let (path, history) = (path(), kv::history(view.state, &path()).unwrap_or_default());
         let keys = |number| {
             kv::keys_at(view.state, &path, &history, number)
-                .map(|(key, id, version)| {
-                    (key.to_owned(), view.secret_value(id, version).unwrap().unwrap().0[0])
+                .filter_map(|(key, id, version)| {
+                    // A key has no value if its variable was deleted and the name has been reused.
+                    Some((key.to_owned(), view.secret_value(id, version).unwrap()?.0[0]))
                 })
                 .collect()
         };
@@ -88,7 +89,7 @@ fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
 
 #[test]
 fn kept_versions_stay_readable_after_any_mix_of_writes() {
-    let (node, alice) = (mounted(), Actor::Role(id("user:alice")));
+    let (node, alice) = (mounted(Node::new()), Actor::Role(id("user:alice")));
     let mut model = vec![Keys::from([("x".into(), 1)])];
     for seed in 0..1000_u32 {
         let [kind, random @ ..] = sha256(&seed.to_be_bytes());
@@ -147,7 +148,7 @@ fn kept_versions_stay_readable_after_any_mix_of_writes() {
 
 #[test]
 fn undo_at_an_earlier_level_restores_the_keys_of_a_mount_as_version_1() {
-    let node = mounted();
+    let node = mounted(Node::at_level(SECRET_DELIVERY));
     let deletion = node.delete("policy:app").unwrap();
     assert_eq!(stored_versions(&node), []);
     node.undo(deletion).unwrap();
