@@ -7,10 +7,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope, codec};
 use conclave_domain::decide::decide;
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
@@ -89,6 +91,7 @@ struct Bench {
     account: AccountName,
     cipher: Cipher,
     state: State,
+    archive: MemoryArchive,
     /// The commands that made the state, encoded.
     setup_commands: Vec<Bytes>,
     issued: u64,
@@ -100,9 +103,11 @@ impl Bench {
             account: AccountName::new(ACCOUNT).map_err(layer_error)?,
             cipher: new_cipher().map_err(layer_error)?,
             state: State::new(),
+            archive: MemoryArchive::default(),
             setup_commands: Vec::new(),
             issued: 0,
         };
+        bench.apply_setup(Actor::Node, Command::RaiseLevel { level: NEWEST })?;
         bench.apply_setup(Actor::Node, create_account(&bench.account))?;
         let admin = rbac::admin_role(&bench.account);
         let policy = rbac::root_policy(&bench.account);
@@ -120,7 +125,7 @@ impl Bench {
     fn apply_setup(&mut self, actor: Actor, body: Command) -> Result<(), BenchError> {
         let envelope = self.envelope(actor, body);
         let index = LogIndex(self.issued);
-        execute(&mut self.state, index, &envelope)
+        apply_in_memory(&mut self.state, &mut self.archive, index, &envelope)
             .reply
             .map_err(|rejection| layer_error(format!("{rejection:?}")))?;
         self.setup_commands.push(codec::encode(&envelope).into());
@@ -170,7 +175,8 @@ impl Bench {
         rows.push(measure("decide, evolve and apply in memory", 1, |call| {
             let Some(mut envelope) = replays.next() else { return Ok(()) };
             envelope.request_id.0[8..].copy_from_slice(&call.to_be_bytes());
-            let done = execute(&mut state, LogIndex(1000 + call), &envelope);
+            let done =
+                apply_in_memory(&mut state, &mut self.archive, LogIndex(1000 + call), &envelope);
             done.reply.map(drop).map_err(|rejection| layer_error(format!("{rejection:?}")))
         })?);
         Ok(rows)

@@ -94,6 +94,7 @@ pub(crate) fn find<'a>(
 #[cfg(test)]
 mod tests {
     use conclave_domain::effect::{Effect, Row};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::pki::rows::CaRow;
     use conclave_domain::time::{LogIndex, Timestamp};
 
@@ -102,7 +103,7 @@ mod tests {
     #[test]
     fn exact_intention_wins_over_wildcards_and_the_destination_over_the_source() {
         let account = AccountName::new("acme").unwrap();
-        let mut state = State::new();
+        let mut state = State::from_rows(vec![Row::Level(NEWEST)]);
         let mut set = |source: &str, destination: &str, allowed: bool| {
             let id = IntentionId {
                 account: account.clone(),

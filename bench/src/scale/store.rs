@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_domain::command::{Actor, Command, codec};
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::records::Version;
 use conclave_domain::{outcome, rbac};
@@ -80,7 +81,10 @@ impl TestStore {
             appended: 0,
         };
         let command = create_account(&test_store.account);
-        test_store.apply(vec![(Actor::Node, command)])?;
+        test_store.apply(vec![
+            (Actor::Node, Command::RaiseLevel { level: NEWEST }),
+            (Actor::Node, command),
+        ])?;
         Ok(test_store)
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_domain::effect::Row;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::Id;
 use conclave_domain::keys::{Compromise, Mark};
 use conclave_domain::records::{Credential, Digest, HostFactoryToken, Resource, Sealed};
@@ -18,7 +19,8 @@ const LATER: Timestamp = Timestamp(NOW.0 + 86_400_000);
 
 /// The result of `keys rotate-all` at a time, in a state with these rows.
 fn compromise(rows: &[Row], at: Timestamp) -> Compromise {
-    let (mut state, root) = (State::new(), Arc::new(RootKey::generate().unwrap()));
+    let (mut state, root) =
+        (State::from_rows(vec![Row::Level(NEWEST)]), Arc::new(RootKey::generate().unwrap()));
     state.put(&Row::Keyring(Keyring::generate().unwrap().wrap(&root).unwrap()));
     for row in rows {
         state.put(row);

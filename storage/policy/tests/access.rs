@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail loudly")]
 
+#[path = "../../domain/tests/support/founding.rs"]
+mod founding;
+
 use std::collections::BTreeSet;
 
 use conclave_domain::access::{Access, GrantKind};
@@ -10,7 +13,7 @@ use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::evolve;
-use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::folder;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::nesting::deepest_new_membership;
@@ -20,6 +23,8 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules};
 use proptest::prelude::*;
+
+use founding::state_at_level;
 
 const PRIVILEGES: [&str; 2] = ["execute", "read"];
 const FOLDER_PATHS: [&str; 3] = ["f", "f/0", "f/1"];
@@ -52,9 +57,8 @@ fn loaded(text: &str) -> State {
     let signing_key =
         SigningKey { id: "k".into(), public: Vec::new(), private: Sealed(Vec::new()) };
     let account = admin().account().clone();
-    let mut state = State::new();
+    let mut state = state_at_level(NEWEST);
     apply(&mut state, &[Event::AccountCreated { account, signing_key, admin_key: api_key() }]);
-    apply(&mut state, &[Event::LevelRaised { level: FOLDERS }]);
     let events = plan(&state, LoadMode::Append, text);
     apply(&mut state, &events);
     state

@@ -4,15 +4,22 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "../../domain/tests/support/founding.rs"]
+mod founding;
+
 use std::fmt::Write as _;
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
+
+use founding::state_at_level;
 
 /// Most additional memory for one text.
 const MEMORY_KIB_MAX: u64 = 64 << 10;
@@ -64,7 +71,7 @@ fn peak_memory_kib() -> u64 {
 
 /// A state with one account.
 fn state_with_account() -> State {
-    let mut state = State::new();
+    let mut state = state_at_level(NEWEST);
     let account = AccountName::new("acct").unwrap();
     let signing_key = SigningKey { id: "k".into(), public: vec![1], private: Sealed(vec![2]) };
     let admin_key = NewApiKey { sealed: Sealed(vec![3]), digest: Digest([4; 32]) };
@@ -75,7 +82,9 @@ fn state_with_account() -> State {
         client_ip: String::new(),
         body: Command::CreateAccount { account, signing_key, admin_key },
     };
-    execute(&mut state, LogIndex(1), &envelope).reply.unwrap();
+    apply_in_memory(&mut state, &mut MemoryArchive::default(), LogIndex(1), &envelope)
+        .reply
+        .unwrap();
     state
 }
 

@@ -41,6 +41,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "../../domain/tests/support/founding.rs"]
+mod founding;
 #[expect(dead_code, reason = "each test binary uses its part")]
 #[path = "../../domain/tests/support/mod.rs"]
 mod support;
@@ -50,11 +52,13 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier};
 use conclave_domain::command::{Actor, Command, LoadMode, Proof};
 use conclave_domain::effect::{Effect, Row};
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::Id;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::rbac::{self, Denial};
 use conclave_domain::records::{
@@ -64,6 +68,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
 
+use founding::state_at_level;
 use support::{account, api_key, envelope, id, member, signing_key};
 
 #[test]
@@ -130,6 +135,7 @@ const START: Timestamp = Timestamp(1_700_000_000_000);
 
 struct ScenarioRunner {
     state: State,
+    archive: MemoryArchive,
     index: u64,
     now: Timestamp,
     revision: Revision,
@@ -139,7 +145,8 @@ struct ScenarioRunner {
 impl ScenarioRunner {
     fn new() -> Self {
         let mut fixture = Self {
-            state: State::new(),
+            state: state_at_level(NEWEST),
+            archive: MemoryArchive::default(),
             index: 0,
             now: START,
             revision: Revision(0),
@@ -165,7 +172,8 @@ impl ScenarioRunner {
         request.at = self.now;
         client_ip.clone_into(&mut request.client_ip);
         request.request_id = RequestId(u128::from(self.index).to_be_bytes());
-        let execution = execute(&mut self.state, LogIndex(self.index), &request);
+        let execution =
+            apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &request);
         for effect in execution.effects {
             match effect {
                 Effect::Put(row) => {

@@ -3,10 +3,11 @@
 use std::fs;
 use std::sync::LazyLock;
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
-use conclave_domain::evolve::execute;
 use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::records::{Digest, Fingerprint, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
 use conclave_domain::text;
@@ -30,12 +31,12 @@ static STATE: LazyLock<State> = LazyLock::new(|| {
     let account = AccountName::new("demo").expect("a valid name");
     let signing_key =
         SigningKey { id: "key".to_owned(), public: vec![1], private: Sealed(vec![2]) };
-    commit(&mut state, 1, Command::CreateAccount { account, signing_key, admin_key: api_key() });
+    commit(&mut state, 1, Command::RaiseLevel { level: NEWEST });
+    commit(&mut state, 2, Command::CreateAccount { account, signing_key, admin_key: api_key() });
     let text = "- !policy {id: app, body: [!group g, !variable v]}\n- !user bob\n";
     let (root, mode) = (id("policy:root"), LoadMode::Append);
     let plan = plan(&state, &root, mode, text).expect("a valid policy");
-    commit(&mut state, 2, load_command(root, mode, text, plan));
-    commit(&mut state, 3, Command::RaiseLevel { level: NEWEST });
+    commit(&mut state, 3, load_command(root, mode, text, plan));
     state
 });
 
@@ -127,5 +128,8 @@ fn commit(state: &mut State, index: u8, body: Command) {
     };
     let decoded = command::codec::decode(&command::codec::encode(&envelope));
     assert_eq!(decoded.as_ref(), Ok(&envelope));
-    execute(state, LogIndex(index.into()), &envelope).reply.expect("the log accepts the command");
+    // No variable has a value and nothing is undone, so no entry reads what an earlier one has archived.
+    apply_in_memory(state, &mut MemoryArchive::default(), LogIndex(index.into()), &envelope)
+        .reply
+        .expect("the log accepts the command");
 }

@@ -487,6 +487,7 @@ pub fn fingerprint(chain_pem: &str) -> Result<String, CertificateError> {
 #[cfg(test)]
 mod tests {
     use conclave_domain::effect::{Effect, Row as StateRow};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::records::MemberRole;
 
     use super::*;
@@ -534,7 +535,7 @@ mod tests {
 
     #[test]
     fn clock_offsets_lists_only_members_with_wrong_clocks() {
-        let mut state = State::new();
+        let mut state = State::from_rows(vec![StateRow::Level(NEWEST)]);
         for (id, name) in [(1, "n1"), (2, "n2"), (3, "n3")] {
             let member = ClusterMember {
                 name: name.to_owned(),

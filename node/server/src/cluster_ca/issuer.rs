@@ -678,6 +678,7 @@ fn not_found(what: &str) -> CertificateError {
 mod tests {
     use conclave_domain::cluster_ca::{CertificateRecord, RenewalStatus};
     use conclave_domain::effect::{Effect, Row, RowKey};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::records::ClusterMember;
     use conclave_storage::seal::{Keyring, RootKey};
 
@@ -696,8 +697,10 @@ mod tests {
     impl TestCluster {
         fn new() -> Self {
             let (root_key, keyring) = (RootKey::generate().unwrap(), Keyring::generate().unwrap());
-            let mut cluster =
-                Self { state: State::new(), cipher: Cipher::new(&root_key, &keyring) };
+            let mut cluster = Self {
+                state: State::from_rows(vec![Row::Level(NEWEST)]),
+                cipher: Cipher::new(&root_key, &keyring),
+            };
             let names = ["secrets.example.com".to_owned()];
             let certificates =
                 create_authority("c1", &names, &["n1.example.com".to_owned()], NOW).unwrap();

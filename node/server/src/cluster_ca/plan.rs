@@ -471,6 +471,7 @@ fn union(first: &[String], more: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use conclave_domain::effect::{Effect, Row, RowKey};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::records::Sealed;
 
     use super::*;
@@ -515,7 +516,7 @@ mod tests {
     }
 
     fn new_cluster() -> State {
-        let mut state = State::new();
+        let mut state = State::from_rows(vec![Row::Level(NEWEST)]);
         put(&mut state, key(ROOT_CA, 1), None);
         put(&mut state, key(CLUSTER_CA, 1), Some(key(ROOT_CA, 1)));
         put(&mut state, key(CLUSTER_CERT, 1), Some(key(CLUSTER_CA, 1)));

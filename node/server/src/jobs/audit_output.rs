@@ -258,6 +258,7 @@ mod tests {
     use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
     use conclave_domain::audit::AuditTexts;
     use conclave_domain::command::{Actor, Command, Envelope, codec};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::records::{ClusterMember, MemberRole, RequestId};
     use conclave_domain::time::Timestamp;
     use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints};
@@ -301,6 +302,7 @@ mod tests {
                 api_url: "https://localhost:1".to_owned(),
             };
             fixture.propose(Command::AdmitMember { token: None, member });
+            fixture.propose(Command::RaiseLevel { level: NEWEST });
             fixture
         }
 

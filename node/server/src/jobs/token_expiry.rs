@@ -35,9 +35,11 @@ fn due_command(state: &State, now: Timestamp) -> Option<Command> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::apply::apply_in_memory;
     use conclave_domain::command::{Actor, Envelope};
     use conclave_domain::effect::{Effect, Row};
-    use conclave_domain::evolve::execute;
+    use conclave_domain::feature_level::NEWEST;
+    use conclave_domain::journal::MemoryArchive;
     use conclave_domain::records::{Digest, HostFactoryToken, RequestId, Sealed};
     use conclave_domain::time::LogIndex;
 
@@ -45,7 +47,7 @@ mod tests {
 
     #[test]
     fn sweep_is_proposed_only_for_expired_tokens_and_removes_them() {
-        let mut state = State::new();
+        let mut state = State::from_rows(vec![Row::Level(NEWEST)]);
         for (number, expires_at) in [(1, 100), (2, 200)] {
             let token = HostFactoryToken {
                 factory: "demo:host_factory:hf".parse().unwrap(),
@@ -65,7 +67,9 @@ mod tests {
             client_ip: String::new(),
             body: command,
         };
-        execute(&mut state, LogIndex(1), &envelope).reply.unwrap();
+        apply_in_memory(&mut state, &mut MemoryArchive::default(), LogIndex(1), &envelope)
+            .reply
+            .unwrap();
         assert!(state.host_factory_token(&Digest([1; 32])).is_none());
         assert!(state.host_factory_token(&Digest([2; 32])).is_some());
         assert_eq!(due_command(&state, Timestamp(199)), None);

@@ -131,6 +131,7 @@ mod tests {
     use conclave_domain::effect::Row;
     use conclave_domain::event::Event;
     use conclave_domain::evolve::evolve;
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::keys::KeyEvent;
     use conclave_domain::records::{ClusterMember, MemberRole};
     use conclave_domain::time::LogIndex;
@@ -144,7 +145,8 @@ mod tests {
     }
 
     fn cluster_of_one() -> (State, NodeKey) {
-        let (mut state, (key, _)) = (State::new(), NodeKey::generate().unwrap());
+        let (mut state, (key, _)) =
+            (State::from_rows(vec![Row::Level(NEWEST)]), NodeKey::generate().unwrap());
         let member = ClusterMember {
             name: "n1".to_owned(),
             role: MemberRole::Voter,

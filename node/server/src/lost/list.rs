@@ -148,6 +148,7 @@ fn was_accepted(state: &State, request: RequestId) -> Option<bool> {
 mod tests {
     use bytes::Bytes;
     use conclave_domain::command::{Actor, Command};
+    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::lease_types::{LeaseCommand, LeaseId};
     use conclave_domain::records::{Sealed, WrappedKeyring};
     use conclave_domain::time::Timestamp;
@@ -179,7 +180,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = Datadir::open(&dir.path().join("data"), FailPoints::new()).unwrap();
         let state = StateStore::open(&data).unwrap();
-        for (index, command) in (1..).zip(commands) {
+        let founding = command(0, Command::RaiseLevel { level: NEWEST });
+        for (index, command) in (0..).zip([&founding].into_iter().chain(commands)) {
             let kind = EntryKind::Command(command.clone());
             state.apply(&[CommittedEntry { index, log_id: Bytes::new(), kind }]).unwrap();
         }

@@ -1,29 +1,34 @@
 //! A job's change and its audit records are one log entry: both are committed, or neither is.
 
+use conclave_domain::apply::{Execution, apply_in_memory};
 use conclave_domain::audit::{
     AuditTexts, BATCH_RECORDS_MAX, ChainVerifier, job_source, node_of_source,
 };
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::{Effect, Row};
-use conclave_domain::evolve::{Execution, execute};
+use conclave_domain::feature_level::NEWEST;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::records::{Digest, MemberRole, RequestId};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 
+use crate::founding::state_at_level;
 use crate::support::{certificate, certificate_key, envelope, member};
 
 const NODE: u64 = 3;
 
 struct Fixture {
     state: State,
+    archive: MemoryArchive,
     index: u64,
 }
 
 impl Fixture {
     /// A cluster with one member.
     fn new() -> Self {
-        let mut fixture = Self { state: State::new(), index: 0 };
+        let mut fixture =
+            Self { state: state_at_level(NEWEST), archive: MemoryArchive::default(), index: 0 };
         let member = member("one", MemberRole::Voter);
         fixture.execute(Command::RefoundCluster { node: NODE, member }).reply.unwrap();
         fixture
@@ -34,7 +39,7 @@ impl Fixture {
         let mut envelope = envelope(body);
         envelope.actor = Actor::Node;
         envelope.request_id = RequestId(u128::from(self.index).to_be_bytes());
-        execute(&mut self.state, LogIndex(self.index), &envelope)
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope)
     }
 
     /// A job that installs this generation of the root certificate, with these records.

@@ -1,28 +1,33 @@
 //! Tests of the commands that install, renew and retire cluster certificates.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Effect;
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 
+use crate::founding::state_at_level;
 use crate::support::{certificate, certificate_key as key, envelope, failed_renewal, id};
 
 /// A state with the index of the last command.
 struct CertificateFixture {
     state: State,
+    archive: MemoryArchive,
     index: u64,
 }
 
 impl CertificateFixture {
     /// A cluster with a root, an intermediate and a certificate for voters.
     fn new() -> Self {
-        let mut fixture = Self { state: State::new(), index: 0 };
+        let mut fixture =
+            Self { state: state_at_level(NEWEST), archive: MemoryArchive::default(), index: 0 };
         let first = vec![
             (key("root", 1), certificate(None)),
             (key(CLUSTER_CA, 1), certificate(Some(key("root", 1)))),
@@ -38,7 +43,8 @@ impl CertificateFixture {
         envelope.actor = actor;
         envelope.request_id = RequestId(u128::from(self.index).to_be_bytes());
         let rows = self.state.rows();
-        let done = execute(&mut self.state, LogIndex(self.index), &envelope);
+        let done =
+            apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope);
         let mut copy = State::from_rows(rows);
         for effect in &done.effects {
             copy.apply(effect);

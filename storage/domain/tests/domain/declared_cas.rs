@@ -1,15 +1,16 @@
 //! Certificates of CAs that policy declares: what the log checks when one is recorded, whatever the node
 //! that signed it has checked before.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
 use conclave_domain::ca_policy::review;
 use conclave_domain::ca_policy::trust::{trust_sequence, trusted_roots};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::execute;
-use conclave_domain::feature_level;
+use conclave_domain::feature_level::{self, NEWEST};
 use conclave_domain::id::RoleId;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::pki::acme::command::{AcmeCommand, Nonce};
 use conclave_domain::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId};
@@ -29,6 +30,7 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
 use crate::support::service_ca::signing_material;
 use crate::support::{account, api_key, id, signing_key};
 
@@ -38,6 +40,7 @@ const PROFILE: &str = "webservice:conjur/internal/ca/web";
 
 struct Cluster {
     state: State,
+    archive: MemoryArchive,
     index: u64,
 }
 
@@ -48,7 +51,12 @@ fn ca() -> CaId {
 impl Cluster {
     /// With a CA for `.corp.example`, and a host that may have certificates signed.
     fn new() -> Self {
-        let mut cluster = Self { state: State::new(), index: 0 };
+        Self::at_level(NEWEST)
+    }
+
+    fn at_level(level: u32) -> Self {
+        let mut cluster =
+            Self { state: state_at_level(level), archive: MemoryArchive::default(), index: 0 };
         let command = Command::CreateAccount {
             account: account("demo"),
             signing_key: signing_key("k1"),
@@ -116,7 +124,7 @@ impl Cluster {
         self.index += 1;
         let request_id = RequestId(u128::from(self.index).to_be_bytes());
         let envelope = Envelope { request_id, actor, at: NOW, client_ip: String::new(), body };
-        execute(&mut self.state, LogIndex(self.index), &envelope).reply
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope).reply
     }
 
     fn submit(&mut self, actor: &Actor, command: CaCommand) -> Result<Outcome, Rejection> {
@@ -304,7 +312,7 @@ fn key_revoked_as_stolen_gets_no_other_certificate() {
 
 #[test]
 fn owner_of_the_root_policy_revokes_for_a_removed_ca_from_its_feature_level() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(feature_level::REVOCATION - 1);
     cluster.issue("app/web", 1, |_| {}).unwrap();
     cluster.add_resource("policy:root");
     for resource in ["webservice:conjur/internal/ca", PROFILE] {
@@ -320,7 +328,7 @@ fn owner_of_the_root_policy_revokes_for_a_removed_ca_from_its_feature_level() {
         cluster.submit(&Actor::Role(id(role)), command)
     };
     assert!(matches!(revoke(&mut cluster, "user:admin"), Err(Rejection::NotFound { .. })));
-    cluster.state.apply(&Effect::put(Row::Level(feature_level::REVOCATION)));
+    cluster.run(Actor::Node, Command::RaiseLevel { level: NEWEST }).unwrap();
     assert!(matches!(revoke(&mut cluster, "host:app/db"), Err(Rejection::NotFound { .. })));
     revoke(&mut cluster, "user:admin").unwrap();
 }
@@ -401,7 +409,6 @@ fn binding_and_nonce_register_one_account_once() {
 #[test]
 fn stored_annotation_that_is_unknown_keeps_its_profile_working_and_is_reported() {
     let mut cluster = Cluster::new();
-    cluster.state.apply(&Effect::put(Row::Level(feature_level::CERTIFICATE_RULES)));
     let before = Profile::read(&cluster.state, &id(PROFILE)).unwrap();
     assert_eq!(review::mistakes_of_ca(&cluster.state, &ca()), []);
 

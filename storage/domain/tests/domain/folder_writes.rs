@@ -1,10 +1,12 @@
 //! Writes to folders: who may add, change and delete which secrets.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::{evolve, execute};
-use conclave_domain::feature_level::{FOLDERS, required_level};
+use conclave_domain::evolve::evolve;
+use conclave_domain::feature_level::{FOLDERS, NEWEST, required_level};
 use conclave_domain::folder_write::{self, FolderWrite, SEGMENTS_MAX};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::kv::{self, KEYS_MAX};
 use conclave_domain::kv_types::{KvCommand, KvPath};
 use conclave_domain::outcome::Rejection;
@@ -14,22 +16,28 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
 use crate::support::{account, api_key, envelope, id, signing_key};
 
 const WRITE: [&str; 4] = ["read", "execute", "update", "create"];
 
 struct Fixture {
     state: State,
+    archive: MemoryArchive,
     index: u64,
 }
 
 impl Fixture {
     /// An account with the user `dev`, and the mount `secret` with its group `writers`.
+    fn new() -> Self {
+        Self::at_level(NEWEST)
+    }
+
     fn at_level(level: u32) -> Self {
-        let mut fixture = Self { state: State::new(), index: 0 };
+        let mut fixture =
+            Self { state: state_at_level(level), archive: MemoryArchive::default(), index: 0 };
         let (account, signing_key, admin_key) = (account("demo"), signing_key("k"), api_key(1));
         fixture.apply(&Event::AccountCreated { account, signing_key, admin_key });
-        fixture.apply(&Event::LevelRaised { level });
         for record in ["user:dev", "policy:secret", "group:secret/writers"] {
             fixture.declare(record);
         }
@@ -74,7 +82,9 @@ impl Fixture {
         let mut envelope = envelope(command);
         envelope.actor = Actor::Role(id(&format!("user:{user}")));
         envelope.request_id = RequestId(u128::from(self.index).to_be_bytes());
-        execute(&mut self.state, LogIndex(self.index), &envelope).reply.map(drop)
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope)
+            .reply
+            .map(drop)
     }
 
     fn write(
@@ -128,7 +138,7 @@ fn assert_invalid(result: &Result<(), Rejection>, code: &str) {
 
 #[test]
 fn developer_manages_one_folder_and_cannot_reach_its_neighbors() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     fixture.permit_dev(&WRITE, "folder:shop/dev");
     fixture.write("admin", "shop/prod", &[("KEY", Some(1))]).unwrap();
 
@@ -164,7 +174,7 @@ fn developer_manages_one_folder_and_cannot_reach_its_neighbors() {
 
 #[test]
 fn each_privilege_allows_only_its_part_and_a_rejected_write_changes_nothing() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     fixture.declare("policy:shop");
     fixture.declare("variable:shop/b/DECLARED");
     fixture.permit_dev(&["create"], "folder:shop/a");
@@ -193,7 +203,7 @@ fn each_privilege_allows_only_its_part_and_a_rejected_write_changes_nothing() {
 
 #[test]
 fn write_is_stale_if_a_key_that_it_found_unchanged_has_another_value() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     let import = Command::WriteFolder(FolderWrite {
         unchanged: [("A".to_owned(), value(1).fingerprint)].into(),
         ..write("shop", &[("B", Some(1))])
@@ -212,7 +222,7 @@ fn write_is_stale_if_a_key_that_it_found_unchanged_has_another_value() {
 
 #[test]
 fn no_secret_is_added_or_deleted_where_it_would_control_the_server() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     for folder in ["folder:conjur", "folder:data", "folder:shop"] {
         fixture.permit_dev(&WRITE, folder);
     }
@@ -245,7 +255,7 @@ fn no_secret_is_added_or_deleted_where_it_would_control_the_server() {
 
 #[test]
 fn convention_and_path_versions_apply_only_in_a_mount() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     fixture.declare("policy:plain");
     fixture.declare("group:plain/writers");
     fixture.add_dev_to("group:plain/writers");
@@ -273,7 +283,7 @@ fn convention_and_path_versions_apply_only_in_a_mount() {
 
 #[test]
 fn limits_are_enforced() {
-    let mut fixture = Fixture::at_level(FOLDERS);
+    let mut fixture = Fixture::new();
     let names: Vec<String> = (0..=KEYS_MAX).map(|number| number.to_string()).collect();
     let values: Vec<_> = names.iter().map(|name| (name.as_str(), Some(1))).collect();
     assert_invalid(&fixture.write("admin", "secret/a", &values), "too_many_secrets");

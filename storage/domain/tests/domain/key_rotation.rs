@@ -1,10 +1,12 @@
 //! Tests of the rules that the log enforces for key rotation.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::effect::Row;
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::AccountName;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::keys::{KeyCommand, RootKeyEnvelope, RootRotation};
 use conclave_domain::records::{
     ClusterMember, Digest, JoinToken, MemberRole, NewApiKey, RequestId, Sealed, SigningKey,
@@ -13,17 +15,21 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
+
 const OLD_AUDIT_KEY: [u8; 32] = [7; 32];
 
 struct Log {
     state: State,
+    archive: MemoryArchive,
     index: u8,
 }
 
 impl Log {
     /// Members 1 and 2, the accounts `a` and `b`, and an unused join token.
     fn new() -> Self {
-        let mut log = Self { state: State::new(), index: 0 };
+        let mut log =
+            Self { state: state_at_level(NEWEST), archive: MemoryArchive::default(), index: 0 };
         assert!(log.accepts(Command::InstallKeyring { keyring: keyring(1) }));
         let role = MemberRole::Voter;
         for id in [1, 2] {
@@ -56,7 +62,9 @@ impl Log {
             client_ip: String::new(),
             body,
         };
-        execute(&mut self.state, LogIndex(self.index.into()), &envelope).reply.is_ok()
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index.into()), &envelope)
+            .reply
+            .is_ok()
     }
 }
 

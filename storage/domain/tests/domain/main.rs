@@ -7,6 +7,8 @@ mod audited_jobs;
 mod certificates;
 mod declared_cas;
 mod folder_writes;
+#[path = "../support/founding.rs"]
+mod founding;
 mod golden;
 mod key_rotation;
 mod periodic_tokens;

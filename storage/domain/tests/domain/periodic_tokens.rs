@@ -1,10 +1,12 @@
 //! The limits on the periodic tokens of one role and of the cluster.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
-use conclave_domain::evolve::{evolve, execute};
-use conclave_domain::feature_level::VAULT_MIGRATION;
+use conclave_domain::evolve::evolve;
+use conclave_domain::feature_level::NEWEST;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::lease::{
     EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, PERIOD_ANNOTATION,
 };
@@ -13,20 +15,22 @@ use conclave_domain::records::{Annotation, RequestId};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
 use crate::support::{account, api_key, envelope, id, signing_key};
 
 struct Fixture {
     state: State,
+    archive: MemoryArchive,
     index: u64,
 }
 
 impl Fixture {
     /// Two hosts with periodic tokens.
     fn new() -> Self {
-        let mut fixture = Self { state: State::new(), index: 0 };
+        let mut fixture =
+            Self { state: state_at_level(NEWEST), archive: MemoryArchive::default(), index: 0 };
         let (account, signing_key, admin_key) = (account("demo"), signing_key("k"), api_key(1));
         fixture.apply(&Event::AccountCreated { account, signing_key, admin_key });
-        fixture.apply(&Event::LevelRaised { level: VAULT_MIGRATION });
         for host in ["host:busy", "host:calm"] {
             let (owner, name) = (id("user:admin"), PERIOD_ANNOTATION.to_owned());
             let annotation = Annotation { value: "60".into(), policy: None };
@@ -50,7 +54,9 @@ impl Fixture {
         let mut envelope = envelope(Command::Lease { now: Timestamp(now), command });
         envelope.actor = Actor::Role(id(host));
         envelope.request_id = RequestId(u128::from(self.index).to_be_bytes());
-        execute(&mut self.state, LogIndex(self.index), &envelope).reply.is_ok()
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope)
+            .reply
+            .is_ok()
     }
 
     fn counted(&self) -> usize {

@@ -1,8 +1,10 @@
 //! Service CAs in the replicated state: rights, generations, the inventory and revocation.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{ResourceKind, RoleId};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::pki::command::{CaCommand, KeptKey};
 use conclave_domain::pki::issuance::SignedCertificate;
@@ -13,6 +15,7 @@ use conclave_domain::records::{RequestId, Sealed};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
 use crate::support::service_ca::{ca_id, signing_material};
 use crate::support::{account, api_key, id, signing_key};
 
@@ -21,6 +24,7 @@ const HOUR: i64 = 3_600_000;
 
 struct Cluster {
     state: State,
+    archive: MemoryArchive,
     index: u64,
     now: i64,
 }
@@ -28,7 +32,12 @@ struct Cluster {
 impl Cluster {
     /// With the account `demo` and a CA whose first root is active.
     fn new() -> Self {
-        let mut cluster = Self { state: State::new(), index: 0, now: START };
+        let mut cluster = Self {
+            state: state_at_level(NEWEST),
+            archive: MemoryArchive::default(),
+            index: 0,
+            now: START,
+        };
         let command = Command::CreateAccount {
             account: account("demo"),
             signing_key: signing_key("k1"),
@@ -50,7 +59,7 @@ impl Cluster {
             client_ip: String::new(),
             body,
         };
-        execute(&mut self.state, LogIndex(self.index), &envelope).reply
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope).reply
     }
 
     fn node(&mut self, command: CaCommand) -> Result<Outcome, Rejection> {

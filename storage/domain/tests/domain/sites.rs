@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::execute;
-use conclave_domain::feature_level::{SITES, required_level};
+use conclave_domain::feature_level::{NEWEST, SITES, required_level};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::records::MemberRole::{self, Follower, Voter};
 use conclave_domain::records::{ClusterMember, Digest, FIRST_NODE_ID, JoinToken, RequestId};
@@ -13,11 +14,14 @@ use conclave_domain::site_types::{Promotion, SITE_NAME_MAX, SiteCommand, Sites};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
+use crate::founding::state_at_level;
+
 const SEED_EXPIRY: Timestamp = Timestamp(100);
 const RESUME_LEASE: Command = Command::Sites(SiteCommand::ResumeLease);
 
 struct Log {
     state: State,
+    archive: MemoryArchive,
     index: u8,
     now: Timestamp,
 }
@@ -25,9 +29,13 @@ struct Log {
 impl Log {
     /// One voter, and no sites.
     fn new() -> Self {
-        let mut log = Self { state: State::new(), index: 0, now: Timestamp(1) };
+        let mut log = Self {
+            state: state_at_level(NEWEST),
+            archive: MemoryArchive::default(),
+            index: 0,
+            now: Timestamp(1),
+        };
         log.accept(Command::AdmitMember { token: None, member: member(1, Voter) });
-        log.accept(Command::RaiseLevel { level: SITES });
         log
     }
 
@@ -52,7 +60,12 @@ impl Log {
     fn run(&mut self, body: Command) -> Result<Vec<Event>, Rejection> {
         self.index += 1;
         let envelope = self.envelope(body);
-        let execution = execute(&mut self.state, LogIndex(self.index.into()), &envelope);
+        let execution = apply_in_memory(
+            &mut self.state,
+            &mut self.archive,
+            LogIndex(self.index.into()),
+            &envelope,
+        );
         execution.reply.map(|_| execution.events)
     }
 

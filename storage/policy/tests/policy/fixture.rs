@@ -1,12 +1,13 @@
 //! Fixture for policy tests: one account to load policies into, and events and rows as lines of
 //! text.
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
-use conclave_domain::evolve::execute;
-use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::Outcome;
 use conclave_domain::records::{
     Digest, Fingerprint, IssuerKey, MembershipKey, NewApiKey, PermissionKey, RequestId, Sealed,
@@ -15,6 +16,8 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, Plan, PolicyError, PolicyRules, plan};
+
+use super::founding::state_at_level;
 
 /// The account of all tests.
 pub(crate) const ACCOUNT: &str = "acct";
@@ -45,6 +48,7 @@ pub(crate) fn parse_mode(word: &str) -> LoadMode {
 /// A state, with the settings for the next load.
 pub(crate) struct PolicyFixture {
     pub(crate) state: State,
+    archive: MemoryArchive,
     pub(crate) rules: PolicyRules,
     /// The role that loads policies.
     pub(crate) actor: Id,
@@ -54,8 +58,14 @@ pub(crate) struct PolicyFixture {
 impl PolicyFixture {
     /// Creates a state with a new account.
     pub(crate) fn new() -> Self {
-        let (state, rules, actor) = (State::new(), PolicyRules::default(), id("user:admin"));
-        let mut fixture = Self { state, rules, actor, index: 0 };
+        Self::at_level(NEWEST)
+    }
+
+    /// Like [`Self::new`], for tests of the rules of an earlier feature level.
+    pub(crate) fn at_level(level: u32) -> Self {
+        let (state, rules, actor) =
+            (state_at_level(level), PolicyRules::default(), id("user:admin"));
+        let mut fixture = Self { state, archive: MemoryArchive::default(), rules, actor, index: 0 };
         let account = AccountName::new(ACCOUNT).unwrap();
         let signing_key =
             SigningKey { id: "kid".to_owned(), public: vec![1], private: Sealed(vec![2]) };
@@ -66,17 +76,6 @@ impl PolicyFixture {
             )
             .unwrap();
         fixture
-    }
-
-    /// Creates a state with a new account, at the feature level of folders.
-    pub(crate) fn with_folders() -> Self {
-        let mut fixture = Self::new();
-        fixture.enable_folders();
-        fixture
-    }
-
-    pub(crate) fn enable_folders(&mut self) {
-        self.execute(Actor::Node, Command::RaiseLevel { level: FOLDERS }).unwrap();
     }
 
     /// Executes a command as the next log entry.
@@ -95,7 +94,8 @@ impl PolicyFixture {
             client_ip: "127.0.0.1".to_owned(),
             body,
         };
-        let execution = execute(&mut self.state, LogIndex(self.index), &envelope);
+        let execution =
+            apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index), &envelope);
         match execution.reply {
             Ok(outcome) => Ok((execution.events, outcome)),
             Err(rejection) => Err(rejection.to_string()),

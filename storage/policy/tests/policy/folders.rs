@@ -9,7 +9,7 @@ use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{FOLDERS, VAULT_MIGRATION, required_level};
+use conclave_domain::feature_level::{FOLDERS, NEWEST, VAULT_MIGRATION, required_level};
 use conclave_domain::folder::{self, PRIVILEGES};
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::outcome::reason::{self, Reason};
@@ -50,7 +50,7 @@ fn load_into_shop(fixture: &PolicyFixture, change: Event) -> Command {
 
 #[test]
 fn text_that_replaces_a_folder_permit_is_not_told_to_revoke_the_new_one() {
-    let mut fixture = with_scopes();
+    let mut fixture = PolicyFixture::new();
     let statement = |tag: &str, folder: &str| {
         format!("- !{tag} {{role: !host web, privilege: read, resource: !folder {folder}}}\n")
     };
@@ -80,7 +80,7 @@ fn text_that_replaces_a_folder_permit_is_not_told_to_revoke_the_new_one() {
 
 #[test]
 fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on() {
-    let mut fixture = PolicyFixture::new();
+    let mut fixture = PolicyFixture::at_level(FOLDERS - 1);
     load(&mut fixture, LoadMode::Append, "- !policy shop");
     let assert_rejected = |fixture: &mut PolicyFixture, change: Event, why: Reason| {
         let command = load_into_shop(fixture, change);
@@ -100,7 +100,12 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
         assert_eq!(required_level(&envelope), FOLDERS);
     }
 
-    fixture.enable_folders();
+    fixture.execute(Actor::Node, Command::RaiseLevel { level: FOLDERS }).unwrap();
+    for path in ["shop/.", "shop/./*"] {
+        assert_rejected(&mut fixture, permit(path), reason::folder_below_level(VAULT_MIGRATION));
+    }
+
+    fixture.execute(Actor::Node, Command::RaiseLevel { level: NEWEST }).unwrap();
     for path in ["bank", "shopping", "sho"] {
         let why = reason::folder_outside_branch(id(&format!("folder:{path}")), id("policy:shop"));
         assert_rejected(&mut fixture, permit(path), why);
@@ -108,9 +113,6 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
     for path in ["shop/../bank", "/shop", "shop/"] {
         let why = reason::folder_path_invalid(id(&format!("folder:{path}")));
         assert_rejected(&mut fixture, permit(path), why);
-    }
-    for path in ["shop/.", "shop/./*"] {
-        assert_rejected(&mut fixture, permit(path), reason::folder_below_level(VAULT_MIGRATION));
     }
     let (folder, policy) = (id("folder:shop/a"), Some(id("policy:shop")));
     let member =
@@ -140,15 +142,9 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
     assert_eq!(fixture.state.folders(&account).count(), 0);
 }
 
-fn with_scopes() -> PolicyFixture {
-    let mut fixture = PolicyFixture::new();
-    fixture.execute(Actor::Node, Command::RaiseLevel { level: VAULT_MIGRATION }).unwrap();
-    fixture
-}
-
 #[test]
 fn scoped_permit_stays_in_its_branch_hides_no_wider_one_and_ends_with_its_policy() {
-    let mut fixture = with_scopes();
+    let mut fixture = PolicyFixture::new();
     let (root, shop, admin) = (id("policy:root"), id("policy:shop"), id("user:admin"));
     load(&mut fixture, LoadMode::Append, "[!policy shop, !policy shop/., !host web]");
     let text = |path: &str| {
@@ -178,7 +174,7 @@ fn scoped_permit_stays_in_its_branch_hides_no_wider_one_and_ends_with_its_policy
 
 #[test]
 fn variable_on_the_same_path_is_suggested_only_for_a_plain_folder_outside_a_mount() {
-    let mut fixture = with_scopes();
+    let mut fixture = PolicyFixture::new();
     let records = "- !policy {id: secret, annotations: {kv/version: '2'}}\n- !host web\n\
                    - !variable secret/shop/prod\n- !variable shop/prod\n";
     load(&mut fixture, LoadMode::Append, records);
@@ -193,7 +189,7 @@ fn variable_on_the_same_path_is_suggested_only_for_a_plain_folder_outside_a_moun
 
 #[test]
 fn large_folder_is_one_change_one_preview_entry_and_a_capped_count() {
-    let mut fixture = PolicyFixture::with_folders();
+    let mut fixture = PolicyFixture::new();
     let mut text = "- !policy shop\n- !host web\n- !group devs\n".to_owned();
     for number in 0..1100 {
         writeln!(text, "- !variable shop/prod/v{number}").unwrap();
@@ -226,7 +222,7 @@ fn large_folder_is_one_change_one_preview_entry_and_a_capped_count() {
 
 #[test]
 fn role_that_reaches_too_much_to_collect_lists_its_folders_too() {
-    let mut fixture = PolicyFixture::with_folders();
+    let mut fixture = PolicyFixture::new();
     let text = "- !host web\n- !variable a/x\n- !variable ab/x\n\
                 - !permit {role: !host web, privilege: read, resource: !folder a}";
     load(&mut fixture, LoadMode::Append, text);
@@ -285,7 +281,7 @@ impl Model {
         lines.extend(self.grants.iter().map(|(role, member)| {
             format!("- !grant {{role: !group g{role}, member: !group g{member}}}")
         }));
-        let mut fixture = with_scopes();
+        let mut fixture = PolicyFixture::new();
         for (tag, permits) in
             [("permit", &self.permits[..]), ("deny", &self.permits[..self.denied])]
         {

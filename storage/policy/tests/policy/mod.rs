@@ -2,5 +2,7 @@
 
 mod fixture;
 mod folders;
+#[path = "../../../domain/tests/support/founding.rs"]
+mod founding;
 mod properties;
 mod scenarios;

@@ -187,7 +187,7 @@ fn load_accepted_lines(
 
 /// A fixture with the policies `a` and `a/b`.
 fn fixture_with_policies() -> PolicyFixture {
-    let mut fixture = PolicyFixture::with_folders();
+    let mut fixture = PolicyFixture::new();
     let text = "- !policy a\n- !policy a/b\n";
     fixture.load(&id("policy:root"), LoadMode::Append, text).unwrap();
     fixture
@@ -257,7 +257,7 @@ proptest! {
 
     #[test]
     fn any_policy_text_loads_or_returns_an_error_with_location(text in malformed_text(), mode in select(MODES.as_slice())) {
-        let mut fixture = PolicyFixture::with_folders();
+        let mut fixture = PolicyFixture::new();
         match fixture.load(&id("policy:root"), mode, &text) {
             Ok(_) => {}
             Err(PolicyError::EmptyText) => prop_assert!(text.trim().is_empty()),
@@ -325,7 +325,7 @@ proptest! {
                 prop_assert_eq!(&plan.credentials, &[], "{:?} {}\n{}", mode, policy, text);
             }
             if policy == parent {
-                let mut fresh = PolicyFixture::with_folders();
+                let mut fresh = PolicyFixture::new();
                 if fresh.load(&parent, LoadMode::Append, &text).is_ok() {
                     let again = render_policy(&fresh.state, &policy, RenderLimits::default()).unwrap();
                     prop_assert_eq!(to_yaml(&again), text);
@@ -409,7 +409,7 @@ proptest! {
         first in text(false),
         second in text(false),
     ) {
-        let (mut replaced, mut fresh) = (PolicyFixture::with_folders(), PolicyFixture::with_folders());
+        let (mut replaced, mut fresh) = (PolicyFixture::new(), PolicyFixture::new());
         load_accepted_lines(&mut replaced, "root", LoadMode::Replace, &first);
         let text = load_accepted_lines(&mut replaced, "root", LoadMode::Replace, &second).unwrap();
         fresh.load(&id("policy:root"), LoadMode::Append, &text).unwrap();

@@ -8,7 +8,6 @@
 //! - `> member ROLE MEMBER`: adds a member through the API;
 //! - `> rules` with any of `users-in-root-only`, `hosts-ask-for-api-keys`, `dynamic-secrets`: sets
 //!   the rules of the operator;
-//! - `> folders`: raises the feature level to that of folders;
 //! - `> as ROLE`: sets the role that loads the following policies;
 //! - `> issuer NAME MAX_TTL`: creates an issuer;
 //! - `> value VARIABLE TEXT`: sets a secret;
@@ -75,10 +74,6 @@ fn run_scenarios(file: &str) -> String {
                     hosts_need_api_key_annotation: names.contains(&"hosts-ask-for-api-keys"),
                     dynamic_secrets: names.contains(&"dynamic-secrets"),
                 };
-                continue;
-            }
-            ["folders"] => {
-                fixture.enable_folders();
                 continue;
             }
             ["as", role] => {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::evolve::execute;
-use conclave_domain::feature_level::VAULT_MIGRATION;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::rbac::{Subject, is_allowed};
 use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
@@ -29,6 +30,7 @@ fn key() -> NewApiKey {
 
 struct Imported {
     state: State,
+    archive: MemoryArchive,
     index: u8,
     text: String,
     report: Report,
@@ -38,12 +40,18 @@ impl Imported {
     fn new(inventory: &Inventory) -> Self {
         let (document, report) = translate(inventory);
         let text = render(&document);
-        let mut imported = Self { state: State::new(), index: 0, text: text.clone(), report };
+        let mut imported = Self {
+            state: State::new(),
+            archive: MemoryArchive::default(),
+            index: 0,
+            text: text.clone(),
+            report,
+        };
         let account = AccountName::new("acme").unwrap();
         let signing_key =
             SigningKey { id: "kid".to_owned(), public: vec![1], private: Sealed(vec![2]) };
+        imported.run(Command::RaiseLevel { level: NEWEST });
         imported.run(Command::CreateAccount { account, signing_key, admin_key: key() });
-        imported.run(Command::RaiseLevel { level: VAULT_MIGRATION });
         let mut variables = vec!["- !host unrelated".to_owned()];
         for mount in &inventory.mounts {
             let ids = mount.secrets.iter().map(|path| format!("{}/{path}/k", mount.name));
@@ -63,7 +71,9 @@ impl Imported {
             client_ip: "127.0.0.1".to_owned(),
             body,
         };
-        execute(&mut self.state, LogIndex(self.index.into()), &envelope).reply.unwrap();
+        apply_in_memory(&mut self.state, &mut self.archive, LogIndex(self.index.into()), &envelope)
+            .reply
+            .unwrap();
     }
 
     fn load(&mut self, text: &str) {
