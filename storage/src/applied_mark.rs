@@ -6,6 +6,8 @@ use crate::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
 
 const VERSION: u8 = 1;
+/// The row of a state that has a running digest. A row of its own would add a write to every batch.
+const DIGEST_VERSION: u8 = 2;
 
 /// The last entry whose effects are in the state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -19,25 +21,38 @@ pub struct AppliedMark {
 }
 
 impl AppliedMark {
-    // version | index (u64) | log id | membership | crc32c
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        self.encode_with_digest(None)
+    }
+
+    // version | index (u64) | log id | membership | in version 2: digest (u64) | crc32c
+    pub(crate) fn encode_with_digest(&self, digest: Option<u64>) -> Vec<u8> {
+        let mut out = Vec::with_capacity(32 + self.log_id.len() + self.membership.len());
+        out.push(if digest.is_some() { DIGEST_VERSION } else { VERSION });
         out.extend_from_slice(&self.index.to_be_bytes());
         put_bytes(&mut out, &self.log_id);
         put_bytes(&mut out, &self.membership);
+        if let Some(digest) = digest {
+            out.extend_from_slice(&digest.to_be_bytes());
+        }
         put_checksum(&mut out);
         out
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
+        Self::decode_with_digest(bytes).map(|(mark, _)| mark)
+    }
+
+    pub(crate) fn decode_with_digest(bytes: &[u8]) -> Result<(Self, Option<u64>), StorageError> {
         const WHAT: &str = "the applied mark";
         let mut reader = Reader::new(verify_checksum(bytes, WHAT)?, WHAT);
-        reader.version(VERSION)?;
+        let version = reader.version(DIGEST_VERSION)?;
         let index = reader.u64()?;
         let log_id = Bytes::copy_from_slice(reader.bytes()?);
         let membership = Bytes::copy_from_slice(reader.bytes()?);
+        let digest = (version == DIGEST_VERSION).then(|| reader.u64()).transpose()?;
         reader.expect_end()?;
-        Ok(Self { index, log_id, membership })
+        Ok((Self { index, log_id, membership }, digest))
     }
 }
 
@@ -59,5 +74,9 @@ mod tests {
         for len in 0..bytes.len() {
             assert!(AppliedMark::decode(&bytes[..len]).is_err());
         }
+        let bytes = mark.encode_with_digest(Some(9));
+        let body = "020000000000000102000000026964000000076d656d626572730000000000000009";
+        assert_eq!(hex(&bytes[..bytes.len() - 4]), body);
+        assert_eq!(AppliedMark::decode_with_digest(&bytes).unwrap(), (mark, Some(9)));
     }
 }

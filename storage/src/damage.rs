@@ -1,8 +1,11 @@
 //! Decides what happens when a node finds its own files damaged: the finding is saved, and the node stops.
 //!
-//! Only physical damage is reported here, that is, a failed checksum or a lost file. A row that passes its checksum
+//! Damage means physical damage, that is, a failed checksum or a lost file. A row that passes its checksum
 //! but cannot be decoded is probably the same on every member, and stopping for it would let one request stop them
 //! all. Backups and snapshots from elsewhere are verified before they become this node's files.
+//!
+//! A state that has diverged from the majority's also stops the node. No local check can clear that finding, so it has
+//! a file of its own.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +16,8 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 
 const FILE: &str = "damaged";
+/// Contains the log index.
+const DIVERGED_FILE: &str = "diverged";
 
 type Stop = Box<dyn FnOnce(&str) + Send>;
 
@@ -26,6 +31,7 @@ pub struct DamageAlarm {
 #[derive(Default)]
 struct State {
     finding: Option<String>,
+    diverged_at: Option<u64>,
     stop: Option<Stop>,
 }
 
@@ -67,13 +73,39 @@ impl DamageAlarm {
         self.watch(result)
     }
 
+    pub(crate) fn raise_divergence(&self, index: u64) {
+        self.lock().diverged_at = Some(index);
+        let (path, finding) =
+            (self.path.with_file_name(DIVERGED_FILE), StorageError::Diverged { index });
+        self.save_and_stop(&path, &format!("{index}\n"), finding.to_string());
+    }
+
+    /// Fails once this process has learned of its divergence.
+    pub(crate) fn ensure_not_diverged(&self) -> Result<(), StorageError> {
+        self.lock().diverged_at.map_or(Ok(()), |index| Err(StorageError::Diverged { index }))
+    }
+
+    /// Fails if any process has saved a divergence.
+    pub(crate) fn ensure_never_diverged(&self) -> Result<(), StorageError> {
+        let path = self.path.with_file_name(DIVERGED_FILE);
+        let Some(bytes) = self.disk.read_file(&path, 64)? else { return Ok(()) };
+        Err(match String::from_utf8_lossy(&bytes).trim_end().parse() {
+            Ok(index) => StorageError::Diverged { index },
+            Err(_) => StorageError::corrupt(path.display().to_string(), "it has no log index"),
+        })
+    }
+
     fn raise(&self, finding: String) {
+        self.save_and_stop(&self.path, &format!("{finding}\n"), finding);
+    }
+
+    fn save_and_stop(&self, path: &Path, contents: &str, finding: String) {
         let mut state = self.lock();
         if state.finding.is_some() {
             return;
         }
         // Saved first, because the process may end at once.
-        if let Err(fault) = self.disk.replace_file(&self.path, format!("{finding}\n").as_bytes()) {
+        if let Err(fault) = self.disk.replace_file(path, contents.as_bytes()) {
             tracing::warn!(%fault, "cannot record that the data directory is damaged");
         }
         if let Some(stop) = state.stop.take() {

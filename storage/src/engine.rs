@@ -115,11 +115,12 @@ pub struct Batch {
     writes: Vec<(WriteKind, usize, usize)>,
 }
 
+/// The numbers are part of the running digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WriteKind {
-    Put,
-    Delete,
-    DeleteRange,
+    Put = 0,
+    Delete = 1,
+    DeleteRange = 2,
 }
 
 /// One write of a batch.
@@ -225,6 +226,13 @@ impl Batch {
             WriteKind::Delete => BatchWrite::Delete(first),
             WriteKind::DeleteRange => BatchWrite::DeleteRange(first, second),
         }
+    }
+
+    /// The kind of a write, the length of its key, and its key followed by its value.
+    #[inline]
+    pub(crate) fn get_raw(&self, position: usize) -> (u8, usize, &[u8]) {
+        let (start, (write, middle, end)) = (self.start(position), self.writes[position]);
+        (write as u8, middle - start, &self.buffer[start..end])
     }
 
     /// The key and the value of a write.

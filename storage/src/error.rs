@@ -68,6 +68,16 @@ pub enum StorageError {
         /// What is missing.
         detail: String,
     },
+    /// The leader has found that this node's running digest is not that of the majority.
+    #[error(
+        "the state of this node differs from that of a majority of the voters at log index {index}. \
+         Check the hardware, and move the data directory aside for a bug report. Then run `conclave \
+         cluster remove NAME` on another voter, and join this node again with a new seed"
+    )]
+    Diverged {
+        /// Where the digests were compared.
+        index: u64,
+    },
     /// Written by a newer version.
     #[error(
         "{what} has format {found}, but this binary supports only formats up to {known}: start \

@@ -72,11 +72,13 @@ pub enum SeededBug {
     PreparedRowsWritten,
     /// A prepared change is committed although a value that it deletes has been written since.
     PreparationIgnoresWrites,
+    /// The events of an entry are not written to the history.
+    HistoryEntryLost,
 }
 
 impl SeededBug {
     /// Every bug, in order.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::SkipVoteSync,
         Self::SkipLogSync,
         Self::AckBeforeFlush,
@@ -93,6 +95,7 @@ impl SeededBug {
         Self::ScrubKeepsLog,
         Self::PreparedRowsWritten,
         Self::PreparationIgnoresWrites,
+        Self::HistoryEntryLost,
     ];
 
     /// Its name in a spec.
@@ -114,6 +117,7 @@ impl SeededBug {
             Self::ScrubKeepsLog => "scrub_keeps_log",
             Self::PreparedRowsWritten => "prepared_rows_written",
             Self::PreparationIgnoresWrites => "preparation_ignores_writes",
+            Self::HistoryEntryLost => "history_entry_lost",
         }
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! To change a row's encoding: add it to a module for the new version, write that version, keep reading
 //! the old ones, and add golden bytes. Never edit the encodings of an old version.
+//! Write the new version only from a new feature level on, because members compare a digest of the bytes.
 
 pub(crate) mod audit;
 pub(crate) mod journal;

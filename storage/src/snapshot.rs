@@ -215,6 +215,7 @@ impl SnapshotFiles {
         &self,
         read: impl FnOnce(&dyn Disk, &Path) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
+        self.datadir.alarm().ensure_not_diverged()?;
         let _in_place =
             self.datadir.snapshot_replacement().read().unwrap_or_else(PoisonError::into_inner);
         let result = read(self.datadir.disk(), &self.data_dir());

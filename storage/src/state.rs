@@ -14,6 +14,7 @@
 //! memory equals the rows of the active generation, except for secret values.
 
 mod apply;
+mod digest;
 pub(crate) mod generation;
 mod hash;
 mod history;
@@ -41,6 +42,8 @@ use conclave_domain::{outcome, stage};
 
 pub use self::apply::{CommittedEntry, EntryKind};
 use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
+pub use self::digest::DigestSamples;
+use self::digest::{RunningDigest, checksum};
 use self::generation::{
     CURRENT_FILE, Generation, generation_folder, generation_name, read_current_generation,
     write_current_generation,
@@ -52,7 +55,7 @@ use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 pub use self::staging::Readiness;
-use self::staging::{Base, Missed, Preparation};
+use self::staging::{Base, Committed, Missed, Preparation};
 pub use self::version::{StateVersion, View};
 use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
@@ -73,6 +76,8 @@ struct Inner {
     /// The newest version, which is all that readers use.
     published: ArcSwap<StateVersion>,
     applied: AtomicU64,
+    /// Changed only by the writer, which holds this lock just to copy it.
+    digest: Mutex<RunningDigest>,
     /// Serializes changes of the state (apply, install). Readers never take it.
     writer: Mutex<Writer>,
     /// The newest snapshot.
@@ -109,8 +114,9 @@ impl StateStore {
     /// Opens the state of a data directory and loads it into memory.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`].
+    /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`], [`StorageError::Diverged`].
     pub fn open(datadir: &Datadir) -> Result<Self, StorageError> {
+        datadir.alarm().ensure_never_diverged()?;
         let disk = datadir.disk();
         disk.create_dir(&datadir.state_dir())?;
         disk.create_dir(&datadir.snapshots_dir())?;
@@ -132,7 +138,7 @@ impl StateStore {
         let generation = Generation::open(datadir, number)?;
         disk.sync_dir(&datadir.state_dir())?;
         disk.sync_dir(datadir.root())?;
-        let (state, mark) = load_and_check(&**generation.engine())?;
+        let (state, mark, digest) = load_and_check(&**generation.engine())?;
         let snapshot = snapshot::newest(datadir)?.map(Arc::new);
         let applied = mark.as_ref().map_or(0, |mark| mark.index);
         snapshot::remove_stale_imports(datadir, applied)?;
@@ -151,6 +157,7 @@ impl StateStore {
                 None,
             )),
             applied: AtomicU64::new(applied),
+            digest: Mutex::new(digest),
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
             snapshots_built: AtomicU64::new(0),
@@ -173,6 +180,18 @@ impl StateStore {
     /// Index of the last applied entry; 0 on a new node. Takes no lock.
     pub fn applied_index(&self) -> u64 {
         self.0.applied.load(Ordering::Acquire)
+    }
+
+    /// The recent running digests; `None` below [`feature_level::STATE_DIGEST`].
+    pub fn digests(&self) -> Option<DigestSamples> {
+        let digest = *self.digest();
+        digest.samples()
+    }
+
+    /// Stops the store and the node for good, because the digest at this index is not that of the majority.
+    pub fn stop_as_diverged(&self, index: u64) {
+        self.0.datadir.alarm().raise_divergence(index);
+        self.0.stopped.store(true, Ordering::Release);
     }
 
     /// Applies entries in order and returns the encoded reply of each command (empty for other
@@ -230,6 +249,7 @@ impl StateStore {
         let mut membership = None;
         let mut replies = Vec::with_capacity(entries.len());
         let (mut missed, mut committed) = (Missed::default(), None);
+        let mut digest = *self.digest();
         batch.clear();
         for (entry, command) in entries.iter().zip(commands) {
             let must_be_first = |envelope: &Envelope| {
@@ -245,6 +265,7 @@ impl StateStore {
                 return Err(StorageError::InvalidOperation(text));
             }
             expected = Some(entry.index + 1);
+            let (first_write, mut of_stage) = (batch.len(), 0);
             replies.push(match &entry.kind {
                 EntryKind::Command(_) => match command {
                     Ok(Some(envelope)) => {
@@ -256,6 +277,7 @@ impl StateStore {
                                 let execution;
                                 (execution, committed) =
                                     own.commit(state, batch, journal, points, (index, envelope))?;
+                                of_stage = committed.as_ref().map_or(0, |one| one.checksum);
                                 (execution, committed.is_some())
                             } else {
                                 apply_command(state, batch, journal, points, entry.index, envelope)?
@@ -274,24 +296,28 @@ impl StateStore {
                 }
                 EntryKind::Blank => Vec::new(),
             });
+            if state.feature_level() >= feature_level::STATE_DIGEST {
+                let of_batch = checksum(batch, first_write..batch.len());
+                digest.add(entry.index, of_batch.wrapping_add(of_stage));
+            }
         }
         let membership = membership
             .or_else(|| current.mark.as_ref().map(|mark| mark.membership.clone()))
             .unwrap_or_default();
         let last = &entries[replies.len() - 1];
         let mark = AppliedMark { index: last.index, log_id: last.log_id.clone(), membership };
-        let engine = current.generation.engine();
+        let (engine, row) = (current.generation.engine(), mark.encode_with_digest(digest.value()));
         if self.fail_points().has_bug(SeededBug::AppliedIndexInSeparateWrite) {
             let mut alone = Batch::new();
-            alone.put(&[Table::Mark as u8], &mark.encode());
+            alone.put(&[Table::Mark as u8], &row);
             engine.write(&alone, Durability::Buffered)?;
         } else {
-            batch.put(&[Table::Mark as u8], &mark.encode());
+            batch.put(&[Table::Mark as u8], &row);
         }
         let _long = self.long_step();
         self.fail_points().hit("state.apply.write")?;
         let written = match committed {
-            Some((large, garbage)) => engine.write_large(large, batch, garbage),
+            Some(Committed { large, garbage, .. }) => engine.write_large(large, batch, garbage),
             None => engine.write(batch, Durability::Buffered),
         };
         match written {
@@ -302,6 +328,7 @@ impl StateStore {
         if state.retention().is_some_and(|row| row.last_destroy.0 != current.last_destroy()) {
             engine.settle()?;
         }
+        *self.digest() = digest;
         self.publish(state.snapshot_after(&current.state), mark, Arc::clone(&current.generation));
         preparation.take_if(|one| !state.has_stage(one.stage));
         if let Some(preparation) = preparation {
@@ -462,7 +489,7 @@ impl StateStore {
         disk.sync_dir(&datadir.state_dir())?;
         points.hit("snapshot.install.copied")?;
         let generation = Generation::open(datadir, number)?;
-        let (state, mark) = load_state(&**generation.engine())?;
+        let (state, mark, digest) = load_state(&**generation.engine())?;
         if mark.as_ref() != Some(snapshot.mark()) {
             return Err(StorageError::corrupt(
                 "a snapshot",
@@ -473,6 +500,7 @@ impl StateStore {
         points.hit("snapshot.install.pointed")?;
         self.current().generation.retire();
         (writer.state, writer.preparation) = (state.clone(), None);
+        *self.digest() = digest;
         self.publish(state, snapshot.mark().clone(), Arc::new(generation));
         self.set_newest_snapshot(snapshot);
         points.hit("snapshot.install.after")
@@ -495,8 +523,11 @@ impl StateStore {
             return Err(StorageError::InvalidOperation(text));
         }
         batch.clear();
-        batch.put(&[Table::Mark as u8], &mark.encode());
-        self.write_and_republish(&current, batch, mark)
+        let digest = RunningDigest::resume(mark.index, self.digest().value());
+        batch.put(&[Table::Mark as u8], &mark.encode_with_digest(digest.value()));
+        self.write_and_republish(&current, batch, mark)?;
+        *self.digest() = digest;
+        Ok(())
     }
 
     /// Writes rows that are not kept in memory. The caller holds the writer's lock.
@@ -691,7 +722,8 @@ impl StateStore {
         self.0.snapshots_built.load(Ordering::Acquire)
     }
 
-    pub(crate) fn datadir(&self) -> &Datadir {
+    /// Its data directory.
+    pub fn datadir(&self) -> &Datadir {
         &self.0.datadir
     }
 
@@ -701,6 +733,10 @@ impl StateStore {
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
         self.0.writer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn digest(&self) -> MutexGuard<'_, RunningDigest> {
+        self.0.digest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn newest_snapshot(&self) -> MutexGuard<'_, Option<Arc<SnapshotFiles>>> {

@@ -105,7 +105,9 @@ pub(super) fn apply_command(
     {
         batch.delete_range(&keys::history_key(0)[..]..&keys::history_key(before)[..]);
     }
-    put_history(batch, index, envelope, &execution.events);
+    if !points.has_bug(SeededBug::HistoryEntryLost) {
+        put_history(batch, index, envelope, &execution.events);
+    }
     Ok((execution, !writes.is_empty()))
 }
 

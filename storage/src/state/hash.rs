@@ -35,7 +35,12 @@ pub(super) fn hash_state(
             return Ok(ControlFlow::Continue(()));
         }
         if key == [Table::Mark as u8] {
-            index = AppliedMark::decode(value)?.index;
+            // Without the running digest, which describes how the rows came about.
+            let mark = AppliedMark::decode(value)?;
+            index = mark.index;
+            add(&mut context, key);
+            add(&mut context, &mark.encode());
+            return Ok(ControlFlow::Continue(()));
         }
         // The records take the place of the blocks, which precede the head.
         if key == [Table::AuditHead as u8] {

@@ -9,6 +9,7 @@ use std::thread;
 use conclave_domain::effect::Row;
 use conclave_domain::state::State;
 
+use super::digest::RunningDigest;
 use crate::applied_mark::AppliedMark;
 use crate::engine::{Batch, BatchWrite, Durability, Engine};
 use crate::error::StorageError;
@@ -22,11 +23,11 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Most chunks between the two.
 const CHUNKS_WAITING: usize = 16;
 
+pub(super) type Loaded = (State, Option<AppliedMark>, RunningDigest);
+
 /// As [`load_state`], and reads all other rows once, so that damage is found at start and not by the
 /// first request for it.
-pub(super) fn load_and_check(
-    engine: &dyn Engine,
-) -> Result<(State, Option<AppliedMark>), StorageError> {
+pub(super) fn load_and_check(engine: &dyn Engine) -> Result<Loaded, StorageError> {
     in_parallel(|| check_rows_on_disk(engine), || load_state(engine))?
 }
 
@@ -98,9 +99,7 @@ fn migrate_rows(engine: &dyn Engine) -> Result<(), StorageError> {
 }
 
 /// Migrates old rows and loads the state into memory, except for secret values and audit records.
-pub(super) fn load_state(
-    engine: &dyn Engine,
-) -> Result<(State, Option<AppliedMark>), StorageError> {
+pub(super) fn load_state(engine: &dyn Engine) -> Result<Loaded, StorageError> {
     migrate_rows(engine)?;
     let (sender, chunks) = sync_channel::<Batch>(CHUNKS_WAITING);
     let read = move || {
@@ -127,7 +126,12 @@ pub(super) fn load_state(
         Ok::<_, StorageError>(state)
     };
     let state = in_parallel(read, decode)??;
-    Ok((state, read_mark(engine)?))
+    let Some(row) = engine.get(&[Table::Mark as u8])? else {
+        return Ok((state, None, RunningDigest::resume(0, None)));
+    };
+    let (mark, digest) = AppliedMark::decode_with_digest(&row)?;
+    let digest = RunningDigest::resume(mark.index, digest);
+    Ok((state, Some(mark), digest))
 }
 
 /// Decodes consecutive rows into the state. Most are permissions that differ from the row before only in
@@ -148,8 +152,4 @@ fn put_rows(state: &mut State, rows: &Batch) -> Result<(), StorageError> {
         }
     }
     Ok(())
-}
-
-fn read_mark(engine: &dyn Engine) -> Result<Option<AppliedMark>, StorageError> {
-    engine.get(&[Table::Mark as u8])?.as_deref().map(AppliedMark::decode).transpose()
 }

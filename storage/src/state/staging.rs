@@ -14,6 +14,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::apply::{empty_trash, put_changes, put_history};
+use super::digest::checksum;
 use super::history::redate_history;
 use super::journal::Journal;
 use crate::background::spawn_at_low_priority;
@@ -87,6 +88,8 @@ struct Work {
 struct Change {
     prepared: Prepared,
     batch: SortedBatch,
+    /// Of the batch before it is renumbered, which is the same on every member. The commit need not read it again.
+    checksum: u64,
     /// The last entry of the state on which it was prepared.
     base: LogIndex,
 }
@@ -99,8 +102,14 @@ pub(super) struct Base<'a> {
     pub(super) applied: LogIndex,
 }
 
-/// The large batch of a commit, and the memory that must be freed on another thread.
-pub(super) type Committed = (SortedBatch, Box<dyn Send>);
+/// The large part of a commit.
+pub(super) struct Committed {
+    pub(super) large: SortedBatch,
+    /// Its contribution to the running digest.
+    pub(super) checksum: u64,
+    /// Must be freed on another thread.
+    pub(super) garbage: Box<dyn Send>,
+}
 
 impl Preparation {
     pub(super) fn new(stage: StageId) -> Arc<Self> {
@@ -201,12 +210,13 @@ impl Preparation {
         };
         put_changes(batch, &writes, &execution.effects)?;
         let Work { staged, change } = take(&mut *work);
-        let committed = change.map(|Change { prepared, batch: mut large, .. }| {
+        let committed = change.map(|Change { prepared, batch: mut large, checksum, .. }| {
             if let Some(account) = prepared.deleted_account() {
                 empty_trash(batch, journal, state, account)?;
             }
             renumber(&mut large, index, commit.at);
-            Ok::<Committed, StorageError>((large, Box::new((staged, prepared))))
+            let garbage = Box::new((staged, prepared));
+            Ok::<_, StorageError>(Committed { large, checksum, garbage })
         });
         Ok((execution, committed.transpose()?))
     }
@@ -242,7 +252,10 @@ impl Work {
             Ok(executed) => executed,
             Err(rejection) => return Ok(Err(rejection)),
         };
-        self.change = Some(Change { prepared, batch: encode(staged, bulk)?, base: applied });
+        let batch = encode(staged, bulk)?;
+        let (writes, positions) = batch.last_writes();
+        let checksum = checksum(writes, positions);
+        self.change = Some(Change { prepared, batch, checksum, base: applied });
         Ok(Ok(()))
     }
 }

@@ -44,6 +44,11 @@ impl SortedBatch {
         }
     }
 
+    /// The batch, and the position of the last write of each key.
+    pub(crate) fn last_writes(&self) -> (&Batch, impl Iterator<Item = usize>) {
+        (&self.batch, self.order.iter().copied())
+    }
+
     pub(crate) fn to_batch(&self) -> Batch {
         self.batch.clone()
     }

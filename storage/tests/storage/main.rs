@@ -14,6 +14,7 @@ mod coverage;
 mod crash;
 mod damage;
 mod decoders;
+mod digest;
 mod fixtures;
 mod golden;
 mod journal;

@@ -24,9 +24,10 @@ use conclave_domain::stage::{self, Stage};
 use conclave_domain::stage_types::{StageCommand, StageId};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::sim_disk::SimDisk;
-use conclave_storage::{CommittedEntry, Datadir, EntryKind, Readiness, StateStore};
+use conclave_storage::{CommittedEntry, Datadir, EntryKind, Readiness, SeededBug, StateStore};
 
 use crate::crash::copy_snapshot;
+use crate::digest::digest;
 use crate::fixtures::{
     account, api_key, create_account, membership, only_member, raise_level, real_datadir,
     simulated_datadir,
@@ -289,6 +290,7 @@ fn commit_has_the_same_result_whether_it_is_prepared_unprepared_or_one_entry() {
             assert_eq!([&replies[0], &replies[1]], [&replies[2]; 2], "{context}");
             assert_eq!(prepared.contents(), plain.contents(), "{context}");
             assert_eq!(unprepared.contents(), plain.contents(), "{context}");
+            assert_eq!(digest(&prepared.0), digest(&unprepared.0), "{context}");
             if first == Readiness::Prepared {
                 let kind = match second {
                     Some(Readiness::Ready) => "followed",
@@ -303,6 +305,22 @@ fn commit_has_the_same_result_whether_it_is_prepared_unprepared_or_one_entry() {
     }
     assert_eq!(outcomes.len(), 8, "{outcomes:?}");
     assert!(outcomes[&("followed", false)] > outcomes[&("prepared again", false)], "{outcomes:?}");
+}
+
+#[test]
+fn conflict_that_a_preparation_overlooks_changes_the_digest() {
+    let [healthy, faulty] = [(); 2].map(|()| Member::new());
+    faulty.0.fail_points().seed_bug(SeededBug::PreparationIgnoresWrites);
+    let [healthy, faulty] = [healthy, faulty].map(|member| {
+        let (commit, stage) = member.stage(&envelope(0, member.deletion("variable:app/x")));
+        member.0.prepare_stage(stage).unwrap();
+        member.run(set("app/x", 1)).unwrap();
+        let before = digest(&member.0);
+        member.apply(&commit).unwrap();
+        (before, digest(&member.0))
+    });
+    assert_eq!(healthy.0, faulty.0);
+    assert_ne!(healthy.1, faulty.1);
 }
 
 #[test]
@@ -397,6 +415,7 @@ fn member_that_gets_the_parts_from_a_snapshot_or_its_disk_commits_the_same() {
         member.apply(&commit).unwrap();
         member.run(set("app/v1999", 1)).unwrap();
         assert_eq!(member.contents(), leader.contents());
+        assert_eq!(digest(&member.0), digest(&leader.0));
     }
     restarted.0.sync().unwrap();
     drop(restarted);
