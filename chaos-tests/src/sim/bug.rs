@@ -24,7 +24,7 @@ pub enum Bug {
     Job(JobBug),
 }
 
-/// A bug in the clocks or the certificates of a process.
+/// A bug in the clocks, the certificates or the state of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobBug {
     /// The leader confirms the time without the other voters.
@@ -35,10 +35,12 @@ pub enum JobBug {
     StopgapNotUsed,
     /// A node never replaces its certificate by one with an earlier start.
     PostdatedCertificateKept,
+    /// One member writes less than the others.
+    MemberDiverges,
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 27] = [
+pub const NAMES: [&str; 28] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -66,6 +68,7 @@ pub const NAMES: [&str; 27] = [
     "uptime-from-wall-clock",
     "stopgap-not-used",
     "postdated-certificate-kept",
+    "member-diverges",
 ];
 
 impl Bug {
@@ -101,6 +104,7 @@ impl Bug {
             "uptime-from-wall-clock" => Self::Job(JobBug::UptimeFromWallClock),
             "stopgap-not-used" => Self::Job(JobBug::StopgapNotUsed),
             "postdated-certificate-kept" => Self::Job(JobBug::PostdatedCertificateKept),
+            "member-diverges" => Self::Job(JobBug::MemberDiverges),
             _ => return None,
         })
     }

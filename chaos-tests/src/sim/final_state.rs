@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::client::{self, SimulationState};
+use super::digests;
 use super::findings::HARNESS;
 use crate::checker::convergence::{self, NodeState};
 use crate::checker::{self, Violation, versions};
@@ -120,6 +121,7 @@ pub(super) fn check_final_state(simulation: &SimulationState, history: &History)
         }
     }
     violations.extend(convergence::check(&states));
+    violations.extend(digests::check(simulation));
     let judgement =
         checker::check_history(history, &finals.map(|(_, lists)| lists).unwrap_or_default());
     if judgement.undecided > 0 {

@@ -22,6 +22,7 @@
 pub mod bug;
 pub mod client;
 mod clocks;
+mod digests;
 pub mod faults;
 mod final_state;
 mod findings;

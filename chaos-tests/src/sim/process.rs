@@ -12,6 +12,7 @@ use conclave_control::{Control, Host, SERVICE_TIME, Supervisor};
 use conclave_domain::time::Timestamp;
 use conclave_raft::{NodeRole, PeerIdentity, PeerKind, RaftHandle, Service, ServiceError};
 use conclave_server::cluster::certificates::{SERVICE_CERTIFICATES, receive_report};
+use conclave_server::cluster::divergence::{Divergence, SERVICE_DIVERGENCE};
 use conclave_server::cluster::member_monitor::MemberMonitor;
 use conclave_server::cluster::peer_service::{PeerStatus, SERVICE_STATUS};
 use conclave_server::cluster::scrubber::Scrubber;
@@ -112,6 +113,7 @@ pub(super) struct Process {
     identity: NodeFile,
     member_monitor: MemberMonitor,
     scrubber: Scrubber,
+    divergence: Divergence,
     reports: CertificateReports,
     loaded: ArcSwapOption<LoadedCertificates>,
 }
@@ -133,6 +135,7 @@ impl Process {
             identity: NodeFile::new(CLUSTER_ID.to_owned(), id, format!("n{id}"), role, Vec::new()),
             member_monitor: MemberMonitor::default(),
             scrubber: Scrubber::new(control.clone()),
+            divergence: Divergence::open(control.clone()),
             reports: CertificateReports::default(),
             loaded: ArcSwapOption::empty(),
             control,
@@ -180,6 +183,10 @@ impl Member for Process {
 
     fn member_monitor(&self) -> &MemberMonitor {
         &self.member_monitor
+    }
+
+    fn divergence(&self) -> &Divergence {
+        &self.divergence
     }
 
     fn scrubber(&self) -> &Scrubber {
@@ -268,7 +275,7 @@ impl Service for Responder {
     ) -> BoxFuture<'_, Result<Vec<u8>, ServiceError>> {
         Box::pin(async move {
             let process = self.0.upgrade().ok_or_else(|| ServiceError("stopped".to_owned()))?;
-            let Process { control, installation, reports, .. } = &*process;
+            let Process { control, installation, reports, divergence, .. } = &*process;
             match (kind, from.who) {
                 (SERVICE_TIME, _) if installation.bug != Some(JobBug::OwnClockConfirms) => {
                     control.clock().respond(&body).await
@@ -276,12 +283,14 @@ impl Service for Responder {
                 (SERVICE_CERTIFICATES, PeerKind::Member(id)) => {
                     receive_report(control, reports, id, &body)
                 }
+                (SERVICE_DIVERGENCE, PeerKind::Member(id)) => divergence.receive(id, &body).await,
                 (SERVICE_STATUS, _) => {
                     let level = installation.config.cluster.level_max;
                     let settings = Some(installation.config.file_values());
                     let status = serde_json::to_vec(&PeerStatus {
                         level,
                         settings,
+                        digests: divergence.report(),
                         ..PeerStatus::default()
                     });
                     status.map_err(|error| ServiceError(error.to_string()))

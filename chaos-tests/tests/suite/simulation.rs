@@ -32,11 +32,12 @@ const SITE_BUGS: [(&str, &str, u64); 10] = [
 ];
 
 /// The same for the bugs of jobs.
-const JOB_BUGS: [(&str, &str, u64); 4] = [
+const JOB_BUGS: [(&str, &str, u64); 5] = [
     ("own-clock-confirms", "J1 ", 1),
     ("uptime-from-wall-clock", "J1 ", 1),
     ("stopgap-not-used", "J2 ", 1),
     ("postdated-certificate-kept", "J2 ", 1),
+    ("member-diverges", "J3 ", 1),
 ];
 
 const JOURNAL_BUGS: [(&str, &str, u64); 4] = [

@@ -1,6 +1,7 @@
 //! Tests of `cluster recover`: who can fence the old cluster, and what becomes of sites.
 
 mod damaged_data;
+mod divergence;
 
 use std::fs;
 use std::net::Ipv4Addr;

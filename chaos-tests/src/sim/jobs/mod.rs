@@ -1,4 +1,4 @@
-//! The jobs workload, which checks the invariants J1 and J2 of `node/docs/reference/security.md`.
+//! The jobs workload, which checks the invariants J1 to J3 of `node/docs/reference/security.md`.
 //!
 //! The members of a `cluster` run the server's own jobs, whose time passes much faster than Raft's. A `client` writes data
 //! that expires within seconds. The `nemesis` sets clocks wrong, and switches machines off for up to years. The `observer`
@@ -20,11 +20,11 @@ use tokio::time::sleep;
 use self::cluster::Cluster;
 use self::nemesis::Nemesis;
 use self::observer::{CERTIFICATES, Observer, PROGRESS};
-use super::bug::Bug;
+use super::bug::{Bug, JobBug};
 use super::client::Finished;
 use super::network::SimNetwork;
 use super::trace::Trace;
-use super::{replay, tenant};
+use super::{digests, replay, tenant};
 use crate::rng::Rng;
 
 /// In Raft's time. A member that is cut off relies on its last reading of the clocks for 15 seconds.
@@ -46,6 +46,9 @@ pub(super) async fn run(
     let mut nemesis = Nemesis::new(Rc::clone(&cluster), Rc::clone(&observer), rng.fork("faults"));
     let load = spawn_local(client::run(Rc::clone(&cluster), rng.fork("client")));
     let scenario = async {
+        if bug == Some(Bug::Job(JobBug::MemberDiverges)) {
+            digests::diverge(&cluster.simulation);
+        }
         nemesis.run().await;
         tenant::stop(&cluster.simulation, tenant);
         if !observer.eventually(CERTIFICATES, RECOVERY_TIME, Observer::invalid_certificate).await {
@@ -64,6 +67,9 @@ pub(super) async fn run(
         biased;
         () = observer.watch() => {}
         () = Box::pin(scenario) => {}
+    }
+    for violation in digests::check(&cluster.simulation) {
+        cluster.findings.report(violation.invariant, violation.detail);
     }
     load.abort();
     replay::check(&cluster.simulation);

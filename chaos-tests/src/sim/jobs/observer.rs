@@ -12,6 +12,7 @@ use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, RETENTION, UNDO_PERIOD};
+use crate::sim::digests;
 
 pub(super) const DELETION: &str = "J1 nothing is deleted early";
 pub(super) const CERTIFICATES: &str = "J2 valid certificates";
@@ -70,6 +71,9 @@ impl Observer {
             sample.record = sample.record.max(state.read(|view| view.state.audit_head().last));
         }
         self.samples.borrow_mut().push(sample);
+        if let Some(violation) = digests::reported(&self.cluster.simulation) {
+            self.cluster.findings.report(violation.invariant, violation.detail);
+        }
     }
 
     /// The last acknowledged load that has left the history, the journal and the trash, and the last deleted audit record.

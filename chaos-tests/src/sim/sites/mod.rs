@@ -31,7 +31,7 @@ use super::final_state::{check_final_state, wait_converged};
 use super::findings::HARNESS;
 use super::network::SimNetwork;
 use super::trace::Trace;
-use super::{replay, tenant};
+use super::{digests, replay, tenant};
 use crate::rng::Rng;
 
 /// Leaves room in the secrets for the final write.
@@ -126,6 +126,9 @@ async fn check_service(cluster: &Cluster) {
     }
     if let Some(violation) = wait_converged(simulation).await {
         findings.report(CONVERGENCE, violation.detail);
+    }
+    for violation in digests::check(simulation) {
+        findings.report(violation.invariant, violation.detail);
     }
     let hashes: Vec<_> = cluster
         .nodes()

@@ -5,6 +5,7 @@ pub(crate) mod audit_groups;
 pub(crate) mod backup_progress;
 pub mod certificates;
 pub(crate) mod control_host;
+pub mod divergence;
 pub(crate) mod job_status;
 pub mod join;
 pub mod member_monitor;

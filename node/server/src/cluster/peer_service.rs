@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use super::audit_groups::{AuditGroups, Urgency};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
+use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
 use super::job_status;
 use super::join::JoinService;
 use super::monitor::Observations;
@@ -113,6 +114,9 @@ pub struct PeerStatus {
     /// The recovery shares that can unseal it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
+    /// The digests of its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digests: Option<DigestReport>,
 }
 
 /// Handles calls of other nodes.
@@ -136,6 +140,7 @@ pub struct PeerService {
     pub(crate) coverage: ArcSwapOption<Coverage>,
     pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
+    pub(crate) divergence: Divergence,
 }
 
 impl PeerService {
@@ -168,6 +173,7 @@ impl PeerService {
             backups: BackupSchedule::default(),
             coverage: ArcSwapOption::empty(),
             scrubber,
+            divergence: Divergence::open(control.clone()),
         })
     }
 
@@ -314,6 +320,7 @@ impl PeerService {
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
             backup: self.backups.status(self.control.now()),
             coverage: self.coverage.load().as_deref().cloned(),
+            digests: self.divergence.report(),
         })
     }
 
@@ -358,6 +365,9 @@ impl Service for PeerService {
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),
+                (SERVICE_DIVERGENCE, PeerKind::Member(caller)) => {
+                    self.divergence.receive(caller, &body).await
+                }
                 (SERVICE_AUDIT, PeerKind::Member(caller)) => {
                     self.append_audit(from, caller, &body, Urgency::Immediate).await
                 }

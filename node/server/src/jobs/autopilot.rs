@@ -1,4 +1,4 @@
-//! What the leader does about members automatically: it asks each for its status, raises the
+//! What the leader does about members automatically: it asks each for its status, compares their digests, raises the
 //! cluster's feature level once all support the next one, and removes dead members if that is
 //! configured. Their health is in [`crate::cluster::member_monitor`].
 //!
@@ -70,7 +70,7 @@ impl Job for Autopilot {
             self.rounds_to_skip -= 1;
             return Ok(Next::Idle);
         }
-        poll_members(node, control).await;
+        poll_members(node, control).await?;
         control.raft().set_witnesses(node.member_monitor().witnesses());
         if is_witness && let Some(target) = successor(node, control) {
             control.transfer_leadership(Some(target), "this node is a witness").await;
@@ -135,7 +135,7 @@ pub(super) fn has_pending_voter(control: &Control) -> bool {
     })
 }
 
-async fn poll_members(node: &dyn Member, control: &Control) {
+async fn poll_members(node: &dyn Member, control: &Control) -> Result<(), Failure> {
     let disks = node.cluster_disk_space();
     let me = control.node_id();
     let members = control.raft().members();
@@ -151,8 +151,16 @@ async fn poll_members(node: &dyn Member, control: &Control) {
         };
         (id, about)
     });
-    let answers = join_all(requests).await;
+    // Taken now, because an unreachable member delays the responses, and this node would be far ahead of them.
+    let own = node.divergence().report();
+    let mut answers = join_all(requests).await;
+    let reports = answers
+        .iter_mut()
+        .filter_map(|(id, status)| Some((*id, status.as_mut()?.digests.take()?)))
+        .chain(own.map(|own| (me, own)))
+        .collect();
     node.member_monitor().update(answers, Instant::now());
+    node.divergence().review(reports).await
 }
 
 /// Raises the feature level to what all members support. Unreachable members block it, since they

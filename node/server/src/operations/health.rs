@@ -14,6 +14,7 @@ use crate::admin::health::{Advice, Problem};
 use crate::admin::protocol::{
     AdminStatus, BackupStatus, ClusterCertificates, MemberReport, MemberStatus,
 };
+use crate::cluster::divergence::MEMBER_DIVERGED;
 use crate::cluster::monitor::stale_member;
 use crate::cluster::site_health;
 use crate::cluster_ca::plan;
@@ -48,7 +49,15 @@ pub(super) fn problems(
     problems.extend(status.sealed_reason.as_deref().map(Problem::sealed));
     problems.extend(leadership(status));
     problems.extend(status.writes_refused.as_deref().map(writes_refused));
-    problems.extend(status.members.iter().filter_map(|one| member(one, status.leader.is_some())));
+    let divergence = node.core.peer_service.divergence.problems();
+    // A diverged member is also unreachable, but starting it would not help.
+    let others = status.members.iter().filter(|one| {
+        !divergence
+            .iter()
+            .any(|it| it.code == MEMBER_DIVERGED && it.member.as_ref() == Some(&one.name))
+    });
+    problems.extend(others.filter_map(|one| member(one, status.leader.is_some())));
+    problems.extend(divergence);
     // The last report of an unreachable member may be outdated.
     let reachable = status.members.iter().filter(|one| one.reachable == Some(true));
     problems.extend(

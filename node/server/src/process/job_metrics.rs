@@ -1,4 +1,4 @@
-//! The metrics of jobs and of the retention time. They are published for each scrape, so rounds pay nothing for them.
+//! The metrics of jobs and of what they have found. They are published for each scrape, so rounds pay nothing for them.
 
 use std::time::Duration;
 
@@ -6,10 +6,12 @@ use conclave_control::{Condition, Control};
 use metrics::{Unit, describe_gauge, gauge};
 
 use super::metrics::AUDIT_RETENTION_FAILING;
+use crate::cluster::divergence::Divergence;
 
 const JOB_FAILING: &str = "conclave_job_failing";
 const JOB_SUCCESS_AGE: &str = "conclave_job_last_success_age_seconds";
 const JOB_ERROR_AGE: &str = "conclave_job_last_error_age_seconds";
+const DIVERGED_MEMBERS: &str = "conclave_diverged_members";
 const RETENTION_LAG: &str = "conclave_retention_lag_seconds";
 
 /// The job that also has a metric of its own.
@@ -23,10 +25,15 @@ pub(crate) fn describe() {
     );
     describe_gauge!(JOB_SUCCESS_AGE, Unit::Seconds, "Time since a job last succeeded on this node");
     describe_gauge!(JOB_ERROR_AGE, Unit::Seconds, "Time since a job last failed on this node");
+    describe_gauge!(
+        DIVERGED_MEMBERS,
+        Unit::Count,
+        "Members whose state differs from that of others"
+    );
     describe_gauge!(RETENTION_LAG, Unit::Seconds, "Time by which deletions are behind the clocks");
 }
 
-pub(crate) fn publish(control: &Control) {
+pub(crate) fn publish(control: &Control, divergence: &Divergence) {
     let seconds = |age: Option<Duration>| age.map_or(f64::NAN, |age| age.as_secs_f64());
     for job in control.jobs() {
         let name = job.spec.name;
@@ -38,5 +45,6 @@ pub(crate) fn publish(control: &Control) {
             gauge!(AUDIT_RETENTION_FAILING).set(u8::from(job.is_retrying));
         }
     }
+    gauge!(DIVERGED_MEMBERS).set(u32::try_from(divergence.problems().len()).unwrap_or(u32::MAX));
     gauge!(RETENTION_LAG).set(seconds(control.clock().retention_lag()));
 }

@@ -9,6 +9,7 @@ use conclave_storage::seal::Cipher;
 
 use super::RunningNode;
 use super::member::{Member, Presented};
+use crate::cluster::divergence::Divergence;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::scrubber::Scrubber;
 use crate::cluster_ca::inventory::{CertificateReports, LoadedCertificates};
@@ -37,6 +38,10 @@ impl Member for RunningNode {
 
     fn member_monitor(&self) -> &MemberMonitor {
         &self.member_monitor
+    }
+
+    fn divergence(&self) -> &Divergence {
+        &self.core.peer_service.divergence
     }
 
     fn scrubber(&self) -> &Scrubber {

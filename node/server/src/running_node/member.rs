@@ -6,6 +6,7 @@ use arc_swap::ArcSwapOption;
 use conclave_common::exit::Failure;
 use conclave_storage::seal::Cipher;
 
+use crate::cluster::divergence::Divergence;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::scrubber::Scrubber;
 use crate::cluster_ca::CertificateWithKey;
@@ -41,6 +42,9 @@ pub trait Member: Send + Sync + 'static {
 
     /// The health of the other members while this node leads.
     fn member_monitor(&self) -> &MemberMonitor;
+
+    /// The members whose state differs.
+    fn divergence(&self) -> &Divergence;
 
     /// The scrubs that have been requested.
     fn scrubber(&self) -> &Scrubber;

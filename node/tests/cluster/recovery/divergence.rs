@@ -1,0 +1,124 @@
+//! Tests that a member whose state has diverged is reported, stops if it is outvoted, and can be replaced.
+
+use std::fs;
+
+use conclave_raft::apply_committed;
+use conclave_storage::{Datadir, FailPoints, LogStore, SeededBug, StateStore};
+
+use super::{SECRET, client, init, join, node_json, path, run, start};
+use crate::fixture::{Daemon, LOOPBACK_NAMES, Machine, wait_for};
+
+const EXIT_FAULT: i32 = 70;
+const EXIT_CRITICAL: i32 = 10;
+const DIVERGED: &str = "member-diverged";
+const DISPUTED: &str = "members-disagree";
+
+/// Restarts a node after it has applied its log again, with a bug.
+fn diverge(machine: &Machine, server: Daemon) -> Daemon {
+    drop(server);
+    fs::remove_dir_all(machine.path("data/state")).unwrap();
+    let datadir = Datadir::open(&machine.path("data"), FailPoints::new()).unwrap();
+    datadir.fail_points().seed_bug(SeededBug::HistoryEntryLost);
+    let (log, _) = LogStore::open(&datadir).unwrap();
+    let state = StateStore::open(&datadir).unwrap();
+    apply_committed(&log, &state).unwrap();
+    assert!(state.digests().is_some());
+    state.sync().unwrap();
+    log.close().unwrap();
+    drop((log, state, datadir));
+    machine.start()
+}
+
+/// Waits until a node reports exactly these problems, and returns their messages.
+async fn expect(observer: &Machine, expected: &[(&str, &Machine)]) -> Vec<String> {
+    wait_for("the problems are reported", async || {
+        let status = run(observer, &["cluster", "status"]).await;
+        let problems = status["health"]["problems"].as_array().unwrap();
+        let messages = expected.iter().filter_map(|(code, machine)| {
+            let mut problems = problems.iter();
+            let found =
+                problems.find(|one| one["code"] == *code && one["member"] == machine.name());
+            Some(found?["message"].as_str()?.to_owned())
+        });
+        let messages: Vec<_> = messages.collect();
+        // The restarts of a test can cause many elections.
+        let count = problems.iter().filter(|one| one["code"] != "frequent-elections").count();
+        let is_exact = [count, messages.len()] == [expected.len(); 2];
+        is_exact.then_some(messages).ok_or_else(|| status.to_string())
+    })
+    .await
+}
+
+async fn wait_for_voters(leader: &Machine, count: usize) {
+    wait_for("the voters have their votes", async || {
+        let status = run(leader, &["cluster", "status"]).await;
+        let members = status["members"].as_array().unwrap().iter();
+        (members.filter(|one| one["votes"] == true).count() == count).then_some(()).ok_or(status)
+    })
+    .await;
+}
+
+async fn rejoin(voter: &Machine, machine: &Machine, role: &str) -> Daemon {
+    fs::rename(machine.path("data"), machine.path("data.diverged")).unwrap();
+    fs::remove_file(path(machine, "seed")).ok();
+    join(voter, machine, &[role]).await
+}
+
+#[tokio::test]
+async fn diverged_leader_stops_once_it_is_outvoted_and_is_reported_until_it_is_replaced() {
+    let [faulty, second, third] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+    let (server, key) = init(faulty).await;
+    let second_server = join(faulty, second, &["--role=voter"]).await;
+    wait_for_voters(faulty, 2).await;
+    let mut server = diverge(faulty, server);
+    expect(second, &[(DISPUTED, faulty), (DISPUTED, second)]).await;
+    wait_for("the faulty member leads", async || {
+        let output = second.cli(&["cluster", "transfer-leader", &faulty.name()]).await;
+        let response = client(faulty).get("/health/leader").send_once().await;
+        response.is_ok_and(|one| one.status.is_success()).then_some(()).ok_or(output.stderr)
+    })
+    .await;
+
+    let third_server = join(faulty, third, &["--role=voter"]).await;
+    assert_eq!(server.exit_code().await, Some(EXIT_FAULT));
+    let index = fs::read_to_string(faulty.path("data/diverged")).unwrap();
+    let reported = expect(second, &[(DIVERGED, faulty)]).await;
+    assert!(reported[0].contains(&format!("log index {},", index.trim())), "{reported:?}");
+    second.cli(&["cluster", "status", "--check"]).await.assert_exit_code(EXIT_CRITICAL);
+    let admin = client(second).login("admin", &key).await;
+    admin.set_secret(SECRET, "new").await;
+    let metrics = admin.get("/metrics").send().await;
+    assert!(metrics.text().contains("\nconclave_diverged_members 1\n"));
+
+    assert_eq!(faulty.start().exit_code().await, Some(EXIT_FAULT));
+    let node = node_json(faulty);
+    let recovery = ["cluster", "recover", "--confirm", node["cluster_id"].as_str().unwrap()];
+    faulty.cli(&recovery).await.assert_exit_code(EXIT_FAULT);
+    drop((second_server, third_server));
+    let _servers = tokio::join!(start(second), start(third));
+    assert_eq!(expect(third, &[(DIVERGED, faulty)]).await, reported);
+
+    run(second, &["cluster", "remove", &faulty.name()]).await;
+    let _server = rejoin(second, faulty, "--role=voter").await;
+    for machine in [faulty, second, third] {
+        expect(machine, &[]).await;
+    }
+    assert_eq!(client(faulty).login("admin", &key).await.secret(SECRET).await, "new");
+}
+
+#[tokio::test]
+async fn follower_of_a_single_voter_stops_only_if_another_member_confirms_the_voter() {
+    let [voter, first, second] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+    let (_server, key) = init(voter).await;
+    let disputed = diverge(first, join(voter, first, &["--role=follower"]).await);
+    expect(voter, &[(DISPUTED, voter), (DISPUTED, first)]).await;
+    assert_eq!(client(first).login("admin", &key).await.secret(SECRET).await, "old");
+    run(voter, &["cluster", "remove", &first.name()]).await;
+    drop(disputed);
+    expect(voter, &[]).await;
+
+    let _follower = rejoin(voter, first, "--role=follower").await;
+    let mut outvoted = diverge(second, join(voter, second, &["--role=follower"]).await);
+    assert_eq!(outvoted.exit_code().await, Some(EXIT_FAULT));
+    expect(first, &[(DIVERGED, second)]).await;
+}
