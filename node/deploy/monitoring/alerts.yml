@@ -144,6 +144,12 @@ groups:
     annotations:
       summary: "The clock of member {{ $labels.member }} differs from the leader's by more than 30 seconds"
       runbook: operate/monitoring.md#clock-offset
+  - alert: ConclaveMemberDiverged
+    expr: max by (job) (conclave_diverged_members) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: "Members of {{ $labels.job }} have different states"
+      runbook: operate/monitoring.md#diverged-member
   - alert: ConclaveJobFailing
     # Backups and audit retention have alerts of their own.
     expr: conclave_job_failing{name!~"backups|audit-retention"} > 0

@@ -300,6 +300,19 @@ tests:
         runbook: operate/monitoring.md#clock-offset
 - interval: 1m
   input_series:
+  - {series: 'conclave_diverged_members{job="conclave", instance="n1"}', values: 0 1}
+  - {series: 'conclave_diverged_members{job="conclave", instance="n2"}', values: 0 0}
+  alert_rule_test:
+  - {alertname: ConclaveMemberDiverged, eval_time: 0m}
+  - alertname: ConclaveMemberDiverged
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: conclave}
+      exp_annotations:
+        summary: Members of conclave have different states
+        runbook: operate/monitoring.md#diverged-member
+- interval: 1m
+  input_series:
   - {series: 'conclave_job_failing{instance="n1", name="ldap-sync"}', values: 1x15}
   - {series: 'conclave_job_failing{instance="n1", name="backups"}', values: 1x15}
   - {series: 'conclave_job_failing{instance="n1", name="scrub"}', values: 0x15}
