@@ -11,9 +11,12 @@ use crate::checker::Violation;
 const AGREEMENT: &str = "I10 equal digests";
 const NO_REPORT: &str = "J3 no divergence is reported";
 
-/// Makes the first member write less than the others from now on.
+/// Makes the first member write less than the others from now on, if there are others.
 pub(super) fn diverge(simulation: &SimulationState) {
-    simulation.machines.borrow()[0].points.seed_bug(SeededBug::HistoryEntryLost);
+    let machines = simulation.machines.borrow();
+    if machines.len() > 1 {
+        machines[0].points.seed_bug(SeededBug::HistoryEntryLost);
+    }
 }
 
 /// Both kinds of violation.
