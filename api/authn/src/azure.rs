@@ -10,6 +10,7 @@ use std::sync::Arc;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::secret_form_value;
 use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
@@ -25,13 +26,13 @@ use super::variables::Variables;
 
 const NAME: &str = "authn-azure";
 const VARIABLES: [&str; 3] = ["provider-uri", "ca-cert", "audience"];
-const SUBSCRIPTION_ID: &str = "subscription-id";
-const RESOURCE_GROUP: &str = "resource-group";
-const USER_ASSIGNED_IDENTITY: &str = "user-assigned-identity";
-const SYSTEM_ASSIGNED_IDENTITY: &str = "system-assigned-identity";
-const OBJECT_ID: &str = "object-id";
-const APPLICATION_ID: &str = "application-id";
-const TENANT_ID: &str = "tenant-id";
+const SUBSCRIPTION_ID: &str = short_name(annotation::AZURE_SUBSCRIPTION_ID);
+const RESOURCE_GROUP: &str = short_name(annotation::AZURE_RESOURCE_GROUP);
+const USER_ASSIGNED_IDENTITY: &str = short_name(annotation::AZURE_USER_ASSIGNED_IDENTITY);
+const SYSTEM_ASSIGNED_IDENTITY: &str = short_name(annotation::AZURE_SYSTEM_ASSIGNED_IDENTITY);
+const OBJECT_ID: &str = short_name(annotation::AZURE_OBJECT_ID);
+const APPLICATION_ID: &str = short_name(annotation::AZURE_APPLICATION_ID);
+const TENANT_ID: &str = short_name(annotation::AZURE_TENANT_ID);
 
 pub(crate) struct AzureAuthenticator {
     key_cache: Arc<KeyCache>,
@@ -61,7 +62,7 @@ impl AzureAuthenticator {
         let expected = service.expected(call);
         let claims =
             self.key_cache.verify_token(&webservice, &service.source, &token, &expected).await?;
-        let annotations = annotations_with_prefix(call, &role, "authn-azure/")?;
+        let annotations = annotations_with_prefix(call, &role, annotation::AZURE_PREFIX)?;
         let required =
             required_attributes(annotations, attempt.service.as_deref().unwrap_or_default());
         check_identity(&required, &claims).map_err(|denied| denied.for_role(&role))?;
@@ -104,8 +105,10 @@ impl Authenticator for AzureAuthenticator {
             let login = attempt.login.as_deref().unwrap_or_default();
             let named = attempt.account().and_then(|account| host_from_login(account, login));
             let role = report.check_role(call, &webservice, named)?;
-            let annotations = report
-                .record("annotations", annotations_with_prefix(call, &role, "authn-azure/"))?;
+            let annotations = report.record(
+                "annotations",
+                annotations_with_prefix(call, &role, annotation::AZURE_PREFIX),
+            )?;
             let required =
                 required_attributes(annotations, attempt.service.as_deref().unwrap_or_default());
             report.record("machine", check_identity(&required, &claims))

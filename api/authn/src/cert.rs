@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::time::Timestamp;
 use conclave_outbound::client::parse_ca_certs;
@@ -32,8 +33,10 @@ const VARIABLES: [&str; 6] =
     ["ca-cert", "bundle-uri", "crl", "crl-uri", "trust-domain", "identity-path"];
 /// The header in which a proxy that ends TLS passes the client certificate, as percent-encoded PEM.
 const CERTIFICATE_HEADER: &str = "x-ssl-client-certificate";
-/// The annotation with the common name of a host's certificate, for all services.
-const COMMON_NAME_ANNOTATION: &str = "authn-cert/cn";
+const COMMON_NAME: &str = short_name(annotation::CERT_COMMON_NAME);
+const DNS_NAME: &str = short_name(annotation::CERT_DNS_NAME);
+const SPIFFE_ID: &str = short_name(annotation::CERT_SPIFFE_ID);
+const SUBJECT: &str = short_name(annotation::CERT_SUBJECT);
 /// Longest certificate chain that is read.
 const CHAIN_MAX: usize = 8;
 /// Longest reason for a refusal, in characters. It contains names that the client has chosen.
@@ -395,9 +398,9 @@ fn required_names(
     service: &str,
 ) -> Result<Vec<(String, String)>, Denied> {
     let mut required = annotations_with_prefix(call, role, &format!("{NAME}/{service}/"))?;
-    let everywhere = annotations_with_prefix(call, role, COMMON_NAME_ANNOTATION)?.into_iter();
+    let everywhere = annotations_with_prefix(call, role, annotation::CERT_CN)?.into_iter();
     let of_that_name = everywhere.filter(|(rest, _)| rest.is_empty());
-    required.extend(of_that_name.map(|(_, value)| ("common-name".to_owned(), value)));
+    required.extend(of_that_name.map(|(_, value)| (COMMON_NAME.to_owned(), value)));
     Ok(required)
 }
 
@@ -441,10 +444,10 @@ fn check_names(names: &CertificateNames, required: &[(String, String)]) -> Resul
     for (name, value) in required {
         let has = |values: &[String]| values.iter().any(|one| one == value);
         let agrees = match name.as_str() {
-            "subject" => names.subject == *value,
-            "common-name" => names.common_name.len() == 1 && has(&names.common_name),
-            "dns-name" => has(&names.dns_name),
-            "spiffe-id" => names.uri.len() == 1 && has(&names.uri),
+            SUBJECT => names.subject == *value,
+            COMMON_NAME => names.common_name.len() == 1 && has(&names.common_name),
+            DNS_NAME => has(&names.dns_name),
+            SPIFFE_ID => names.uri.len() == 1 && has(&names.uri),
             _ => {
                 let reason = format!("CONJ00069E Annotation '{name}' is not a certificate field");
                 return Err(Denied::new(reason));

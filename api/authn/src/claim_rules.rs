@@ -3,14 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_domain::model::annotation::value::{
+    AUDIENCE, NON_IDENTITY_CLAIMS, claim_values, is_claim_name,
+};
 use serde_json::Value;
 
 use crate::attempt::Denied;
 use crate::jwt_verification::Claims;
-
-/// Registered claims, which do not identify the client.
-const NON_IDENTITY_CLAIMS: [&str; 6] = ["iss", "exp", "nbf", "iat", "jti", AUDIENCE];
-const AUDIENCE: &str = "aud";
 
 /// The name of a claim, or a path of names to one inside another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +19,7 @@ impl ClaimPath {
     /// Parses a name. Providers use any characters: `cognito:username`,
     /// `https://acme.example/team`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let is_one = !text.is_empty() && text.trim() == text && !text.contains(char::is_control);
-        is_one.then(|| Self(text.to_owned()))
+        is_claim_name(text).then(|| Self(text.to_owned()))
     }
 
     /// The claim `sub`, whom a token is about.
@@ -79,12 +77,9 @@ impl ClaimBound {
             _ => ClaimPath::parse_identity_claim(&unescape(pointer)),
         };
         let claim = claim.ok_or_else(|| invalid("does not name a claim that can be matched"))?;
-        let is_item = |item: &Value| item.is_string() || item.is_boolean() || item.is_i64();
-        match serde_json::from_str::<Vec<Value>>(value) {
-            Ok(allowed) if !allowed.is_empty() && allowed.iter().all(is_item) => {
-                Ok(Self { claim, pointer: pointer.to_owned(), allowed })
-            }
-            Ok(_) | Err(_) => Err(invalid(&format!(
+        match claim_values(value) {
+            Some(allowed) => Ok(Self { claim, pointer: pointer.to_owned(), allowed }),
+            None => Err(invalid(&format!(
                 "must be a JSON array of one or more strings, integers or booleans, such as \
                  [\"main\"], got {value:?}"
             ))),

@@ -10,6 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Clouds;
 use conclave_api_core::wire::query::secret_form_value;
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
@@ -25,8 +26,11 @@ use super::key_cache::{KeyCache, KeySource, SourceKind};
 const NAME: &str = "authn-gcp";
 /// The host needs one of these. An instance name alone proves nothing, since any project can use
 /// it.
-const IDENTITY_ANNOTATIONS: [&str; 3] =
-    ["project-id", "service-account-id", "service-account-email"];
+const IDENTITY_ANNOTATIONS: [&str; 3] = [
+    short_name(annotation::GCP_PROJECT_ID),
+    short_name(annotation::GCP_SERVICE_ACCOUNT_ID),
+    short_name(annotation::GCP_SERVICE_ACCOUNT_EMAIL),
+];
 
 pub(crate) struct GcpAuthenticator {
     key_cache: Arc<KeyCache>,
@@ -53,7 +57,7 @@ impl GcpAuthenticator {
         let claims =
             self.key_cache.verify_token(&webservice, &self.source, &token, &expected).await?;
         let role = host_from_audience(account, &claims)?;
-        let required = annotations_with_prefix(call, &role, "authn-gcp/")?;
+        let required = annotations_with_prefix(call, &role, annotation::GCP_PREFIX)?;
         check_identity(&required, &claims).map_err(|denied| denied.for_role(&role))?;
         Ok(role)
     }
@@ -93,8 +97,10 @@ impl Authenticator for GcpAuthenticator {
                 .await?;
             let named = attempt.account().and_then(|account| host_from_audience(account, &claims));
             let role = report.check_role(call, &webservice, named)?;
-            let required =
-                report.record("annotations", annotations_with_prefix(call, &role, "authn-gcp/"))?;
+            let required = report.record(
+                "annotations",
+                annotations_with_prefix(call, &role, annotation::GCP_PREFIX),
+            )?;
             report.record("machine", check_identity(&required, &claims))
         })
     }
@@ -155,10 +161,10 @@ fn check_identity(required: &[(String, String)], claims: &Claims) -> Result<(), 
     // An address that Google has not verified could be anyone's.
     let is_verified = claims.get("email_verified") == Some(&Value::Bool(true));
     let facts = [
-        ("project-id", of_machine("project_id")),
-        ("instance-name", of_machine("instance_name")),
-        ("service-account-id", text("sub")),
-        ("service-account-email", text("email").filter(|_| is_verified)),
+        (short_name(annotation::GCP_PROJECT_ID), of_machine("project_id")),
+        (short_name(annotation::GCP_INSTANCE_NAME), of_machine("instance_name")),
+        (short_name(annotation::GCP_SERVICE_ACCOUNT_ID), text("sub")),
+        (short_name(annotation::GCP_SERVICE_ACCOUNT_EMAIL), text("email").filter(|_| is_verified)),
     ];
     check_attributes(required, &facts, |found, value| found == value)
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::secret_form_value;
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::model::annotation;
 use conclave_outbound::client::{OutboundClient, Target, parse_ca_certs};
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -30,9 +31,6 @@ use super::variables::Variables;
 use super::{groups, spiffe};
 
 const NAME: &str = "authn-jwt";
-const BOUND_PREFIX: &str = "authn-jwt-match/";
-/// Turns a bound off, because a policy update cannot remove an annotation.
-const NO_BOUND: &str = "none";
 const KEY_SOURCES: [&str; 4] = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
 
 const VARIABLES: [&str; 14] = [
@@ -328,10 +326,10 @@ impl RoleClaims {
     fn read(call: &mut RequestContext, attempt: &Attempt, role: &RoleId) -> Result<Self, Denied> {
         let service = attempt.service.as_deref().unwrap_or_default();
         let values = annotations_with_prefix(call, role, &format!("{NAME}/{service}/"))?;
-        let prefix = format!("{BOUND_PREFIX}{service}/");
+        let prefix = format!("{}{service}/", annotation::JWT_MATCH_PREFIX);
         let mut bounds = Vec::new();
         for (claim, value) in annotations_with_prefix(call, role, &prefix)? {
-            if value == NO_BOUND {
+            if value == annotation::value::NONE {
                 continue;
             }
             let bound = ClaimBound::parse(&prefix, &claim, &value);
@@ -351,23 +349,6 @@ impl RoleClaims {
     fn bounds_audience(&self) -> bool {
         self.bounds.iter().any(ClaimBound::is_for_audience)
     }
-}
-
-/// What is wrong with an `authn-jwt-match` annotation, as a warning for a policy load.
-pub fn bound_warning(resource: &ResourceId, name: &str, value: &str) -> Option<String> {
-    let rest = name.strip_prefix(BOUND_PREFIX).filter(|_| value != NO_BOUND)?;
-    let ignored = |remedy: &str| {
-        Some(format!("The annotation '{name}' of {resource} restricts no login. {remedy}."))
-    };
-    if !matches!(resource.kind(), ResourceKind::Host | ResourceKind::User) {
-        return ignored("Add it to each host");
-    }
-    let Some((service, claim)) = rest.split_once('/').filter(|(service, _)| !service.is_empty())
-    else {
-        return ignored("Use the name authn-jwt-match/SERVICE/CLAIM");
-    };
-    let denied = ClaimBound::parse(&format!("{BOUND_PREFIX}{service}/"), claim, value).err()?;
-    Some(format!("{resource} cannot log in with {NAME}/{service}: {:.500}.", denied.reason))
 }
 
 /// The audiences that a token names, separated by commas.

@@ -3,6 +3,7 @@
 use conclave_authn::sts_host;
 use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::records::Issuer;
 use conclave_domain::state::State;
 use conclave_outbound::sigv4::encode;
@@ -38,15 +39,17 @@ impl StsRequest {
                 annotation(name).unwrap_or_default()
             )
         };
-        let method = AwsMethod::parse(annotation("dynamic/method"))
-            .ok_or_else(|| invalid("dynamic/method", "'assume-role' or 'federation-token'"))?;
-        let region = annotation("dynamic/region")
+        let method = AwsMethod::parse(annotation(annotation::DYNAMIC_METHOD)).ok_or_else(|| {
+            invalid(annotation::DYNAMIC_METHOD, "'assume-role' or 'federation-token'")
+        })?;
+        let region = annotation(annotation::DYNAMIC_REGION)
             .filter(|region| !region.is_empty())
             .unwrap_or(DEFAULT_REGION);
-        let host = sts_host(region)
-            .ok_or_else(|| invalid("dynamic/region", "an AWS region such as us-east-1"))?;
-        let ttl = annotation("dynamic/ttl").map_or(Ok(AWS_TTL_MIN), str::parse);
-        let ttl = ttl.map_err(|_| invalid("dynamic/ttl", "a number of seconds"))?;
+        let host = sts_host(region).ok_or_else(|| {
+            invalid(annotation::DYNAMIC_REGION, "an AWS region such as us-east-1")
+        })?;
+        let ttl = annotation(annotation::DYNAMIC_TTL).map_or(Ok(AWS_TTL_MIN), str::parse);
+        let ttl = ttl.map_err(|_| invalid(annotation::DYNAMIC_TTL, "a number of seconds"))?;
 
         let (action, name_parameter, name_max, ttl_max) = match method {
             AwsMethod::AssumeRole => ("AssumeRole", "RoleSessionName", 64, 43_200),
@@ -61,11 +64,11 @@ impl StsRequest {
             ("DurationSeconds", &seconds),
         ];
         if method == AwsMethod::AssumeRole {
-            let arn = annotation("dynamic/role-arn").filter(|arn| !arn.is_empty());
+            let arn = annotation(annotation::DYNAMIC_ROLE_ARN).filter(|arn| !arn.is_empty());
             let missing = "the method 'assume-role' requires the annotation 'dynamic/role-arn'";
             form.push(("RoleArn", arn.ok_or(missing)?));
         }
-        form.extend(annotation("dynamic/inline-policy").map(|policy| ("Policy", policy)));
+        form.extend(annotation(annotation::DYNAMIC_INLINE_POLICY).map(|policy| ("Policy", policy)));
         let form: Vec<_> =
             form.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
         Ok(Self {

@@ -10,6 +10,7 @@ use conclave_api_types::leases::Lease as LeaseDocument;
 use conclave_domain::id::AccountName;
 use conclave_domain::lease::{Terms, may_manage};
 use conclave_domain::lease_types::{Lease, LeaseCommand, LeaseId};
+use conclave_domain::model::annotation;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -118,7 +119,11 @@ pub(crate) async fn renew(
     let requested =
         if increment == 0 { ttl } else { Duration::from_secs(increment.into()) }.as_secs();
     if u64::from(renewed.ttl) < requested {
-        let limit = if renewed.ttl < renewed.max_ttl { "dynamic/ttl" } else { "dynamic/max-ttl" };
+        let limit = if renewed.ttl < renewed.max_ttl {
+            annotation::DYNAMIC_TTL
+        } else {
+            annotation::DYNAMIC_MAX_TTL
+        };
         call.warn(format!(
             "the requested TTL of {requested}s was capped at {}s by {limit}",
             renewed.ttl

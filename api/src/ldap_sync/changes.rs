@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
+use conclave_domain::model::annotation;
 use conclave_domain::records::{MembershipKey, NO_ADDRESS};
 use conclave_domain::state::State;
 use ipnet::IpNet;
@@ -14,13 +15,6 @@ use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot, M
 use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
 use crate::ldap_sync::ssh_keys;
 
-/// Annotations of synchronized records.
-const PROFILE: &str = "ldap-sync/profile";
-const SOURCE: &str = "ldap-sync/source";
-const UPSTREAM: &str = "ldap-sync/upstream-dn";
-const DISABLED: &str = "ldap-sync/disabled";
-/// The value of `restricted_to` before the user was disabled; `any` if there was none.
-const RESTRICTED_TO: &str = "ldap-sync/restricted-to";
 const ANY_ADDRESS: &str = "any";
 /// How many names the guard lists.
 const GUARD_NAMES_MAX: usize = 20;
@@ -86,11 +80,11 @@ fn synced_records(state: &State, profile: &SyncProfile) -> BTreeMap<MemberId, Sy
     let declared = state.declared_by(&profile.branch).resources.into_iter();
     let records = declared.filter_map(|id| {
         if !matches!(id.kind(), ResourceKind::User | ResourceKind::Group)
-            || annotation(state, &id, PROFILE) != Some(&profile.name)
+            || annotation(state, &id, annotation::SYNC_PROFILE) != Some(&profile.name)
         {
             return None;
         }
-        let disabled = annotation(state, &id, DISABLED) == Some("true");
+        let disabled = annotation(state, &id, annotation::SYNC_DISABLED) == Some("true");
         Some(((id.kind(), branch.name(&id)?), SyncedRecord { id, disabled }))
     });
     records.collect()
@@ -273,14 +267,17 @@ fn desired_record(
     was_disabled: bool,
 ) -> PolicyRecord {
     let mut annotations = record.annotations.clone();
-    for (name, value) in
-        [(PROFILE, profile.name.clone()), (SOURCE, profile.source()), (UPSTREAM, record.dn.clone())]
-    {
+    for (name, value) in [
+        (annotation::SYNC_PROFILE, profile.name.clone()),
+        (annotation::SYNC_SOURCE, profile.source()),
+        (annotation::SYNC_UPSTREAM_DN, record.dn.clone()),
+    ] {
         annotations.insert(name.to_owned(), value);
     }
     let restricted_to = if was_disabled {
-        annotations.insert(DISABLED.to_owned(), "false".to_owned());
-        let before = annotation(state, id, RESTRICTED_TO).unwrap_or(ANY_ADDRESS).split(' ');
+        annotations.insert(annotation::SYNC_DISABLED.to_owned(), "false".to_owned());
+        let before =
+            annotation(state, id, annotation::SYNC_RESTRICTED_TO).unwrap_or(ANY_ADDRESS).split(' ');
         before.filter(|text| text.parse::<IpNet>().is_ok()).map(str::to_owned).collect()
     } else {
         restrictions(state, id)
@@ -298,12 +295,13 @@ fn restrictions(state: &State, id: &ResourceId) -> Vec<String> {
 
 /// A disabled record: a user who cannot log in, or a group that is marked as gone.
 fn disabled_record(state: &State, id: &ResourceId) -> PolicyRecord {
-    let mut annotations = BTreeMap::from([(DISABLED.to_owned(), "true".to_owned())]);
+    let mut annotations =
+        BTreeMap::from([(annotation::SYNC_DISABLED.to_owned(), "true".to_owned())]);
     let mut restricted_to = Vec::new();
     if id.kind() == ResourceKind::User {
         let before = restrictions(state, id);
         let before = if before.is_empty() { ANY_ADDRESS.to_owned() } else { before.join(" ") };
-        annotations.insert(RESTRICTED_TO.to_owned(), before);
+        annotations.insert(annotation::SYNC_RESTRICTED_TO.to_owned(), before);
         restricted_to.push(NO_ADDRESS.to_owned());
     }
     PolicyRecord { number: None, annotations, restricted_to, ssh_keys: None }

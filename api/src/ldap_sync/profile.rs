@@ -9,8 +9,8 @@ use conclave_api_core::ports::{Cipher, View};
 use conclave_api_core::request::secret_value::{open_setting, setting_version};
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::LdapTestRequest;
-use conclave_domain::duration;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use conclave_domain::records::Version;
 use conclave_domain::state::State;
 use conclave_outbound::client::parse_ca_certs;
@@ -24,7 +24,7 @@ use super::error::LdapSyncError;
 /// Where profiles are in policy.
 const PROFILES_PATH: &str = "conjur/ldap-sync";
 /// The prefix of their annotations.
-const ANNOTATION_PREFIX: &str = "ldap-sync/";
+const ANNOTATION_PREFIX: &str = annotation::SYNC_PREFIX;
 const USER_FILTER: &str = "(objectClass=posixAccount)";
 const GROUP_FILTER: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))";
@@ -32,27 +32,6 @@ const GROUP_FILTER: &str =
 const PAGE_SIZE: u32 = 500;
 /// The variable that stores past runs.
 const RUNS_VARIABLE: &str = "runs";
-const SETTING_NAMES: [&str; 19] = [
-    "uri",
-    "host",
-    "port",
-    "connect_type",
-    "base_dn",
-    "bind_dn",
-    "user_filter",
-    "group_filter",
-    "user_base_dn",
-    "group_base_dn",
-    "group_attribute_mapping/name",
-    "group_attribute_mapping/gid",
-    "import_uid_numbers",
-    "import_gid_numbers",
-    "import_public_keys",
-    "branch",
-    "removal",
-    "guard_percent",
-    "page_size",
-];
 
 /// Which attributes are synchronized, and as what.
 #[derive(Debug, Clone)]
@@ -128,8 +107,8 @@ pub(super) fn schedule(
     state: &State,
     webservice: &ResourceId,
 ) -> Option<Result<Duration, LdapSyncError>> {
-    let text = state.annotation(webservice, "ldap-sync/schedule")?.value.trim();
-    Some(duration::parse(text).filter(|every| !every.is_zero()).ok_or_else(|| {
+    let text = state.annotation(webservice, annotation::SYNC_SCHEDULE)?.value.trim();
+    Some(annotation::value::interval(text).ok_or_else(|| {
         LdapSyncError::Invalid(format!(
             "ldap-sync/schedule must be a duration such as PT1H, got {text:?}"
         ))
@@ -178,7 +157,7 @@ impl SyncProfile {
             conclave_domain::text::setting(text.as_bytes()).filter(|text| !text.trim().is_empty())
         };
         let password = request.bind_password.as_ref().and_then(|text| variable(text.0.as_str()));
-        if password.is_none() && annotations.contains_key("bind_dn") {
+        if password.is_none() && annotations.contains_key(short_name(annotation::SYNC_BIND_DN)) {
             return Err(invalid_profile("a bind DN requires a bind password"));
         }
         let authorities = request.tls_ca_cert.as_deref().and_then(variable);
@@ -246,13 +225,13 @@ impl ProfileBuilder<'_> {
             parse_ca_certs(pem)
                 .map_err(|error| invalid_profile(format!("tls-ca-cert: {error}")))?;
         }
-        let base = self.annotation("base_dn").ok_or_else(|| {
+        let base = self.annotation(annotation::SYNC_BASE_DN).ok_or_else(|| {
             invalid_profile(
                 "ldap-sync/base_dn is not set; set it to the search base, such as \
                  dc=example,dc=com",
             )
         })?;
-        let searcher = match (self.annotation("bind_dn"), password) {
+        let searcher = match (self.annotation(annotation::SYNC_BIND_DN), password) {
             (None, _) => None,
             (Some(name), Some((password, version))) => Some(SearchUser { name, password, version }),
             (Some(_), None) => {
@@ -267,13 +246,19 @@ impl ProfileBuilder<'_> {
             if is_valid_filter(&filter) {
                 Ok(filter)
             } else {
-                Err(invalid_profile(format!("{ANNOTATION_PREFIX}{name} is not a valid filter")))
+                Err(invalid_profile(format!("{name} is not a valid filter")))
             }
         };
         let within = |name: &str| self.annotation(name).unwrap_or_else(|| base.clone());
-        let people = (within("user_base_dn"), filter("user_filter", USER_FILTER)?);
-        let groups = (within("group_base_dn"), filter("group_filter", GROUP_FILTER)?);
-        let removal = match self.annotation("removal").as_deref() {
+        let people = (
+            within(annotation::SYNC_USER_BASE_DN),
+            filter(annotation::SYNC_USER_FILTER, USER_FILTER)?,
+        );
+        let groups = (
+            within(annotation::SYNC_GROUP_BASE_DN),
+            filter(annotation::SYNC_GROUP_FILTER, GROUP_FILTER)?,
+        );
+        let removal = match self.annotation(annotation::SYNC_REMOVAL).as_deref() {
             None | Some("keep") => RemovalPolicy::Keep,
             Some("disable") => RemovalPolicy::Disable,
             Some("delete") => RemovalPolicy::Delete,
@@ -283,15 +268,16 @@ impl ProfileBuilder<'_> {
                 )));
             }
         };
-        let branch =
-            self.annotation("branch").unwrap_or_else(|| format!("ldap-sync/{}", self.name));
+        let branch = self
+            .annotation(annotation::SYNC_BRANCH)
+            .unwrap_or_else(|| format!("ldap-sync/{}", self.name));
         let account = self.webservice.account().clone();
         let branch = Id::new(account, ResourceKind::Policy, &branch)
             .map_err(|error| invalid_profile(format!("ldap-sync/branch: {error}")))?;
-        let page = self.number("page_size", 1..=5000)?.unwrap_or(PAGE_SIZE);
+        let page = self.number(annotation::SYNC_PAGE_SIZE, 1..=5000)?.unwrap_or(PAGE_SIZE);
         Ok(SyncProfile {
             mapping: self.mapping()?,
-            guard_percent: self.number("guard_percent", 0..=100)?,
+            guard_percent: self.number(annotation::SYNC_GUARD_PERCENT, 0..=100)?,
             page_size: i32::try_from(page).map_err(invalid_profile)?,
             directory: LdapClient {
                 servers,
@@ -311,7 +297,7 @@ impl ProfileBuilder<'_> {
     }
 
     fn annotation(&self, name: &str) -> Option<String> {
-        self.annotations.get(name).cloned()
+        self.annotations.get(short_name(name)).cloned()
     }
 
     fn number(
@@ -322,9 +308,7 @@ impl ProfileBuilder<'_> {
         let Some(text) = self.annotation(name) else { return Ok(None) };
         text.parse().ok().filter(|number| within.contains(number)).map(Some).ok_or_else(|| {
             let (low, high) = (within.start(), within.end());
-            invalid_profile(format!(
-                "{ANNOTATION_PREFIX}{name} must be a number from {low} to {high}, got {text:?}"
-            ))
+            invalid_profile(format!("{name} must be a number from {low} to {high}, got {text:?}"))
         })
     }
 
@@ -332,9 +316,9 @@ impl ProfileBuilder<'_> {
         match self.annotation(name).as_deref() {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
-            Some(other) => Err(invalid_profile(format!(
-                "{ANNOTATION_PREFIX}{name} must be true or false, got {other:?}"
-            ))),
+            Some(other) => {
+                Err(invalid_profile(format!("{name} must be true or false, got {other:?}")))
+            }
         }
     }
 
@@ -350,27 +334,30 @@ impl ProfileBuilder<'_> {
             is_own.then(|| (format!("{ANNOTATION_PREFIX}{name}"), attribute.clone()))
         });
         let user_values: BTreeMap<String, String> = values.collect();
-        let reserved = ["profile", "source", "upstream-dn", "disabled", "restricted-to"];
-        if let Some(name) = reserved
-            .iter()
-            .find(|name| user_values.contains_key(&format!("{ANNOTATION_PREFIX}{name}")))
-        {
+        let mut reserved = annotation::declarations(ANNOTATION_PREFIX)
+            .filter(|row| row.applies_to(ResourceKind::User) && !row.is_catch_all());
+        if let Some(row) = reserved.find(|row| user_values.contains_key(row.name)) {
+            let name = short_name(row.name);
             return Err(invalid_profile(format!(
                 "{ANNOTATION_PREFIX}user_attribute_mapping/{name} is reserved"
             )));
         }
         Ok(AttributeMapping {
-            user_id: of("user_attribute_mapping/name", "uid"),
-            group_id: of("group_attribute_mapping/name", "cn"),
-            user_number: required("import_uid_numbers", "user_attribute_mapping/uid", "uidNumber")?,
+            user_id: of(annotation::SYNC_USER_NAME, "uid"),
+            group_id: of(annotation::SYNC_GROUP_NAME, "cn"),
+            user_number: required(
+                annotation::SYNC_IMPORT_UID_NUMBERS,
+                annotation::SYNC_USER_UID,
+                "uidNumber",
+            )?,
             user_ssh_keys: required(
-                "import_public_keys",
-                "user_attribute_mapping/public_key",
+                annotation::SYNC_IMPORT_PUBLIC_KEYS,
+                annotation::SYNC_USER_PUBLIC_KEY,
                 "sshPublicKey",
             )?,
             group_number: required(
-                "import_gid_numbers",
-                "group_attribute_mapping/gid",
+                annotation::SYNC_IMPORT_GID_NUMBERS,
+                annotation::SYNC_GROUP_GID,
                 "gidNumber",
             )?,
             user_annotations: user_values,
@@ -380,9 +367,8 @@ impl ProfileBuilder<'_> {
     /// A misspelled setting must not be ignored.
     fn check_setting_names(&self) -> Result<(), LdapSyncError> {
         let known = |name: &str| {
-            SETTING_NAMES.contains(&name)
-                || name == "schedule"
-                || name.starts_with("user_attribute_mapping/")
+            annotation::find(ResourceKind::Webservice, &format!("{ANNOTATION_PREFIX}{name}"))
+                .is_some()
         };
         match self.annotations.keys().filter(|name| !known(name)).min() {
             None => Ok(()),

@@ -8,6 +8,7 @@ use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, ResourceKind};
 use conclave_domain::mfa;
+use conclave_domain::model::annotation;
 use conclave_domain::state::State;
 
 const GROUPS_MAX: usize = 10;
@@ -36,6 +37,13 @@ pub(super) fn access_warnings(
     }
     if !annotated.is_empty() {
         let after = Preview::of(state, changes, budget)?.after;
+        // The planner reports what is wrong with a single annotation. What remains depends on the group's other ones.
+        annotated.retain(|group| {
+            !after.annotations(group).any(|(name, row)| {
+                is_rule_annotation(&after, group, name)
+                    && annotation::check(group.kind(), name, &row.value).is_some()
+            })
+        });
         let mistakes = annotated.into_iter().filter_map(|group| Rules::of(&after, group).err());
         warnings.extend(mistakes.take(GROUPS_MAX).map(|mistake| mistake.to_string()));
     }

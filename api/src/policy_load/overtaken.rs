@@ -10,6 +10,7 @@ use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::id::Id;
 use conclave_domain::journal::{Archive, RowChange};
+use conclave_domain::model::annotation;
 use conclave_domain::time::LogIndex;
 use conclave_policy::Plan;
 use http::StatusCode;
@@ -77,9 +78,9 @@ fn granting_row(change: &Event) -> Option<(RowKey, &Id)> {
 
 fn reverts(planned: &Event, other: &RowChange) -> bool {
     match (planned, other.before.as_deref()) {
-        // Every annotation that the server interprets has a prefix, and any other value may be less strict.
+        // Any other value may be less strict.
         (Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. }, _)
-            if name.contains('/') =>
+            if annotation::affects_access(name) =>
         {
             other.is_significant()
         }

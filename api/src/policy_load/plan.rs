@@ -6,7 +6,6 @@ use conclave_api_core::commit::CommitError;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::COMMAND_BYTES_MAX;
 use conclave_api_core::settings::Settings;
-use conclave_authn::bound_warning;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
@@ -31,8 +30,6 @@ use super::secret_warnings::secret_warnings;
 const ROWS_PER_STEP: usize = 200;
 /// The least that a sealed API key and its digest add to a command, besides the ID of the role.
 const CREDENTIAL_BYTES: usize = 112;
-/// Most warnings about the claim patterns of JWT roles.
-const BOUND_WARNINGS_MAX: usize = 20;
 
 /// Why a load cannot be planned.
 #[derive(Debug)]
@@ -80,8 +77,6 @@ pub(crate) fn plan_load(
                 review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
             plan.warnings.extend(warnings);
             plan.warnings.extend(secret_warnings(state, &plan.changes, budget)?);
-            let warnings = bound_warnings(&plan.changes);
-            plan.warnings.extend(warnings);
             plan.warnings.extend(access_warnings(
                 state,
                 request.policy.account(),
@@ -91,14 +86,6 @@ pub(crate) fn plan_load(
             return Ok(*plan);
         }
     }
-}
-
-fn bound_warnings(changes: &[Event]) -> Vec<String> {
-    let warnings = changes.iter().filter_map(|change| {
-        let Event::AnnotationSet { resource, name, annotation } = change else { return None };
-        bound_warning(resource, name, &annotation.value)
-    });
-    warnings.take(BOUND_WARNINGS_MAX).collect()
 }
 
 /// Refuses an undo whose result a load could not produce.

@@ -128,6 +128,8 @@ async fn changes_to_how_roles_log_in_require_the_proof() {
         "- !webservice {id: conjur/ldap-sync/corp, annotations: {ldap-sync/base_dn: dc=x}}",
         "- !webservice {id: conjur/authn-jwt/ci, owner: !user alice}",
         "- !host {id: app, annotations: {authn-jwt/ci/sub: x}}",
+        "- !host {id: app, annotations: {vault/token-period: 60}}",
+        "- !host {id: app, annotations: {ca/names: app.example}}",
         "- !grant {role: !group conjur/authn-jwt/ci/apps, member: !user alice}",
         "- !permit {role: !host app, privilege: update, resource: !webservice conjur/authn-jwt/ci}",
         "- !delete {record: !variable conjur/authn-jwt/ci/issuer}",

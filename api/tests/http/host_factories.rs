@@ -221,3 +221,21 @@ async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
         assert_eq!(enroll(id, name).await.status, status, "{name}");
     }
 }
+
+#[tokio::test]
+async fn allowed_annotation_needs_a_valid_value() {
+    let server = TestServer::new();
+    let list = "annotations: {host-factory/allowed-annotations: 'vault/*'}, layers:";
+    server.load_policy("demo", &POLICY.replace("layers:", list)).await;
+    let token = header(&token(&server, "").await);
+    let enroll = async |period: &str| {
+        let uri =
+            format!("/host_factories/hosts?id=app/a&annotations%5Bvault/token-period%5D={period}");
+        server.send(&Method::POST, &uri, &[("authorization", token.as_str())], "").await
+    };
+    let refused = enroll("junk").await;
+    assert_eq!(refused.status, 422);
+    assert_eq!(refused.json()["error"]["code"], "argument_error");
+    assert!(refused.text().contains("a number of seconds"), "{}", refused.text());
+    assert_eq!(enroll("60").await.status, 201);
+}

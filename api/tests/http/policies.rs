@@ -183,3 +183,21 @@ async fn policy_in_utf16_is_accepted_and_in_latin1_is_refused_with_its_position(
     let error = &reply.json()["errors"][0];
     assert_eq!((&error["message"], &error["line"]), (&message.into(), &2.into()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_load_warns_once_about_each_wrong_annotation() {
+    let server = TestServer::new();
+    let text = "
+- !group {id: g, annotations: {access/max-ttl: 1h, access/aprovals: 2}}
+- !variable {id: v, annotations: {rotation/rotater: mysql/password, rotation/ttl: junk}}
+- !host {id: h, annotations: {vault/auth-pth: approle, authn-jwt-match/ci/ref: main}}
+- !policy {id: p, annotations: {kv/verison: 2}}
+";
+    for method in [Method::POST, Method::PUT, Method::PATCH] {
+        for uri in [format!("{ROOT}?dryRun=true").as_str(), ROOT] {
+            let reply = server.send_as("demo/admin", &method, uri, text).await;
+            assert!(reply.status.is_success(), "{}", reply.text());
+            assert_eq!(reply.json()["warnings"].as_array().unwrap().len(), 6, "{}", reply.text());
+        }
+    }
+}

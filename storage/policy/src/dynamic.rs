@@ -4,6 +4,7 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::issuer_policy;
 pub use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
 use conclave_domain::lease::{DatabaseIssuer, Terms, is_dynamic};
+use conclave_domain::model::annotation;
 use conclave_domain::rbac::{Subject, is_allowed};
 use conclave_domain::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
@@ -14,7 +15,6 @@ use super::resolve::DesiredRecord;
 
 /// The shortest lifetime of AWS credentials in seconds, which is also the default.
 pub const AWS_TTL_MIN: u32 = 900;
-pub(super) const ANNOTATION_PREFIX: &str = "dynamic/";
 
 /// How an AWS issuer obtains credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +109,8 @@ pub(super) fn check_annotations(
     }
     let name = || id.identifier().to_owned();
     let Some(key) = named_issuer(state, id) else {
-        let has_terms = state.annotations(id).any(|(name, _)| name.starts_with(ANNOTATION_PREFIX));
+        let has_terms =
+            state.annotations(id).any(|(name, _)| name.starts_with(annotation::DYNAMIC_PREFIX));
         return if state.annotation(id, ISSUER_ANNOTATION).is_some() {
             Err(InvalidRecord::IssuerOfStatic(name()))
         } else if has_terms && id.identifier().starts_with(DYNAMIC_PREFIX) {
@@ -125,7 +126,7 @@ pub(super) fn check_annotations(
     }
     let issuer = aws_issuer(state, &key).ok_or_else(|| no_such_issuer(key))?;
     let annotation = |name| state.annotation(id, name).map(|row| row.value.as_str());
-    let method = AwsMethod::parse(annotation("dynamic/method"))
+    let method = AwsMethod::parse(annotation(annotation::DYNAMIC_METHOD))
         .ok_or_else(|| InvalidRecord::DynamicMethod(name()))?;
     let (least, most) = (AWS_TTL_MIN, method.declared_ttl_max().min(issuer.max_ttl));
     let is_quoted = record.annotation(TTL_ANNOTATION).is_some() && !record.ttl_is_number;

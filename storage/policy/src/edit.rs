@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_domain::command::LoadMode;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::records::{MembershipKey, PermissionKey};
 
 pub use super::effective::relative_path;
@@ -278,7 +279,7 @@ impl Declaration {
     fn header(&self, path: &str) -> String {
         let mut annotations = self.annotations.clone();
         if self.id.kind() == ResourceKind::Host {
-            annotations.entry("authn/api-key".into()).or_insert_with(|| "true".into());
+            annotations.entry(annotation::AUTHN_API_KEY.into()).or_insert_with(|| "true".into());
         }
         let tag = tag(&self.id);
         if annotations.is_empty() && self.body.is_empty() {

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
 
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::rbac::{admin_role, root_policy};
 use conclave_domain::state::State;
 
@@ -373,8 +374,10 @@ impl<'a> Renderer<'a> {
         for (name, annotation) in self.state.annotations(id) {
             let value = RenderedNode::Text(annotation.value.clone());
             match (id.kind(), name) {
-                (ResourceKind::Variable, "conjur/kind") => fields.push(("kind".into(), value)),
-                (ResourceKind::Variable, "conjur/mime_type") => {
+                (ResourceKind::Variable, annotation::CONJUR_KIND) => {
+                    fields.push(("kind".into(), value))
+                }
+                (ResourceKind::Variable, annotation::CONJUR_MIME_TYPE) => {
                     fields.push(("mime_type".into(), value));
                 }
                 _ => annotations.push((Cow::Owned(name.to_owned()), value)),

@@ -10,6 +10,7 @@
 //! state ([`prepare`]). The rest ([`Comparison`]) is done in small steps, so that a request that
 //! times out can stop it.
 
+mod annotation_warnings;
 mod cidr;
 pub mod dynamic;
 pub mod edit;

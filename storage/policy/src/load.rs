@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::{Fingerprint, NewApiKey, Revision, Sealed, Version};
 use ipnet::IpNet;
@@ -39,7 +40,7 @@ pub struct PolicyRules {
 }
 
 /// The annotation that [`PolicyRules::hosts_need_api_key_annotation`] requires.
-pub(super) const API_KEY_ANNOTATION: &str = "authn/api-key";
+pub(super) const API_KEY_ANNOTATION: &str = annotation::AUTHN_API_KEY;
 
 impl PolicyRules {
     /// Why a record cannot be created.

@@ -2,6 +2,7 @@
 
 use conclave_domain::id::ResourceId;
 use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::text::excerpt;
 
 use super::resolve::Deletion;
 use super::warning_list::WarningList;
@@ -35,9 +36,26 @@ impl NoEffectWarnings {
 
     pub(super) fn ignored_annotation(&mut self, resource: &ResourceId, name: &str) {
         self.add(|| {
+            let name = excerpt(name);
             format!(
                 "The change to annotation '{name}' of {resource} is ignored in append mode. To \
                  apply it, run `conclave policy update` on the branch that declared the record."
+            )
+        });
+    }
+
+    pub(super) fn foreign_annotation(
+        &mut self,
+        resource: &ResourceId,
+        name: &str,
+        target: &ResourceId,
+    ) {
+        self.add(|| {
+            let (name, branch) = (excerpt(name), target.identifier());
+            format!(
+                "The change to annotation '{name}' of {resource} is ignored, because the record or \
+                 the annotation was not declared in branch '{branch}'. To apply it, run `conclave \
+                 policy update` on the branch that declared it."
             )
         });
     }

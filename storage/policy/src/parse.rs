@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::HashSet;
 
 use conclave_domain::id::ResourceKind;
+use conclave_domain::model::annotation;
 use conclave_domain::text::SourceLocation;
 use ipnet::IpNet;
 
@@ -15,7 +16,7 @@ use super::yaml::{YamlNodeId, YamlTree, YamlValue, reject};
 use super::{cidr, limits};
 
 /// The annotation with the lifetime of a value in seconds.
-pub(super) const TTL_ANNOTATION: &str = "dynamic/ttl";
+pub(super) const TTL_ANNOTATION: &str = annotation::DYNAMIC_TTL;
 
 /// The type of a node, given by its tag or by the attribute that contains it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -528,19 +529,19 @@ impl<'r, 't> StatementReader<'r, 't> {
             (NodeType::Record(Policy), "body") => self.body(value, depth, &mut draft.body)?,
             (NodeType::Record(User), "uidnumber") => {
                 let number = self.integer("uidnumber", value)?;
-                draft.implied_annotations.push(("conjur/uidnumber", number));
+                draft.implied_annotations.push((annotation::CONJUR_UIDNUMBER, number));
             }
             (NodeType::Record(Group), "gidnumber") => {
                 let number = self.integer("gidnumber", value)?;
-                draft.implied_annotations.push(("conjur/gidnumber", number));
+                draft.implied_annotations.push((annotation::CONJUR_GIDNUMBER, number));
             }
             (NodeType::Record(Variable), "kind") => {
                 let text = self.string("kind", value)?;
-                draft.implied_annotations.push(("conjur/kind", text));
+                draft.implied_annotations.push((annotation::CONJUR_KIND, text));
             }
             (NodeType::Record(Variable), "mime_type") => {
                 let text = self.string("mime_type", value)?;
-                draft.implied_annotations.push(("conjur/mime_type", text));
+                draft.implied_annotations.push((annotation::CONJUR_MIME_TYPE, text));
             }
             (NodeType::Record(User), "public_key" | "public_keys") => {
                 for leaf in self.flatten(value, depth)? {

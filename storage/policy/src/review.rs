@@ -11,11 +11,11 @@ use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
-use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS, VAULT_DELETION};
+use conclave_domain::kv::{RESERVED_MOUNTS, VAULT_DELETION};
 use conclave_domain::lease::{
-    DatabaseIssuer, InvalidAnnotation, NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX,
-    check_deletions, parse_token_period,
+    DatabaseIssuer, InvalidAnnotation, PERIOD_ANNOTATION, check_deletions,
 };
+use conclave_domain::model::annotation::{self, Mistake};
 use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::{Subject, may_restrict};
 use conclave_domain::records::IssuerKey;
@@ -26,8 +26,6 @@ use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};
 use super::load::{API_KEY_ANNOTATION, PolicyRules};
 use super::resolve::DesiredState;
-
-const ISSUER_ANNOTATION_PREFIX: &str = "issuer/";
 
 /// The records of a change that have to be checked.
 #[derive(Debug)]
@@ -56,11 +54,11 @@ impl<'a> Review<'a> {
             if let Event::AnnotationSet { resource, name, .. }
             | Event::AnnotationRemoved { resource, name } = change
             {
-                if name.starts_with(dynamic::ANNOTATION_PREFIX)
+                if name.starts_with(annotation::DYNAMIC_PREFIX)
                     && resource.kind() == ResourceKind::Variable
                 {
                     variables.insert(resource);
-                } else if name.starts_with(ISSUER_ANNOTATION_PREFIX) {
+                } else if name.starts_with(annotation::ISSUER_PREFIX) {
                     issuers.extend(issuer_key(resource));
                 } else if (name == KV_ANNOTATION || name == KV_DELETION_ANNOTATION)
                     && resource.kind() == ResourceKind::Policy
@@ -223,7 +221,7 @@ fn containing_issuer(id: &ResourceId) -> Option<IssuerKey> {
 fn check_issuer(state: &State, key: &IssuerKey, policy: &ResourceId) -> Result<(), InvalidRecord> {
     let annotations = state.annotations(policy).map(|(name, row)| (name, row.value.as_str()));
     let annotations: Vec<_> =
-        annotations.filter(|(name, _)| name.starts_with(ISSUER_ANNOTATION_PREFIX)).collect();
+        annotations.filter(|(name, _)| name.starts_with(annotation::ISSUER_PREFIX)).collect();
     if annotations.is_empty() {
         Ok(())
     } else if aws_issuer(state, key).is_some() {
@@ -239,64 +237,49 @@ fn check_mount(state: &State, policy: &ResourceId) -> Result<(), InvalidAnnotati
     if let Some(deletion) = deletion.filter(|deletion| deletion.value != VAULT_DELETION) {
         let problem =
             format!("is '{:.100}'; specify {VAULT_DELETION}, or remove it", deletion.value);
-        let name = KV_DELETION_ANNOTATION.to_owned();
-        return Err(InvalidAnnotation { name, problem: Reason::from_text(problem) });
+        return Err(invalid(KV_DELETION_ANNOTATION, problem));
     }
-    let Some(version) = state.annotation(policy, KV_ANNOTATION) else { return Ok(()) };
+    check_value(state, policy, KV_ANNOTATION)?;
     let first = policy.identifier().split('/').next().unwrap_or_default();
-    let problem = if MountVersion::parse(&version.value).is_none() {
-        format!("is '{:.100}'; specify 1 or 2", version.value)
-    } else if RESERVED_MOUNTS.contains(&first) {
-        format!(
+    if state.annotation(policy, KV_ANNOTATION).is_some() && RESERVED_MOUNTS.contains(&first) {
+        let problem = format!(
             "is not allowed because the mount path '{first}' is reserved; use another policy ID"
-        )
-    } else {
-        return Ok(());
-    };
-    Err(InvalidAnnotation { name: KV_ANNOTATION.to_owned(), problem: Reason::from_text(problem) })
+        );
+        return Err(invalid(KV_ANNOTATION, problem));
+    }
+    Ok(())
 }
 
 fn check_auth_path(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
-    let Some(path) = state.annotation(role, AUTH_PATH_ANNOTATION) else { return Ok(()) };
-    let problem = if matches!(
-        role.kind(),
-        ResourceKind::Group | ResourceKind::Layer | ResourceKind::User
-    ) {
-        "applies only to the secret IDs of a host; add it to each host".to_owned()
-    } else if role.kind() == ResourceKind::Host
-        && path.value.split('/').any(|segment| matches!(segment, "" | "."))
+    if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer | ResourceKind::User)
+        && state.annotation(role, AUTH_PATH_ANNOTATION).is_some()
     {
-        format!(
-            "is '{:.100}'; specify the path between auth/ and /login, such as approle or teams/shop",
-            path.value
-        )
-    } else {
-        return Ok(());
-    };
-    Err(InvalidAnnotation {
-        name: AUTH_PATH_ANNOTATION.to_owned(),
-        problem: Reason::from_text(problem),
-    })
+        let problem = "applies only to the secret IDs of a host; add it to each host";
+        return Err(invalid(AUTH_PATH_ANNOTATION, problem));
+    }
+    check_value(state, role, AUTH_PATH_ANNOTATION)
 }
 
-/// On variables and policies, the annotation is custom metadata that an import has stored.
 fn check_period(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
-    let Some(period) = state.annotation(role, PERIOD_ANNOTATION) else { return Ok(()) };
-    let problem = if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer) {
-        "is not inherited by members; add it to each host or user".to_owned()
-    } else if matches!(role.kind(), ResourceKind::Host | ResourceKind::User)
-        && period.value != NO_PERIOD
-        && parse_token_period(&period.value).is_none()
+    if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer)
+        && state.annotation(role, PERIOD_ANNOTATION).is_some()
     {
-        format!(
-            "is '{:.100}'; specify a number of seconds from 1 to {PERIOD_SECONDS_MAX}, or {NO_PERIOD}",
-            period.value
-        )
-    } else {
-        return Ok(());
-    };
-    Err(InvalidAnnotation {
-        name: PERIOD_ANNOTATION.to_owned(),
-        problem: Reason::from_text(problem),
-    })
+        let problem = "is not inherited by members; add it to each host or user";
+        return Err(invalid(PERIOD_ANNOTATION, problem));
+    }
+    check_value(state, role, PERIOD_ANNOTATION)
+}
+
+/// Refuses an invalid value, which causes only a warning for most annotations.
+fn check_value(state: &State, id: &ResourceId, name: &str) -> Result<(), InvalidAnnotation> {
+    if let Some(row) = state.annotation(id, name)
+        && let Some(Mistake::Malformed(declared)) = annotation::check(id.kind(), name, &row.value)
+    {
+        return Err(invalid(name, format!("is '{:.100}'; specify {}", row.value, declared.syntax)));
+    }
+    Ok(())
+}
+
+fn invalid(name: &str, problem: impl Into<String>) -> InvalidAnnotation {
+    InvalidAnnotation { name: name.to_owned(), problem: Reason::from_text(problem) }
 }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use conclave_api_core::authenticator_names::webservice;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use conclave_outbound::client::OutboundClient;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -187,9 +188,10 @@ fn pod_requirements(
     webservice: &ResourceId,
     role: &RoleId,
 ) -> Result<PodRequirements, Denied> {
-    let annotations = annotations_with_prefix(call, role, "authn-k8s/")?;
-    let others = annotations_with_prefix(call, role, "kubernetes/")?;
-    let container = others.into_iter().find(|(name, _)| name == "authentication-container-name");
+    let annotations = annotations_with_prefix(call, role, annotation::K8S_PREFIX)?;
+    let others = annotations_with_prefix(call, role, annotation::KUBERNETES_PREFIX)?;
+    let container =
+        others.into_iter().find(|(name, _)| name == short_name(annotation::KUBERNETES_CONTAINER));
     let service = webservice.identifier().rsplit('/').next().unwrap_or_default();
     let container = container.map(|(_, value)| value);
     PodRequirements::from_annotations(&annotations, container, service, role)

@@ -1,17 +1,21 @@
 //! What a host's annotations or id require of the pod that logs in as it. Pure.
 
 use conclave_domain::id::RoleId;
+use conclave_domain::model::annotation::{self, short_name};
 
 use super::names::{is_dns_label, is_object_name, parse_selector};
 use crate::attempt::Denied;
 
 /// The container that gets the certificate by default.
 const DEFAULT_CONTAINER: &str = "authenticator";
-const CONTAINER_NAME: &str = "authentication-container-name";
-const NAMESPACE: &str = "namespace";
-const NAMESPACE_SELECTOR: &str = "namespace-label-selector";
-const SERVICE_ACCOUNT: &str = "service-account";
-const POD: &str = "pod";
+const CONTAINER_NAME: &str = short_name(annotation::K8S_CONTAINER);
+const NAMESPACE: &str = short_name(annotation::K8S_NAMESPACE);
+const NAMESPACE_SELECTOR: &str = short_name(annotation::K8S_NAMESPACE_SELECTOR);
+const SERVICE_ACCOUNT: &str = short_name(annotation::K8S_SERVICE_ACCOUNT);
+const DEPLOYMENT: &str = short_name(annotation::K8S_DEPLOYMENT);
+const DEPLOYMENT_CONFIG: &str = short_name(annotation::K8S_DEPLOYMENT_CONFIG);
+const STATEFUL_SET: &str = short_name(annotation::K8S_STATEFUL_SET);
+const POD: &str = short_name(annotation::K8S_POD);
 
 /// The namespace that a pod must be in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,9 +37,9 @@ impl WorkloadKind {
     /// By the name of an annotation, or of a part of an id, which has `_` for `-`.
     fn from_name(name: &str) -> Option<Self> {
         Some(match name {
-            "deployment" => Self::Deployment,
-            "deployment-config" | "deployment_config" => Self::DeploymentConfig,
-            "stateful-set" | "stateful_set" => Self::StatefulSet,
+            DEPLOYMENT => Self::Deployment,
+            DEPLOYMENT_CONFIG | "deployment_config" => Self::DeploymentConfig,
+            STATEFUL_SET | "stateful_set" => Self::StatefulSet,
             _ => return None,
         })
     }

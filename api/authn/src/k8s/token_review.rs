@@ -7,6 +7,7 @@ use bytes::Bytes;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_domain::id::ResourceId;
+use conclave_domain::model::annotation;
 use conclave_outbound::client::{OutboundClient, OutboundError};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
@@ -18,7 +19,7 @@ use super::client::{KubernetesClient, RESPONSE_BYTES_MAX, api_error};
 use crate::attempt::{Denied, StatusError};
 
 /// The annotation of a webservice that turns token reviews on, `true` or `false`.
-const ANNOTATION: &str = "authn-jwt/token_review";
+const ANNOTATION: &str = annotation::JWT_TOKEN_REVIEW;
 
 /// Whether the cluster reviews the tokens of a service.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,38 +5,21 @@ use std::time::Duration;
 
 use conclave_domain::duration;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::model::annotation::{self, short_name};
 use conclave_domain::state::State;
 
 /// The annotation that says how long it counts that the directory had a user: an ISO 8601 duration.
-pub(super) const RECHECK_ANNOTATION: &str = "ldap-authn/api_key_recheck";
+pub(super) const RECHECK_ANNOTATION: &str = annotation::LDAP_API_KEY_RECHECK;
 /// The annotation with the policy branch of the directory's users. Their ids end in `@…`, which the
 /// directory does not know. Without it, ids and logins are the same.
-const BRANCH_ANNOTATION: &str = "ldap-authn/branch";
+const BRANCH_ANNOTATION: &str = annotation::LDAP_BRANCH;
 /// The annotation with the attribute that holds the user's name. What users type then only finds
 /// their entry.
-pub(super) const LOGIN_ATTRIBUTE_ANNOTATION: &str = "ldap-authn/login_attribute";
+pub(super) const LOGIN_ATTRIBUTE_ANNOTATION: &str = annotation::LDAP_LOGIN_ATTRIBUTE;
 /// The annotation with the DN below which the groups are that users get for their tokens.
-pub(super) const GROUP_BASE_DN_ANNOTATION: &str = "ldap-authn/group_base_dn";
+pub(super) const GROUP_BASE_DN_ANNOTATION: &str = annotation::LDAP_GROUP_BASE_DN;
 /// The annotation with the users who are exempt from the recheck, separated by commas.
-pub(super) const LOCAL_USERS_ANNOTATION: &str = "ldap-authn/local_users";
-/// LDAP Sync sets this annotation on the users that it imports.
-const IMPORTED_ANNOTATION: &str = "ldap-sync/profile";
-
-/// What may follow `ldap-authn/` in the name of an annotation.
-const SETTINGS: [&str; 12] = [
-    "api_key_recheck",
-    "base_dn",
-    "bind_dn",
-    "branch",
-    "connect_type",
-    "filter_template",
-    "group_base_dn",
-    "host",
-    "local_users",
-    "login_attribute",
-    "port",
-    "uri",
-];
+pub(super) const LOCAL_USERS_ANNOTATION: &str = annotation::LDAP_LOCAL_USERS;
 
 pub(super) fn parse_recheck(text: &str) -> Result<Duration, String> {
     duration::parse(text).ok_or_else(|| {
@@ -47,9 +30,12 @@ pub(super) fn parse_recheck(text: &str) -> Result<Duration, String> {
 /// Why the status of a service reports its annotations as invalid; `None` if they are valid.
 pub(super) fn validate_annotations(state: &State, webservice: &ResourceId) -> Option<String> {
     let set = state.annotations(webservice).filter(|(_, one)| !one.value.trim().is_empty());
-    let mut names = set.filter_map(|(name, _)| name.strip_prefix("ldap-authn/"));
-    if let Some(name) = names.find(|name| !SETTINGS.contains(name)) {
-        let known = SETTINGS.join(", ");
+    let mut names = set.filter_map(|(name, _)| name.strip_prefix(annotation::LDAP_PREFIX));
+    let mut known: Vec<_> =
+        annotation::declarations(annotation::LDAP_PREFIX).map(|row| short_name(row.name)).collect();
+    known.sort_unstable();
+    if let Some(name) = names.find(|name| !known.contains(name)) {
+        let known = known.join(", ");
         return Some(format!(
             "the setting {name:?} is unknown and ignored; set it to an empty value, and use one of {known}"
         ));
@@ -81,7 +67,8 @@ pub(super) fn is_local_user(state: &State, webservice: &ResourceId, role: &RoleI
 pub(super) fn is_imported(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
     let branch = state.annotation(webservice, BRANCH_ANNOTATION).map(|one| one.value.trim());
     let branch = branch.filter(|branch| !branch.is_empty()).unwrap_or("root");
-    let policy = state.annotation(role, IMPORTED_ANNOTATION).and_then(|one| one.policy.as_ref());
+    let policy =
+        state.annotation(role, annotation::SYNC_PROFILE).and_then(|one| one.policy.as_ref());
     policy.is_some_and(|policy| policy.identifier() == branch)
 }
 

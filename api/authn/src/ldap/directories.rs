@@ -7,6 +7,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::setting_version;
 use conclave_api_core::settings::LdapDefaults;
 use conclave_domain::id::{Id, ResourceId, ResourceKind};
+use conclave_domain::model::annotation::{self, short_name};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
 use conclave_outbound::ldap::client::{
     DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, SearchUser, compact_filter,
@@ -93,7 +94,7 @@ pub(super) fn read_client(
     let annotations: HashMap<String, String> = call.with_unauthenticated_view(|view| {
         let all = view.state.annotations(webservice);
         let ldap_annotations = all.filter_map(|(name, annotation)| {
-            let name = name.strip_prefix("ldap-authn/")?;
+            let name = name.strip_prefix(annotation::LDAP_PREFIX)?;
             Some((name.to_owned(), annotation.value.trim().to_owned()))
         });
         Ok(ldap_annotations.filter(|(_, value)| !value.is_empty()).collect())
@@ -102,19 +103,23 @@ pub(super) fn read_client(
     let settings = services.settings();
     let fallback: &LdapDefaults = &settings.ldap;
     let setting = |name: &str, otherwise: &Option<String>| {
-        annotations.get(name).cloned().or_else(|| otherwise.clone())
+        annotations.get(short_name(name)).cloned().or_else(|| otherwise.clone())
     };
     let servers =
         servers_from_annotations(&annotations, fallback.uri.clone(), fallback.plain_allowed)
             .map_err(invalid)?;
-    let base = setting("base_dn", &fallback.base).ok_or_else(|| invalid("base_dn is not set"))?;
-    let searcher = match setting("bind_dn", &fallback.bind_dn) {
+    let base = setting(annotation::LDAP_BASE_DN, &fallback.base)
+        .ok_or_else(|| invalid("base_dn is not set"))?;
+    let searcher = match setting(annotation::LDAP_BIND_DN, &fallback.bind_dn) {
         None => None,
         Some(name) => {
             let password = match variables.optional("bind-password")? {
                 Some(password) => Zeroizing::new(password.to_owned()),
                 // The operator's password must not be sent to a server that policy names.
-                None if ["uri", "host"].iter().any(|name| annotations.contains_key(*name)) => {
+                None if [short_name(annotation::LDAP_URI), short_name(annotation::LDAP_HOST)]
+                    .iter()
+                    .any(|name| annotations.contains_key(*name)) =>
+                {
                     return Err(invalid(
                         "bind_dn is set, but bind-password is not (LDAP_BINDPW applies only to \
                          the server in LDAP_URI)",
@@ -134,10 +139,10 @@ pub(super) fn read_client(
             Some(SearchUser { name, password, version })
         }
     };
-    let template =
-        setting("filter_template", &fallback.filter).unwrap_or_else(|| DEFAULT_FILTER.to_owned());
+    let template = setting(annotation::LDAP_FILTER_TEMPLATE, &fallback.filter)
+        .unwrap_or_else(|| DEFAULT_FILTER.to_owned());
     let template = compact_filter(&template);
-    let called_by = setting("login_attribute", &None);
+    let called_by = setting(annotation::LDAP_LOGIN_ATTRIBUTE, &None);
     if let Some(reason) = validate_template(&template, called_by.is_some()) {
         return Err(invalid(reason));
     }

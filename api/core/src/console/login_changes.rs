@@ -12,6 +12,7 @@ use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::{Attachment, JournalCommand};
 use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::mfa::REQUIRED_GROUP;
+use conclave_domain::model::annotation::{self, Bearing};
 use conclave_domain::user_types::UserAction;
 
 /// Whether a command changes how roles log in. Disabling an authenticator does not count: it is the way out
@@ -61,7 +62,8 @@ fn is_login_change(change: &Event) -> bool {
         | Event::ResourceRemoved { resource } => configures_login(resource),
         Event::AnnotationSet { resource, name, .. }
         | Event::AnnotationRemoved { resource, name } => {
-            configures_login(resource) || name.starts_with("authn-")
+            configures_login(resource)
+                || annotation::bearing(resource.kind(), name) == Bearing::Login
         }
         Event::MembershipAdded { key, .. } => {
             configures_login(&key.role) || configures_login(&key.member)

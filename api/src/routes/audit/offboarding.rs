@@ -19,6 +19,7 @@ use conclave_api_types::users::{KnownSecret, KnownSecretKind as Kind, Offboardin
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
 use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::records::Credential;
 use conclave_domain::time::Timestamp;
 use conclave_storage::audit::Order;
@@ -197,7 +198,7 @@ impl Leaver<'_> {
                 let role = id("role").filter(|role| role != user)?;
                 // LDAP Sync shows nobody the keys of the users that it creates.
                 if record.msgid == "policy"
-                    && state.annotation(&role, "ldap-sync/profile").is_some()
+                    && state.annotation(&role, annotation::SYNC_PROFILE).is_some()
                 {
                     return None;
                 }

@@ -6,6 +6,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, secret_into_bytes};
 use conclave_api_core::request::secret_value::open_value;
 use conclave_domain::id::ResourceId;
+use conclave_domain::model::annotation;
 use conclave_domain::rbac;
 use conclave_domain::records::Version;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
@@ -13,9 +14,6 @@ use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use super::require_execute;
 use crate::dynamic::issue_one;
 use crate::dynamic::variable::is_dynamic;
-
-/// The annotation with a value's media type.
-const MIME_TYPE: &str = "conjur/mime_type";
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;
@@ -36,7 +34,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let mime_type = view
             .state
             .annotations(&resource)
-            .find(|(name, _)| *name == MIME_TYPE)
+            .find(|(name, _)| *name == annotation::CONJUR_MIME_TYPE)
             .map(|(_, annotation)| annotation.value.clone());
         Ok(Some((value, mime_type)))
     });

@@ -11,6 +11,7 @@ use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::duration;
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::model::annotation;
 use conclave_domain::rbac::{self, Denial};
 use conclave_domain::state::{ROTATOR_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
@@ -117,8 +118,10 @@ impl Schedule {
         let (_, current) = state.secret(password)?.versions.last_key_value()?;
         Some(Self {
             last_vault_rotation: milliseconds(current.created_at),
-            rotation_period: duration::parse(&state.annotation(password, "rotation/ttl")?.value)?
-                .as_secs(),
+            rotation_period: duration::parse(
+                &state.annotation(password, annotation::ROTATION_TTL)?.value,
+            )?
+            .as_secs(),
             ttl: current.expires_at.map_or(0, |due| due.since(now).as_secs()).max(1),
         })
     }

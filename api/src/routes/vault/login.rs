@@ -12,6 +12,7 @@ use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_types::mfa;
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::model::annotation;
 use conclave_domain::state::State;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -28,8 +29,6 @@ const USERPASS: &str = "userpass";
 /// The path that never does.
 const DEFAULT_LDAP_PATH: &str = "ldap";
 const JWT: &str = "authn-jwt";
-/// The annotation of a webservice with the role for logins that name none.
-const DEFAULT_ROLE: &str = "vault/default-role";
 
 pub(crate) async fn create(
     call: &mut RequestContext,
@@ -176,7 +175,7 @@ fn is_login_of(name: &str, role: &RoleId) -> bool {
 
 fn default_role(state: &State, account: &AccountName, service: &str) -> Option<String> {
     let id = webservice(account, JWT, Some(service))?;
-    let name = state.annotation(&id, DEFAULT_ROLE)?.value.trim().to_owned();
+    let name = state.annotation(&id, annotation::VAULT_DEFAULT_ROLE)?.value.trim().to_owned();
     (!name.is_empty()).then_some(name)
 }
 

@@ -11,6 +11,7 @@ use conclave_domain::ca_policy::profile::{
 };
 use conclave_domain::ca_policy::trust::trusted_roots;
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::model::annotation;
 use conclave_domain::outcome::reason::{self, Reason};
 use conclave_domain::pki::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
@@ -94,28 +95,29 @@ impl DeclaredSpec {
                 SubjectName::host(word)
             }
         };
-        let names: Vec<SubjectName> = annotations.words("certificate/names").map(as_name).collect();
+        let names: Vec<SubjectName> =
+            annotations.words(annotation::CERTIFICATE_NAMES).map(as_name).collect();
         if names.is_empty() {
             return Err(wrong(
-                "certificate/names",
+                annotation::CERTIFICATE_NAMES,
                 "specify one or more names, separated by spaces",
             ));
         }
         let usage = annotations.choice(
-            "certificate/usage",
+            annotation::CERTIFICATE_USAGE,
             reason::specify_usage,
             CertificateUsage::parse,
         )?;
         let usage = usage.unwrap_or(found.usage);
         // `certificate/ttl` may have been stored with any value while it had no effect.
         let life = annotations
-            .duration("certificate/life")?
-            .or_else(|| annotations.duration("certificate/ttl").ok().flatten());
+            .duration(annotation::CERTIFICATE_LIFE)?
+            .or_else(|| annotations.duration(annotation::CERTIFICATE_TTL).ok().flatten());
         let life = life.unwrap_or(found.ttl).min(found.max_ttl);
-        let renew = annotations.duration("certificate/renew")?.unwrap_or(life / 3);
+        let renew = annotations.duration(annotation::CERTIFICATE_RENEW)?.unwrap_or(life / 3);
         if renew >= life {
             return Err(wrong(
-                "certificate/renew",
+                annotation::CERTIFICATE_RENEW,
                 "specify a duration shorter than certificate/ttl",
             ));
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::model::annotation;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::state::State;
 use serde_json::json;
@@ -104,7 +105,7 @@ fn life_max(state: &State, webservice: &ResourceId, settings: &CaSettings) -> Du
 pub(crate) fn has_workloads(state: &State, ca: &CaId) -> bool {
     let prefix = format!("conjur/{}/ca/", ca.name);
     let mut profiles = state.resources_with_prefix(&ca.account, &prefix);
-    profiles.any(|(id, _)| state.annotation(id, "ca/uri").is_some())
+    profiles.any(|(id, _)| state.annotation(id, annotation::PROFILE_URI).is_some())
 }
 
 /// The names of a CA's valid profiles, each with the usage of its certificates.

@@ -136,6 +136,10 @@ pub const STAGED_CHANGES: u32 = 27;
 /// Members keep a running digest of what the entries write, which the leader compares.
 pub const STATE_DIGEST: u32 = 28;
 
+/// The table of annotations decides which ones an enrolling host needs its factory's permission for, and their values
+/// must be valid.
+pub const DECLARED_ANNOTATIONS: u32 = 28;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {

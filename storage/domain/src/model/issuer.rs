@@ -1,5 +1,6 @@
 //! The policies that control who may use an issuer of dynamic secrets.
 
+use crate::model::annotation;
 use crate::model::records::IssuerKey;
 use crate::types::id::{ResourceId, ResourceKind};
 
@@ -8,7 +9,7 @@ pub const ISSUERS_POLICY: &str = "conjur/issuers";
 /// Only variables with this prefix can be dynamic.
 pub const DYNAMIC_PREFIX: &str = "data/dynamic/";
 /// The annotation that names the issuer of a variable.
-pub const ISSUER_ANNOTATION: &str = "dynamic/issuer";
+pub const ISSUER_ANNOTATION: &str = annotation::DYNAMIC_ISSUER;
 
 /// The issuer whose use a policy controls.
 pub fn issuer_key(policy: &ResourceId) -> Option<IssuerKey> {

@@ -1,6 +1,7 @@
 //! What is replicated and stored, as plain data: rows, commands, events, outcomes, and the types of each feature.
 
 pub mod access_request;
+pub mod annotation;
 pub mod audit;
 pub mod cluster;
 pub mod cluster_ca;

@@ -6,14 +6,15 @@ use std::fmt;
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
+use crate::model::annotation;
 use crate::types::digest::{hex, unhex};
 use crate::types::id::{AccountName, RoleId};
 use crate::types::time::Timestamp;
 
 /// The annotation with the role ID of a host. Without it, the role ID is the host's login.
-pub const ROLE_ID_ANNOTATION: &str = "vault/role-id";
+pub const ROLE_ID_ANNOTATION: &str = annotation::VAULT_ROLE_ID;
 /// The annotation with the only authentication path at which the secret IDs of a host log in.
-pub const AUTH_PATH_ANNOTATION: &str = "vault/auth-path";
+pub const AUTH_PATH_ANNOTATION: &str = annotation::VAULT_AUTH_PATH;
 /// Most secret IDs of one host, including expired ones.
 pub const SECRET_IDS_MAX: usize = 1000;
 /// Fewest characters in a secret ID.

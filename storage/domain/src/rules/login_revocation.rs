@@ -9,20 +9,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use serde_json::Value;
 
 use crate::access::rbac::members_of;
+use crate::model::annotation::{self, LoginBound};
 use crate::model::cluster::{ClusterSettings, SettingValues};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::records::LoginKey;
-use crate::rules::mfa::{TRUSTED_ANNOTATION, is_trusted};
+use crate::rules::mfa::is_trusted;
 use crate::state::{Handle, State};
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
 
 /// How the names of authenticators begin, and those of the annotations that bound a role's logins.
-pub const AUTHENTICATOR_PREFIX: &str = "authn-";
+pub const AUTHENTICATOR_PREFIX: &str = annotation::AUTHENTICATOR_PREFIX;
 const AUTHENTICATE: &str = "authenticate";
 const SERVICE_PREFIX: &str = "conjur/authn-";
-/// Follows the type of an authenticator in the annotations whose value is a JSON array of allowed values.
-const LIST_SUFFIX: &str = "-match";
 pub(crate) const ENABLED_SETTING: &str = "api.authenticators";
 
 /// The writes that follow from an entry, whose `effects` have changed `before` into `after`.
@@ -139,7 +138,7 @@ impl<'a> Entry<'a> {
 
     /// Whoever met the earlier bound may not meet the new one.
     fn follow_bound(&mut self, role: &RoleId, name: &str) {
-        if name == TRUSTED_ANNOTATION
+        if name == annotation::MFA_TRUSTED
             && is_authenticator(role)
             && self.after.resource(role).is_some()
             && is_trusted(self.before, role)
@@ -147,22 +146,19 @@ impl<'a> Entry<'a> {
         {
             return self.revoke(role, role);
         }
-        let parts = name.split_once('/').filter(|_| name.starts_with(AUTHENTICATOR_PREFIX));
-        let Some((kind, rest)) = parts else { return };
+        let Some(bound) = LoginBound::of(name) else { return };
         let states = [self.before, self.after];
         let [old, new] = states.map(|state| state.annotation(role, name).map(|one| &*one.value));
-        let list_kind = kind.strip_suffix(LIST_SUFFIX);
         if old == new
             || states.iter().any(|state| state.credential(role).is_none())
-            || list_kind.is_some() && old.zip(new).is_some_and(|(old, new)| is_subset(old, new))
+            || bound.is_list && old.zip(new).is_some_and(|(old, new)| is_subset(old, new))
         {
             return;
         }
-        let prefix = format!("conjur/{}/", list_kind.unwrap_or(kind));
-        let service = rest.split_once('/').map(|(service, _)| service);
+        let prefix = format!("conjur/{}/", bound.authenticator);
         for webservice in self.usable_by(role) {
             let own = webservice.identifier().strip_prefix(&prefix);
-            if own.is_some_and(|own| service.is_none_or(|service| service == own)) {
+            if own.is_some_and(|own| bound.service.is_none_or(|service| service == own)) {
                 self.revoke(role, webservice);
             }
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::access::rbac::{Subject, admin_role, holds};
+use crate::model::annotation;
 use crate::model::effect::{Effect, Row};
 use crate::model::factor::{Factor, FactorEvent, FactorId, FactorKind, Totp};
 use crate::model::feature_level::SECOND_FACTORS;
@@ -18,7 +19,7 @@ use crate::types::time::Timestamp;
 /// The group whose members need a second factor.
 pub const REQUIRED_GROUP: &str = "conjur/mfa/required";
 /// The annotation of an authenticator whose logins count as having a second factor.
-pub const TRUSTED_ANNOTATION: &str = "mfa/trusted";
+pub const TRUSTED_ANNOTATION: &str = annotation::MFA_TRUSTED;
 /// Most factors of one user.
 pub const FACTORS_MAX: usize = 10;
 /// Longest name of a factor, in bytes.

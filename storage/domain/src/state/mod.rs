@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::model::access_request::{TemporaryKey, TemporaryMembership};
+use crate::model::annotation;
 use crate::model::audit::AuditHead;
 use crate::model::cluster::ClusterSettings;
 use crate::model::cluster_ca::{CertificateKey, CertificateRecord};
@@ -60,13 +61,13 @@ pub(crate) use slots::Slot;
 use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
 
 /// The annotation that names the rotator of a variable.
-pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";
+pub const ROTATOR_ANNOTATION: &str = annotation::ROTATION_ROTATOR;
 /// The annotation by which a policy declares a certificate.
-pub const CERTIFICATE_ANNOTATION: &str = "certificate/profile";
+pub const CERTIFICATE_ANNOTATION: &str = annotation::CERTIFICATE_PROFILE;
 /// The annotation that makes a policy a KV mount.
-pub const KV_ANNOTATION: &str = "kv/version";
+pub const KV_ANNOTATION: &str = annotation::KV_VERSION;
 /// The annotation that selects how a KV mount deletes secrets.
-pub const KV_DELETION_ANNOTATION: &str = "kv/deletion";
+pub const KV_DELETION_ANNOTATION: &str = annotation::KV_DELETION;
 
 /// The folders of one account that have permits; never empty.
 #[derive(Debug, Default, Clone)]

@@ -1,7 +1,7 @@
 //! Suggests the valid name that a user probably meant.
 
 /// Longer input is cut, so that the comparison takes bounded time.
-const COMPARED_CHARS_MAX: usize = 64;
+pub(crate) const COMPARED_CHARS_MAX: usize = 64;
 
 /// The candidate that is most similar to `name`, ignoring case.
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

@@ -132,6 +132,15 @@ fn source_location(line: usize, column: usize) -> SourceLocation {
     SourceLocation { line: number(line), column: number(column) }
 }
 
+/// The beginning of a user's text for a message, with quotes and unprintable characters escaped.
+pub fn excerpt(text: &str) -> String {
+    const CHARS_MAX: usize = 200;
+    match text.char_indices().nth(CHARS_MAX) {
+        Some((end, _)) => format!("{}...", text[..end].escape_debug()),
+        None => text.escape_debug().to_string(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -39,36 +39,7 @@ use super::resolve::{DesiredRecord, DesiredState, resolve};
 use super::review::Review;
 use super::warning_list::WarningList;
 use super::yaml::YamlTree;
-use super::{dynamic, parse, permit_warnings};
-
-/// Annotations with these names cause a warning: they are probably wrongly indented attributes.
-const KNOWN_ATTRIBUTES: [&str; 25] = [
-    "id",
-    "owner",
-    "body",
-    "user",
-    "annotations",
-    "restricted_to",
-    "permit",
-    "deny",
-    "role",
-    "privileges",
-    "resource",
-    "grant",
-    "revoke",
-    "member",
-    "host-factory",
-    "layers",
-    "layer",
-    "variable",
-    "kind",
-    "mime_type",
-    "delete",
-    "record",
-    "group",
-    "host",
-    "webservice",
-];
+use super::{annotation_warnings, dynamic, parse, permit_warnings};
 
 /// Plans the changes of a load.
 ///
@@ -96,7 +67,7 @@ pub struct PreparedPolicy {
     mode: LoadMode,
     rules: PolicyRules,
     desired: DesiredState,
-    parser_warnings: Vec<String>,
+    text_warnings: Vec<String>,
 }
 
 impl PreparedPolicy {
@@ -104,6 +75,11 @@ impl PreparedPolicy {
     /// must be prepared again.
     pub fn owner(&self) -> &RoleId {
         &self.owner
+    }
+
+    /// The warnings that do not depend on the state. A [`Plan`] includes them.
+    pub fn warnings(&self) -> &[String] {
+        &self.text_warnings
     }
 }
 
@@ -122,6 +98,9 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
     if request.mode == LoadMode::Append && statements.iter().any(parse::Statement::has_deletions) {
         return Err(PolicyError::DeletionInAppend);
     }
+    let desired = resolve(statements, target, owner, tree.has_aliases())?;
+    let mut text_warnings = annotation_warnings::of_text(&desired);
+    text_warnings.extend(warnings.into_texts("attributes without a value"));
     Ok(PreparedPolicy {
         target: target.clone(),
         owner: owner.clone(),
@@ -129,8 +108,8 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
         groups: request.actor.groups.to_vec(),
         mode: request.mode,
         rules: request.rules,
-        desired: resolve(statements, target, owner, tree.has_aliases())?,
-        parser_warnings: warnings.into_texts("attributes without a value"),
+        desired,
+        text_warnings,
     })
 }
 
@@ -243,8 +222,7 @@ impl<'p> Comparison<'p> {
                         .of_load(desired, prepared.rules.dynamic_secrets)
                         .check()?;
                     plan.based_on = revision;
-                    plan.warnings = warnings(desired);
-                    plan.warnings.extend_from_slice(&prepared.parser_warnings);
+                    plan.warnings.extend_from_slice(prepared.warnings());
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
                     let of_permits =
                         permit_warnings::of_load(state, planner.actor, &plan.changes, desired);
@@ -280,22 +258,6 @@ pub fn owner_of_target(state: &State, target: &ResourceId) -> Result<RoleId, Pol
         }
         None => Err(absent()),
     }
-}
-
-fn warnings(desired: &DesiredState) -> Vec<String> {
-    let mut warned = HashSet::new();
-    desired
-        .records
-        .iter()
-        .flat_map(|record| &record.annotations)
-        .filter(|(name, _)| KNOWN_ATTRIBUTES.contains(&name.as_str()) && warned.insert(name))
-        .map(|(name, _)| {
-            format!(
-                "Annotation '{name}' matches a known policy attribute. This annotation will not be \
-                 treated as a standard attribute and may not have the intended effect."
-            )
-        })
-        .collect()
 }
 
 /// The intermediate result of a comparison.
@@ -452,15 +414,21 @@ impl<'a> Planner<'a> {
     /// Records a difference that an append ignores. Other modes apply it.
     fn note_ignored(&mut self, ignored: impl FnOnce() -> IgnoredChange) {
         if self.mode == LoadMode::Append {
-            let ignored = ignored();
-            // For a hidden record, a warning would let the caller test guesses of the value.
-            if let IgnoredChange::Annotation(id, name) = &ignored
-                && rbac::is_visible(self.state, self.actor, id)
-            {
-                self.progress.no_effect.ignored_annotation(id, name);
-            }
-            self.progress.plan.ignored.push(ignored);
+            self.progress.plan.ignored.push(ignored());
         }
+    }
+
+    /// Reports a value that is not stored: in an append, or because the target has not declared the row.
+    fn ignore_annotation(&mut self, id: &ResourceId, name: &str) {
+        // For a hidden record, a warning would let the caller test guesses of the value.
+        if rbac::is_visible(self.state, self.actor, id) {
+            if self.mode == LoadMode::Append {
+                self.progress.no_effect.ignored_annotation(id, name);
+            } else {
+                self.progress.no_effect.foreign_annotation(id, name, self.target);
+            }
+        }
+        self.note_ignored(|| IgnoredChange::Annotation(id.clone(), name.to_owned()));
     }
 
     fn plan_records(&mut self, range: Range<usize>) {
@@ -520,9 +488,7 @@ impl<'a> Planner<'a> {
                     for (name, value) in &record.annotations {
                         let row = self.state.annotation(id, name);
                         if row.is_none_or(|row| row.value != *value) {
-                            self.note_ignored(|| {
-                                IgnoredChange::Annotation(id.clone(), name.clone())
-                            });
+                            self.ignore_annotation(id, name);
                         }
                     }
                 }
@@ -600,11 +566,6 @@ impl<'a> Planner<'a> {
             let set = match row {
                 None => true,
                 Some(row) => {
-                    if row.value != *value {
-                        self.note_ignored(|| {
-                            IgnoredChange::Annotation(resource.clone(), name.clone())
-                        });
-                    }
                     let removed = &self.progress.removed.annotations;
                     (!removed.is_empty() && removed.contains(&(resource.clone(), name.clone())))
                         || (self.mode != LoadMode::Append
@@ -621,6 +582,8 @@ impl<'a> Planner<'a> {
                         policy: self.declaring_policy.clone(),
                     },
                 });
+            } else if row.is_some_and(|row| row.value != *value) {
+                self.ignore_annotation(resource, name);
             }
         }
     }

@@ -174,7 +174,7 @@ impl PolicyFixture {
     }
 }
 
-fn key(seed: u8) -> NewApiKey {
+pub(crate) fn key(seed: u8) -> NewApiKey {
     NewApiKey { sealed: Sealed(vec![seed]), digest: Digest([seed; 32]) }
 }
 

@@ -8,14 +8,12 @@ use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::id::ResourceId;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
+use conclave_domain::model::annotation;
 use conclave_domain::rbac::{Subject, is_allowed, is_visible};
 use conclave_domain::records::{SecretVersion, Version};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use serde::Serialize;
-
-/// `conclave import` stores custom metadata in annotations with this prefix.
-const METADATA_PREFIX: &str = "vault/";
 
 pub(super) type CustomMetadata = BTreeMap<String, String>;
 
@@ -145,7 +143,7 @@ impl<'a> SeenPath<'a> {
         for (_, id) in kv::variables(self.state, self.path) {
             for (name, annotation) in self.state.annotations(id) {
                 let size = name.len() + annotation.value.len();
-                if let Some(name) = name.strip_prefix(METADATA_PREFIX)
+                if let Some(name) = name.strip_prefix(annotation::VAULT_PREFIX)
                     && !metadata.contains_key(name)
                     && bytes + size <= kv::METADATA_BYTES_MAX
                     && self.sees(id)

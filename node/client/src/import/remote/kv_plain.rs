@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::model::annotation;
+
 use super::contents::{Contents, LocalId, Record};
 use super::kv_model::KvMount;
 
@@ -27,7 +29,9 @@ pub(super) fn add_variables(contents: &mut Contents, mount: &KvMount) {
             let mut record = Record::new(policy.clone(), policy.clone());
             // With a prefix, because annotations such as rotation/rotator have an effect.
             for (name, text) in &secret.custom_metadata {
-                record.annotations.insert(format!("vault/{name}"), text.clone());
+                record
+                    .annotations
+                    .insert(format!("{}{name}", annotation::VAULT_PREFIX), text.clone());
             }
             contents.records.insert(id, record);
         }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::model::annotation;
 use conclave_domain::state::ROTATOR_ANNOTATION;
 use serde_json::json;
 
@@ -19,8 +20,8 @@ use crate::session::Session;
 /// The annotation that starts a job for this kind of record, and its name while the job is paused.
 fn annotation_names(id: &LocalId) -> Option<(&'static str, &'static str)> {
     match id.kind.as_str() {
-        "variable" => Some((ROTATOR_ANNOTATION, "paused/rotation/rotator")),
-        "webservice" => Some(("ldap-sync/schedule", "paused/ldap-sync/schedule")),
+        "variable" => Some((ROTATOR_ANNOTATION, annotation::PAUSED_ROTATOR)),
+        "webservice" => Some((annotation::SYNC_SCHEDULE, annotation::PAUSED_SYNC_SCHEDULE)),
         _ => None,
     }
 }

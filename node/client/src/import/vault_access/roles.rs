@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
+use conclave_domain::model::annotation;
 use conclave_domain::secret_id_types::{AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION};
 use serde_json::{Value, json};
 
@@ -118,7 +119,7 @@ impl Login<'_> {
             _ => bounds::jwt_claims(settings)?,
         };
         // An update keeps the annotations that a file omits, so those that can allow more are always written.
-        let prefix = format!("authn-jwt-match/{}", services::name(self.method));
+        let prefix = format!("{}{}", annotation::JWT_MATCH_PREFIX, services::name(self.method));
         if self.service.is_some() {
             host.annotations.insert(format!("{prefix}/aud"), "none".to_owned());
         }

@@ -1,5 +1,7 @@
 //! Translates the configuration of an authentication method into an authenticator, and the commands that complete it.
 
+use conclave_domain::model::annotation;
+
 use super::document::Service;
 use super::inventory::{Method, text, texts};
 use super::report::Report;
@@ -43,7 +45,7 @@ struct Builder<'a> {
 
 impl<'a> Builder<'a> {
     fn kubernetes(&mut self) {
-        self.annotate("authn-jwt/token_review", "only");
+        self.annotate(annotation::JWT_TOKEN_REVIEW, "only");
         self.copy("kubernetes/api-url", "kubernetes_host");
         if self.field("kubernetes_host").contains("//kubernetes.default") {
             self.note(
@@ -67,7 +69,7 @@ impl<'a> Builder<'a> {
     }
 
     fn jwt(&mut self) {
-        self.annotate("vault/default-role", &self.field("default_role").to_lowercase());
+        self.annotate(annotation::VAULT_DEFAULT_ROLE, &self.field("default_role").to_lowercase());
         self.copy("issuer", "bound_issuer");
         if !self.field("oidc_discovery_url").is_empty() {
             self.copy("provider-uri", "oidc_discovery_url");
@@ -88,9 +90,9 @@ impl<'a> Builder<'a> {
     }
 
     fn ldap(&mut self) {
-        self.annotate("ldap-authn/uri", &self.field("url").replace(',', " "));
-        self.annotate("ldap-authn/base_dn", self.field("userdn"));
-        self.annotate("ldap-authn/bind_dn", self.field("binddn"));
+        self.annotate(annotation::LDAP_URI, &self.field("url").replace(',', " "));
+        self.annotate(annotation::LDAP_BASE_DN, self.field("userdn"));
+        self.annotate(annotation::LDAP_BIND_DN, self.field("binddn"));
         let filter = match self.field("userfilter") {
             "" => "({{.UserAttr}}={{.Username}})",
             filter => filter,
@@ -100,7 +102,7 @@ impl<'a> Builder<'a> {
             domain => ("userPrincipalName", format!("%s@{domain}")),
         };
         let filter = filter.replace("{{.UserAttr}}", attribute).replace("{{.Username}}", &login);
-        self.annotate("ldap-authn/filter_template", &filter);
+        self.annotate(annotation::LDAP_FILTER_TEMPLATE, &filter);
         if !self.method.roles.is_empty() && self.method.config["case_sensitive_names"] != true {
             self.note(
                 "Vault ignores the case of group names, but Conclave does not; if the directory spells \
@@ -108,9 +110,9 @@ impl<'a> Builder<'a> {
             );
         }
         if self.field("groupfilter") == DEFAULT_GROUP_FILTER && self.field("groupattr") == "cn" {
-            self.annotate("ldap-authn/group_base_dn", self.field("groupdn"));
+            self.annotate(annotation::LDAP_GROUP_BASE_DN, self.field("groupdn"));
         } else {
-            self.annotate("ldap-authn/group_base_dn", "");
+            self.annotate(annotation::LDAP_GROUP_BASE_DN, "");
             self.note(
                 "groups are not mapped, because groupfilter or groupattr is customized; set \
                  ldap-authn/group_base_dn if Conclave's search finds the same groups",

@@ -81,6 +81,8 @@ impl Imported {
         let (actor, rules) = (Subject::from(&admin), PolicyRules::default());
         let planned = plan(&self.state, &LoadRequest { policy: &policy, mode, text, actor, rules })
             .unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let mistake = planned.warnings.iter().find(|one| one.starts_with("The annotation"));
+        assert_eq!(mistake, None, "{text}");
         self.run(Command::LoadPolicy {
             policy,
             mode,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use conclave_domain::duration;
 use conclave_domain::lease::Engine;
+use conclave_domain::model::annotation;
 use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_storage::seal::PASSWORD_CHARS_MIN;
 
@@ -14,10 +14,9 @@ use crate::running_node::rotations::RotationError;
 const ROTATORS: [(&str, Engine); 2] =
     [("postgresql/password", Engine::PostgreSql), ("mysql/password", Engine::MySql)];
 /// The annotation that says how long a value is valid.
-const TTL: &str = "rotation/ttl";
-const TTLS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(24 * 3660);
+const TTL: &str = annotation::ROTATION_TTL;
 /// The annotation that makes two users take turns.
-pub(super) const ALTERNATE: &str = "rotation/alternate";
+pub(super) const ALTERNATE: &str = annotation::ROTATION_ALTERNATE;
 const LENGTH_DEFAULT: usize = 20;
 /// Longer passwords are not accepted everywhere.
 const LENGTHS: RangeInclusive<usize> = PASSWORD_CHARS_MIN..=256;
@@ -56,7 +55,7 @@ fn ttl(annotations: &Annotations<'_>) -> Result<Duration, RotationError> {
     let text = annotations
         .get(TTL)
         .ok_or_else(|| RotationError::new(format!("the annotation {TTL} is missing")))?;
-    duration::parse(text).filter(|ttl| TTLS.contains(ttl)).ok_or_else(|| {
+    annotation::value::rotation_interval(text).ok_or_else(|| {
         RotationError::new(format!(
             "{TTL} = {text:?} is not a valid duration; use a value such as P1D"
         ))

@@ -198,6 +198,8 @@ reasons! {
     privileged_annotation(name, factory, list) =>
         "a host cannot give itself the annotation {name:?}, because it grants access; omit it, or \
          ask the owner of {factory} to add it to the factory's annotation {list}";
+    malformed_annotation(name, value) =>
+        "the annotation {name:?} is {value:?}; omit it, or specify a valid value";
     trash_is_internal() => "only a node can maintain the trash";
     trash_too_large(max) =>
         "the change deletes more than {max} MiB of secret values; delete them in several steps, \

@@ -5,16 +5,14 @@ use std::time::Duration;
 use super::control::can_act_as;
 use crate::access::rbac::{Subject, audit_resource, governing_policy, holds, is_allowed};
 use crate::model::access_request::{AccessRequest, Approval, TemporaryKey};
+use crate::model::annotation;
+use crate::model::annotation::value::{APPROVALS_MAX, membership_ttl};
 use crate::model::outcome::{Rejection, reason};
 use crate::state::State;
-use crate::types::duration;
 use crate::types::id::{ResourceKind, RoleId};
 
-const ANNOTATION_PREFIX: &str = "access/";
 /// The annotation that makes a group available on request.
-pub const MAX_TTL_ANNOTATION: &str = "access/max-ttl";
-const APPROVALS_ANNOTATION: &str = "access/approvals";
-const APPROVALS_MAX: u8 = 10;
+pub const MAX_TTL_ANNOTATION: &str = annotation::ACCESS_MAX_TTL;
 
 /// The conditions that a group's annotations set.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +32,7 @@ impl Rules {
         let text = |name| state.annotation(group, name).map(|found| found.value.trim());
         let is_unknown = |name: &&str| {
             is_rule_annotation(state, group, name)
-                && ![MAX_TTL_ANNOTATION, APPROVALS_ANNOTATION].contains(name)
+                && ![MAX_TTL_ANNOTATION, annotation::ACCESS_APPROVALS].contains(name)
         };
         // A misspelled name must not lower the number of approvals.
         if let Some(name) = state.annotations(group).map(|(name, _)| name).find(is_unknown) {
@@ -45,10 +43,10 @@ impl Rules {
         }
         let max_ttl = text(MAX_TTL_ANNOTATION).ok_or_else(|| reason::not_requestable(group));
         let max_ttl = max_ttl.and_then(|text| {
-            let parsed = duration::parse(text).or_else(|| duration::parse_go(text));
+            let parsed = membership_ttl(text);
             parsed.ok_or_else(|| reason::invalid_max_ttl(group, format_args!("{text:.100}")))
         });
-        let approvals = text(APPROVALS_ANNOTATION).map_or(Ok(1), |text| {
+        let approvals = text(annotation::ACCESS_APPROVALS).map_or(Ok(1), |text| {
             let parsed = text.parse().ok().filter(|count| *count <= APPROVALS_MAX);
             parsed.ok_or_else(|| {
                 reason::invalid_approvals(group, format_args!("{text:.100}"), APPROVALS_MAX)
@@ -68,7 +66,7 @@ pub fn is_rule_annotation(state: &State, group: &RoleId, name: &str) -> bool {
         let letters: String = letters.map(|letter| letter.to_ascii_lowercase()).collect();
         letters == "approvals" || strsim::damerau_levenshtein(&letters, "accessapprovals") <= 2
     };
-    name.starts_with(ANNOTATION_PREFIX)
+    name.starts_with(annotation::ACCESS_PREFIX)
         || (state.annotation(group, MAX_TTL_ANNOTATION).is_some() && resembles_approvals())
 }
 

@@ -4,10 +4,13 @@
 //! policy must be at or below the factory's own policy. Otherwise the token of one team could
 //! create a host in another team's branch, which that team's policies might trust.
 
+use super::legacy;
 use crate::access::rbac::root_policy;
+use crate::model::annotation::{self, Syntax};
 use crate::model::event::Event;
+use crate::model::feature_level::{DECLARED_ANNOTATIONS, NEWEST};
 use crate::model::outcome::Rejection;
-use crate::model::outcome::reason;
+use crate::model::outcome::reason::{self, Reason};
 use crate::model::records::{Annotation, MembershipKey, NewApiKey};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind, RoleId};
@@ -17,18 +20,7 @@ pub const SWEEP_TOKENS_MAX: usize = 1000;
 
 /// The annotation of a factory that lists the privileged annotations that its hosts may give themselves. A name that
 /// ends in `*` stands for all that begin like it.
-pub const ALLOWED_ANNOTATIONS: &str = "host-factory/allowed-annotations";
-
-/// The beginnings of the annotations of a host that decide who can log in as it, and which names it gets certificates
-/// for.
-const PRIVILEGED_PREFIXES: [&str; 4] = ["authn-", "authn/", "kubernetes/", "ca/"];
-
-/// The beginnings of further privileged annotations, which the log accepts. They decide a host's AppRole login and the
-/// lifetime of its Vault tokens.
-const PRIVILEGED_IN_REQUESTS: [&str; 1] = ["vault/"];
-
-/// Conjur's clients send it to ask for an API key, which every enrolled host gets.
-const API_KEY_REQUEST: &str = "authn/api-key";
+pub const ALLOWED_ANNOTATIONS: &str = annotation::HOST_FACTORY_ALLOWED;
 
 /// Whether an enrolment creates a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,36 +67,39 @@ pub fn validate_enrolment(
     Ok(EnrolmentKind::New)
 }
 
-/// Checks that the factory allows each privileged annotation of a new host.
+/// Checks the annotations of a new host by the rules of the cluster's feature level.
 ///
 /// # Errors
-/// [`Rejection::Invalid`] with the first one that it does not allow.
+/// [`Rejection::Invalid`] with the first privileged one that the factory does not allow, or whose value is invalid.
 pub fn validate_annotations(
     state: &State,
     factory: &RoleId,
     annotations: &[(String, String)],
 ) -> Result<(), Rejection> {
-    validate_prefixes(state, factory, annotations, &PRIVILEGED_PREFIXES)
+    // A reply is replicated state, so it cannot contain the wording of the syntax.
+    validate_at(state.feature_level(), state, factory, annotations, |reason, _| reason)
 }
 
-/// Like [`validate_annotations`], with the stricter rule that applies before a command is proposed.
+/// Like [`validate_annotations`], but by the newest rules, which apply to requests at every feature level.
 ///
 /// # Errors
-/// [`Rejection::Invalid`] with an annotation that the factory does not allow.
+/// As [`validate_annotations`].
 pub fn validate_requested_annotations(
     state: &State,
     factory: &RoleId,
     annotations: &[(String, String)],
 ) -> Result<(), Rejection> {
-    validate_annotations(state, factory, annotations)?;
-    validate_prefixes(state, factory, annotations, &PRIVILEGED_IN_REQUESTS)
+    validate_at(NEWEST, state, factory, annotations, |reason, syntax| {
+        reason.then(Reason::from_text(format!(": {syntax}")))
+    })
 }
 
-fn validate_prefixes(
+fn validate_at(
+    level: u32,
     state: &State,
     factory: &RoleId,
     annotations: &[(String, String)],
-    prefixes: &[&str],
+    explain: fn(Reason, Syntax) -> Reason,
 ) -> Result<(), Rejection> {
     let allowed = state.annotation(factory, ALLOWED_ANNOTATIONS).map_or("", |list| &list.value);
     let is_allowed = |name: &str| {
@@ -112,17 +107,21 @@ fn validate_prefixes(
             pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
         })
     };
-    let is_privileged = |name: &str| {
-        name != API_KEY_REQUEST && prefixes.iter().any(|start| name.starts_with(start))
-    };
-    match annotations.iter().find(|(name, _)| is_privileged(name) && !is_allowed(name)) {
-        Some((name, _)) => Err(Rejection::Invalid(reason::privileged_annotation(
-            name,
-            factory,
-            ALLOWED_ANNOTATIONS,
-        ))),
-        None => Ok(()),
-    }
+    let refusal = annotations.iter().find_map(|(name, value)| {
+        let syntax = if level >= DECLARED_ANNOTATIONS {
+            annotation::privileged_on_host(name, level)?
+        } else {
+            legacy::is_privileged(name).then_some(Syntax::Text)?
+        };
+        if !is_allowed(name) {
+            return Some(reason::privileged_annotation(name, factory, ALLOWED_ANNOTATIONS));
+        }
+        (!syntax.accepts(value)).then(|| {
+            let (name, value) = (format!("{name:.100}"), format!("{value:.100}"));
+            explain(reason::malformed_annotation(name, value), syntax)
+        })
+    });
+    refusal.map_or(Ok(()), |reason| Err(Rejection::Invalid(reason)))
 }
 
 /// Whether the nearest policy above the host's id, if any, is the factory's policy or below it.

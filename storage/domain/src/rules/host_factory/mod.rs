@@ -3,6 +3,7 @@
 mod decide;
 mod effects;
 mod enrollment;
+mod legacy;
 
 pub use self::enrollment::{
     ALLOWED_ANNOTATIONS, EnrolmentKind, SWEEP_TOKENS_MAX, layers, validate_annotations,

@@ -4,6 +4,7 @@ use super::convention;
 use super::paths::{deletes_like_vault, mount, mount_policy, variables};
 use crate::access::folder::nearest_policy;
 use crate::access::rbac::{Subject, admin_role, is_allowed, is_allowed_throughout};
+use crate::model::annotation;
 use crate::model::event::Event;
 use crate::model::feature_level::{FOLDERS, VAULT_MIGRATION};
 use crate::model::issuer::DYNAMIC_PREFIX;
@@ -23,8 +24,11 @@ pub const NARROW_PRIVILEGES: [&str; 7] =
 const PARTS_OF_UPDATE: [&str; 5] = ["write", "patch", "delete", "destroy", "manage"];
 /// The settings of authenticators, issuers and CAs are below this path.
 const SETTINGS_PREFIX: &str = "conjur/";
-const CA_VARIABLE_ANNOTATIONS: [&str; 3] =
-    ["ca/private-key", "ca/private-key-password", "ca/certificate-chain"];
+const CA_VARIABLE_ANNOTATIONS: [&str; 3] = [
+    annotation::CA_PRIVATE_KEY,
+    annotation::CA_PRIVATE_KEY_PASSWORD,
+    annotation::CA_CERTIFICATE_CHAIN,
+];
 
 /// Whether the [`NARROW_PRIVILEGES`] have a meaning in a path. Elsewhere, they are custom privileges.
 pub fn has_narrow_privileges(state: &State, path: &KvPath) -> bool {

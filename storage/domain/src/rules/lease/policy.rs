@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use crate::model::annotation;
+use crate::model::annotation::value::{LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, LEASES_MAX};
 use crate::model::issuer::{
     DYNAMIC_PREFIX, ISSUER_ANNOTATION, ISSUERS_POLICY, issuer_key, issuer_policy,
 };
@@ -12,20 +14,15 @@ use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind};
 
 /// The annotation that makes a policy a database issuer.
-pub const TYPE_ANNOTATION: &str = "issuer/type";
+pub const TYPE_ANNOTATION: &str = annotation::ISSUER_TYPE;
 /// The annotation with the database roles that an issuer may grant, separated by spaces or commas.
-pub const ROLES_ANNOTATION: &str = "issuer/roles";
+pub const ROLES_ANNOTATION: &str = annotation::ISSUER_ROLES;
 /// The annotation that says whether leased users may leave code in the database, such as a trigger.
-pub const STORED_CODE_ANNOTATION: &str = "issuer/allow-stored-code";
+pub const STORED_CODE_ANNOTATION: &str = annotation::ISSUER_ALLOW_STORED_CODE;
 /// The variables with the connection settings of an issuer.
 pub const ISSUER_VARIABLES: [&str; 4] = ["url", "username", "password", "ca-cert"];
 
-const ROLE: &str = "dynamic/role";
-const TTL: &str = "dynamic/ttl";
-const MAX_TTL: &str = "dynamic/max-ttl";
-const MAX_LEASES: &str = "dynamic/max-leases";
 const DAY: u32 = 86_400;
-const TTL_MAX: u32 = 32 * DAY;
 
 /// Whether a variable gets its values from an issuer. A variable that has a stored value remains static.
 pub fn is_dynamic(state: &State, variable: &ResourceId) -> bool {
@@ -67,6 +64,7 @@ fn find<'a>(annotations: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
     annotations.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }
 
+/// The log decides by `known`, so it must not grow with the table of annotations.
 fn refuse_unknown(
     annotations: &[(&str, &str)],
     prefix: &str,
@@ -120,7 +118,7 @@ impl DatabaseIssuer {
     pub fn validate(annotations: &[(&str, &str)]) -> Result<(), InvalidAnnotation> {
         refuse_unknown(
             annotations,
-            "issuer/",
+            annotation::ISSUER_PREFIX,
             &[TYPE_ANNOTATION, ROLES_ANNOTATION, STORED_CODE_ANNOTATION],
         )?;
         let stored_code = find(annotations, STORED_CODE_ANNOTATION);
@@ -187,32 +185,44 @@ impl Terms {
     ) -> Result<Self, InvalidAnnotation> {
         refuse_unknown(
             annotations,
-            "dynamic/",
-            &[ISSUER_ANNOTATION, ROLE, TTL, MAX_TTL, MAX_LEASES],
+            annotation::DYNAMIC_PREFIX,
+            &[
+                ISSUER_ANNOTATION,
+                annotation::DYNAMIC_ROLE,
+                annotation::DYNAMIC_TTL,
+                annotation::DYNAMIC_MAX_TTL,
+                annotation::DYNAMIC_MAX_LEASES,
+            ],
         )?;
         let name = find(annotations, ISSUER_ANNOTATION);
         let key =
             IssuerKey { account: account.clone(), issuer: name.unwrap_or_default().to_owned() };
         let issuer = DatabaseIssuer::of(state, &key)
             .ok_or_else(|| invalid(ISSUER_ANNOTATION, name, reason::an_issuer()))?;
-        let requested = find(annotations, ROLE);
+        let requested = find(annotations, annotation::DYNAMIC_ROLE);
         let role = (issuer.roles.into_iter().find(|role| Some(role.as_str()) == requested))
-            .ok_or_else(|| invalid(ROLE, requested, reason::a_listed_role()))?;
+            .ok_or_else(|| invalid(annotation::DYNAMIC_ROLE, requested, reason::a_listed_role()))?;
         let number = |name: &str, unit: &str, range: RangeInclusive<u32>| {
             let Some(text) = find(annotations, name) else { return Ok(None) };
             text.parse().ok().filter(|number| range.contains(number)).map(Some).ok_or_else(|| {
                 invalid(name, Some(text), reason::a_number(unit, range.start(), range.end()))
             })
         };
-        let ttl = number(TTL, "seconds", 5..=TTL_MAX)?;
-        let max_ttl = number(MAX_TTL, "seconds", ttl.unwrap_or(5)..=TTL_MAX)?
-            .unwrap_or(ttl.unwrap_or(0).max(DAY));
+        let ttl =
+            number(annotation::DYNAMIC_TTL, "seconds", LEASE_SECONDS_MIN..=LEASE_SECONDS_MAX)?;
+        let max_ttl = number(
+            annotation::DYNAMIC_MAX_TTL,
+            "seconds",
+            ttl.unwrap_or(LEASE_SECONDS_MIN)..=LEASE_SECONDS_MAX,
+        )?
+        .unwrap_or(ttl.unwrap_or(0).max(DAY));
         Ok(Self {
             issuer: key.issuer,
             role,
             ttl: Duration::from_secs(ttl.unwrap_or(max_ttl.min(3600)).into()),
             max_ttl: Duration::from_secs(max_ttl.into()),
-            max_leases: number(MAX_LEASES, "leases", 1..=1_000_000)?.unwrap_or(500),
+            max_leases: number(annotation::DYNAMIC_MAX_LEASES, "leases", 1..=LEASES_MAX)?
+                .unwrap_or(500),
         })
     }
 }

@@ -1,5 +1,9 @@
 //! Periodic tokens, which can be extended without a lease.
 
+use crate::model::annotation;
+pub use crate::model::annotation::value::{
+    NONE as NO_PERIOD, PERIOD_SECONDS_MAX, parse_token_period,
+};
 use crate::model::feature_level::VAULT_MIGRATION;
 use crate::model::lease::TokenId;
 use crate::state::State;
@@ -7,22 +11,13 @@ use crate::types::id::RoleId;
 use crate::types::time::Timestamp;
 
 /// The annotation of a host or user that makes its Vault tokens periodic.
-pub const PERIOD_ANNOTATION: &str = "vault/token-period";
-/// Turns [`PERIOD_ANNOTATION`] off, because a policy update cannot remove an annotation.
-pub const NO_PERIOD: &str = "none";
-/// The longest period in seconds: 32 days, which is Vault's default limit.
-pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
+pub const PERIOD_ANNOTATION: &str = annotation::VAULT_TOKEN_PERIOD;
 /// With this many unexpired extensions in the cluster, only [`EXTENSIONS_RESERVED`] are still granted.
 pub const EXTENSIONS_MAX: usize = 250_000;
 /// The share of [`EXTENSIONS_MAX`] that one role can take.
 pub const EXTENSIONS_PER_ROLE_MAX: usize = 10_000;
 /// The extensions that each role can have even if other roles have used up [`EXTENSIONS_MAX`].
 pub const EXTENSIONS_RESERVED: usize = 10;
-
-/// Parses the value of [`PERIOD_ANNOTATION`].
-pub fn parse_token_period(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|seconds| (1..=PERIOD_SECONDS_MAX).contains(seconds))
-}
 
 /// The period of a role's tokens in seconds, if it has a valid one and all members can apply it.
 pub fn token_period(state: &State, role: &RoleId) -> Option<u32> {

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
+use crate::model::annotation::value::{ca_duration, is_same_ca_name, words};
 use crate::model::feature_level;
 use crate::model::outcome::reason::{self, Reason};
 use crate::state::State;
-use crate::types::duration;
 use crate::types::id::ResourceId;
-
-/// Longest duration in an annotation.
-const DURATION_MAX: Duration = Duration::from_hours(24 * 36_525);
 
 /// The annotations of one resource.
 #[derive(Debug, Clone)]
@@ -17,12 +14,6 @@ pub struct Annotations<'a> {
     all: Vec<(&'a str, &'a str)>,
     /// Whether [`feature_level::CERTIFICATE_RULES`] applies.
     has_current_rules: bool,
-}
-
-/// Whether two names are equal if `-` and `_` are taken as the same.
-pub(super) fn is_same_name(one: &str, other: &str) -> bool {
-    let unified = |byte: u8| if byte == b'_' { b'-' } else { byte };
-    one.bytes().map(unified).eq(other.bytes().map(unified))
 }
 
 /// The error for an annotation with an invalid value.
@@ -56,7 +47,9 @@ impl<'a> Annotations<'a> {
     /// The value of an annotation, unless it is blank.
     pub fn text(&self, name: &str) -> Option<&'a str> {
         let respelled = || {
-            self.all.iter().find(|(known, _)| self.has_current_rules && is_same_name(known, name))
+            self.all
+                .iter()
+                .find(|(known, _)| self.has_current_rules && is_same_ca_name(known, name))
         };
         let found = self.all.iter().find(|(known, _)| *known == name).or_else(respelled)?;
         Some(found.1.trim()).filter(|text| !text.is_empty())
@@ -64,8 +57,7 @@ impl<'a> Annotations<'a> {
 
     /// The words in a value.
     pub fn words(&self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-        let text = self.text(name).unwrap_or_default();
-        text.split([' ', ',', '\n', '\t']).filter(|word| !word.is_empty())
+        words(self.text(name).unwrap_or_default())
     }
 
     pub(super) fn each<T>(
@@ -99,9 +91,7 @@ impl<'a> Annotations<'a> {
     /// # Errors
     /// As [`Annotations::choice`].
     pub fn duration(&self, name: &str) -> Result<Option<Duration>, Reason> {
-        self.choice(name, reason::specify_duration, |text| {
-            duration::parse(text).filter(|parsed| !parsed.is_zero() && *parsed <= DURATION_MAX)
-        })
+        self.choice(name, reason::specify_duration, ca_duration)
     }
 
     pub(super) fn flag(&self, name: &str) -> Result<bool, Reason> {

@@ -1,12 +1,13 @@
 //! What policy says about a CA and its profiles, as annotations of their webservices, and which
 //! certificates that allows.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
 
 use super::annotations::{Annotations, invalid};
+use crate::model::annotation;
+use crate::model::annotation::value::{HOST, dns_pattern, is_uri_pattern, network};
 use crate::model::outcome::reason::{self, Reason};
 pub use crate::model::pki::kinds::{CertificateUsage, ChallengeType, KeyType};
 use crate::model::pki::names::{SubjectName, covers_dns};
@@ -16,7 +17,7 @@ use crate::state::State;
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
 
 /// The annotation of a host with its own names.
-pub const OWN_NAMES: &str = "ca/names";
+pub const OWN_NAMES: &str = annotation::CA_HOST_NAMES;
 
 /// Validity of certificates if a profile does not set it.
 const TTL: Duration = Duration::from_hours(24 * 90);
@@ -28,8 +29,6 @@ pub const TTL_MAX: Duration = Duration::from_hours(24 * 825);
 pub const KEPT: Duration = Duration::from_hours(24 * 30);
 /// How often bundles should be fetched, unless a CA says otherwise.
 pub const REFRESH_HINT: Duration = Duration::from_mins(5);
-/// Where `ca/uri` has the id of the host.
-const HOST: &str = "{host}";
 
 /// The settings of a CA that a policy declares.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,12 +82,6 @@ pub struct Profile {
     pub own_names: bool,
 }
 
-fn dns_pattern(word: &str) -> Option<String> {
-    let name = word.to_ascii_lowercase();
-    let bare = SubjectName::Dns(name.strip_prefix('.').unwrap_or(&name).to_owned());
-    (!name.starts_with('*') && bare.is_valid()).then_some(name)
-}
-
 impl CaSettings {
     /// Reads the annotations of a CA's webservice; `None` if no policy declares the CA.
     ///
@@ -106,45 +99,50 @@ impl CaSettings {
 
     pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, Reason> {
         let variable = |name: &str| found.text(name).map(str::to_owned);
-        let keys = found.each("ca/key", reason::specify_ca_key, KeyType::parse)?;
+        let keys = found.each(annotation::CA_KEY, reason::specify_ca_key, KeyType::parse)?;
         if let Some(KeyType::Ed25519) = keys.first() {
-            return Err(invalid("ca/key", "ed25519", reason::specify_ca_key()));
+            return Err(invalid(annotation::CA_KEY, "ed25519", reason::specify_ca_key()));
         }
         let settings = Self {
             key: keys.first().copied().unwrap_or(KeyType::EcP256),
-            names: found.each("ca/names", reason::specify_domain, dns_pattern)?,
-            max_ttl: found.duration("ca/max_ttl")?,
-            private_key: variable("ca/private-key"),
-            private_key_password: variable("ca/private-key-password"),
-            certificate_chain: variable("ca/certificate-chain"),
-            is_signed_outside: match found.text("ca/signed-by") {
+            names: found.each(annotation::CA_NAMES, reason::specify_domain, dns_pattern)?,
+            max_ttl: found.duration(annotation::CA_MAX_TTL)?,
+            private_key: variable(annotation::CA_PRIVATE_KEY),
+            private_key_password: variable(annotation::CA_PRIVATE_KEY_PASSWORD),
+            certificate_chain: variable(annotation::CA_CERTIFICATE_CHAIN),
+            is_signed_outside: match found.text(annotation::CA_SIGNED_BY) {
                 None => false,
                 Some("outside") => true,
                 Some(text) => {
-                    return Err(invalid("ca/signed-by", text, reason::specify_signer()));
+                    return Err(invalid(annotation::CA_SIGNED_BY, text, reason::specify_signer()));
                 }
             },
-            has_own_root: match found.text("ca/root").filter(|_| found.has_current_rules()) {
+            has_own_root: match found
+                .text(annotation::CA_ROOT)
+                .filter(|_| found.has_current_rules())
+            {
                 None | Some("shared") => false,
                 Some("own") => true,
-                Some(text) => return Err(invalid("ca/root", text, reason::specify_root())),
+                Some(text) => {
+                    return Err(invalid(annotation::CA_ROOT, text, reason::specify_root()));
+                }
             },
-            public_url: match found.text("ca/public-url") {
+            public_url: match found.text(annotation::CA_PUBLIC_URL) {
                 Some(text) if !text.starts_with("http://") => {
-                    return Err(invalid("ca/public-url", text, reason::specify_url()));
+                    return Err(invalid(annotation::CA_PUBLIC_URL, text, reason::specify_url()));
                 }
                 url => url.map(|url| url.trim_end_matches('/').to_owned()),
             },
-            keep: found.duration("ca/keep")?.unwrap_or(KEPT),
-            refresh_hint: found.duration("ca/refresh-hint")?.unwrap_or(REFRESH_HINT),
+            keep: found.duration(annotation::CA_KEEP)?.unwrap_or(KEPT),
+            refresh_hint: found.duration(annotation::CA_REFRESH_HINT)?.unwrap_or(REFRESH_HINT),
         };
         if settings.has_own_root && !settings.is_signed_by_cluster() {
             let remedy = reason::remove_own_root();
-            return Err(invalid("ca/root", "own", remedy));
+            return Err(invalid(annotation::CA_ROOT, "own", remedy));
         }
         let missing = match (&settings.private_key, &settings.certificate_chain) {
-            (Some(_), None) => "ca/certificate-chain",
-            (None, Some(_)) => "ca/private-key",
+            (Some(_), None) => annotation::CA_CERTIFICATE_CHAIN,
+            (None, Some(_)) => annotation::CA_PRIVATE_KEY,
             _ => return Ok(settings),
         };
         Err(reason::ca_variable_missing(missing))
@@ -174,10 +172,11 @@ impl Profile {
     }
 
     pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, Reason> {
-        let usage = found.choice("ca/usage", reason::specify_usage, CertificateUsage::parse)?;
-        let network = |word: &str| {
-            word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from))
-        };
+        let usage = found.choice(
+            annotation::PROFILE_USAGE,
+            reason::specify_usage,
+            CertificateUsage::parse,
+        )?;
         let challenge = |word: &str| {
             ChallengeType::ALL
                 .into_iter()
@@ -185,14 +184,15 @@ impl Profile {
                 .map(Some)
                 .or((word == "none").then_some(None))
         };
-        let challenges = found.each("ca/challenge", reason::specify_challenges, challenge)?;
-        let dns = found.each("ca/dns", reason::specify_domain, dns_pattern)?;
-        let ip = found.each("ca/ip", reason::specify_networks, network)?;
-        let uri = found.each("ca/uri", reason::specify_spiffe_id, |word| {
+        let challenges =
+            found.each(annotation::PROFILE_CHALLENGE, reason::specify_challenges, challenge)?;
+        let dns = found.each(annotation::PROFILE_DNS, reason::specify_domain, dns_pattern)?;
+        let ip = found.each(annotation::PROFILE_IP, reason::specify_networks, network)?;
+        let uri = found.each(annotation::PROFILE_URI, reason::specify_spiffe_id, |word| {
             is_uri_pattern(word).then(|| word.to_owned())
         })?;
         let is_for_workloads = dns.is_empty() && ip.is_empty() && !uri.is_empty();
-        let max_ttl = found.duration("ca/max_ttl")?.unwrap_or(TTL_MAX);
+        let max_ttl = found.duration(annotation::PROFILE_MAX_TTL)?.unwrap_or(TTL_MAX);
         let usual = if is_for_workloads { WORKLOAD_TTL } else { TTL };
         // The X509-SVID standard requires both usages.
         let is_svid = is_for_workloads && found.has_current_rules();
@@ -205,12 +205,12 @@ impl Profile {
             dns,
             ip,
             uri,
-            wildcards: found.flag("ca/wildcards")?,
-            ttl: found.duration("ca/ttl")?.unwrap_or(usual).min(max_ttl),
+            wildcards: found.flag(annotation::PROFILE_WILDCARDS)?,
+            ttl: found.duration(annotation::PROFILE_TTL)?.unwrap_or(usual).min(max_ttl),
             max_ttl,
-            keys: found.each("ca/keys", reason::specify_keys, KeyType::parse)?,
+            keys: found.each(annotation::PROFILE_KEYS, reason::specify_keys, KeyType::parse)?,
             challenges: challenges.into_iter().flatten().collect(),
-            own_names: found.flag("ca/own-names")?,
+            own_names: found.flag(annotation::PROFILE_OWN_NAMES)?,
         })
     }
 
@@ -297,12 +297,6 @@ fn with_host(pattern: &str, host: Option<&RoleId>) -> Option<String> {
     let uri = pattern.replace(HOST, id);
     let whole = uri.strip_suffix("/*").unwrap_or(&uri);
     SubjectName::Uri(whole.to_owned()).is_valid().then_some(uri)
-}
-
-fn is_uri_pattern(word: &str) -> bool {
-    let plain = word.replace(HOST, "host");
-    let plain = plain.strip_suffix("/*").unwrap_or(&plain);
-    SubjectName::Uri(plain.to_owned()).is_valid()
 }
 
 /// The common name and the names that Conjur gives a host; the common name is left out when it is too

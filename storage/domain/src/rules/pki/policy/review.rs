@@ -1,48 +1,16 @@
 //! Finds mistakes in the policy of CAs, profiles and declared certificates. A load that adds a mistake is
 //! refused, and a mistake that is already stored is shown in the status.
 
-use super::annotations::{Annotations, is_same_name};
+use super::annotations::Annotations;
 use super::profile::{CaSettings, OWN_NAMES, Profile};
 use super::trust::{declared_cas, root_of};
+use crate::model::annotation;
+use crate::model::annotation::value::is_same_ca_name;
 use crate::model::feature_level;
 use crate::model::pki::records::CaId;
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind};
 use crate::types::{duration, spelling};
-
-const OF_CA: [&str; 11] = [
-    "ca/certificate-chain",
-    "ca/keep",
-    "ca/key",
-    "ca/max_ttl",
-    "ca/names",
-    "ca/private-key",
-    "ca/private-key-password",
-    "ca/public-url",
-    "ca/refresh-hint",
-    "ca/root",
-    "ca/signed-by",
-];
-const OF_PROFILE: [&str; 10] = [
-    "ca/challenge",
-    "ca/dns",
-    "ca/ip",
-    "ca/keys",
-    "ca/max_ttl",
-    "ca/own-names",
-    "ca/ttl",
-    "ca/uri",
-    "ca/usage",
-    "ca/wildcards",
-];
-const OF_DECLARATION: [&str; 6] = [
-    "certificate/life",
-    "certificate/names",
-    "certificate/profile",
-    "certificate/renew",
-    "certificate/ttl",
-    "certificate/usage",
-];
 
 /// Whether an annotation is in the namespaces that are reviewed.
 pub fn is_reviewed(name: &str) -> bool {
@@ -81,12 +49,20 @@ impl Place {
         }
     }
 
-    fn valid_names(self) -> &'static [&'static str] {
+    fn valid_names(self) -> Vec<&'static str> {
+        let of_webservice = |place| {
+            let rows = annotation::declarations(annotation::CA_PREFIX);
+            rows.filter(|row| row.place == place).map(|row| row.name).collect()
+        };
         match self {
-            Self::Ca => &OF_CA,
-            Self::Profile => &OF_PROFILE,
-            Self::Host => &[OWN_NAMES],
-            Self::Policy | Self::PolicyOfCa => &OF_DECLARATION,
+            Self::Ca => of_webservice(annotation::Place::CA),
+            Self::Profile => of_webservice(annotation::Place::PROFILE),
+            Self::Host => vec![OWN_NAMES],
+            Self::Policy | Self::PolicyOfCa => {
+                annotation::declarations(annotation::CERTIFICATE_PREFIX)
+                    .map(|row| row.name)
+                    .collect()
+            }
         }
     }
 
@@ -116,7 +92,9 @@ pub fn mistakes(state: &State, id: &ResourceId) -> Vec<String> {
     let invalid = match place {
         Place::Ca => CaSettings::parse(&annotations).err(),
         Place::Profile => Profile::parse(&annotations).err(),
-        Place::Policy | Place::PolicyOfCa => annotations.duration("certificate/ttl").err(),
+        Place::Policy | Place::PolicyOfCa => {
+            annotations.duration(annotation::CERTIFICATE_TTL).err()
+        }
         Place::Host => None,
     };
     found.extend(invalid.map(String::from));
@@ -127,33 +105,35 @@ pub fn mistakes(state: &State, id: &ResourceId) -> Vec<String> {
 }
 
 fn check_name(place: Place, name: &str, all: &[&str], has_current_rules: bool) -> Option<String> {
-    let is_among = |names: &[&str]| names.iter().any(|known| is_same_name(known, name));
-    let Some(known) = place.valid_names().iter().find(|known| is_same_name(known, name)) else {
-        return Some(if is_among(&OF_CA) {
+    let known_at =
+        |place: Place| place.valid_names().into_iter().find(|known| is_same_ca_name(known, name));
+    let Some(known) = known_at(place) else {
+        return Some(if known_at(Place::Ca).is_some() {
             format!(
                 "the annotation {name} has no effect here; move it to the CA's webservice, conjur/NAME/ca"
             )
-        } else if is_among(&OF_PROFILE) {
+        } else if known_at(Place::Profile).is_some() {
             format!(
                 "the annotation {name} has no effect here; move it to a profile, conjur/NAME/ca/PROFILE"
             )
         } else {
             let names = if is_in(name, "ca") && place == Place::PolicyOfCa {
-                &OF_CA
+                Place::Ca.valid_names()
             } else {
                 place.valid_names()
             };
-            let nearest = spelling::nearest(name, names.iter().copied()).unwrap_or_default();
+            let nearest = spelling::nearest(name, names).unwrap_or_default();
             format!("the annotation {name:?} is unknown; the nearest valid name is {nearest}")
         });
     };
-    let synonym = if name == "certificate/life" { "certificate/ttl" } else { *known };
+    let synonym =
+        if name == annotation::CERTIFICATE_LIFE { annotation::CERTIFICATE_TTL } else { known };
     if synonym != name && all.contains(&synonym) {
         return Some(format!(
             "the annotations {name} and {synonym} are the same setting; remove one of them"
         ));
     }
-    (!has_current_rules && (name != *known || name == "ca/root")).then(|| {
+    (!has_current_rules && (name != known || name == annotation::CA_ROOT)).then(|| {
         format!(
             "the annotation {name} requires feature level {}; upgrade all members of the \
              cluster first",
@@ -248,6 +228,8 @@ pub fn sign_permit_warning(state: &State, ca: &CaId) -> Option<String> {
 
 fn renews_too_early(state: &State, policy: &ResourceId) -> bool {
     let duration = |name| Annotations::of(state, policy).duration(name).ok().flatten();
-    let ttl = duration("certificate/life").or_else(|| duration("certificate/ttl"));
-    ttl.zip(duration("certificate/renew")).is_some_and(|(ttl, renew)| renew > ttl * 9 / 10)
+    let ttl =
+        duration(annotation::CERTIFICATE_LIFE).or_else(|| duration(annotation::CERTIFICATE_TTL));
+    ttl.zip(duration(annotation::CERTIFICATE_RENEW))
+        .is_some_and(|(ttl, renew)| renew > ttl * 9 / 10)
 }
