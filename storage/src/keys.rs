@@ -1,7 +1,7 @@
 //! The tables of the state database, with their key layout and value encoding. No other module depends
 //! on these bytes.
 //!
-//! `layout` has the tables and keys. A row's value is a version byte and the body in that version's
+//! The domain declares the tables and keys. A row's value is a version byte and the body in that version's
 //! encoding.
 //!
 //! To change a row's encoding: add it to a module for the new version, write that version, keep reading
@@ -12,7 +12,6 @@ pub(crate) mod audit;
 pub(crate) mod journal;
 mod layout;
 mod parser;
-mod service_ca;
 mod v1;
 mod v2;
 
@@ -53,10 +52,7 @@ pub fn put_row_value(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError> {
 pub fn decode_row(key: &[u8], value: &[u8]) -> Result<Row, StorageError> {
     let damaged = |detail: &str| StorageError::corrupt("a row of the state", detail);
     let (table, rest) = key.split_first().ok_or_else(|| damaged("its key is empty"))?;
-    let table = Table::ROWS
-        .into_iter()
-        .find(|known| *known as u8 == *table)
-        .ok_or_else(|| damaged("its table is unknown"))?;
+    let table = Table::of_rows(*table).ok_or_else(|| damaged("its table is unknown"))?;
     let (version, body) = value.split_first().ok_or_else(|| damaged("its value is empty"))?;
     let parser = Parser { table };
     match *version {

@@ -93,9 +93,8 @@ pub(crate) fn find<'a>(
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::effect::{Effect, Row};
+    use conclave_domain::effect::{CaRow, Effect, Row};
     use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::pki::rows::CaRow;
     use conclave_domain::time::{LogIndex, Timestamp};
 
     use super::*;

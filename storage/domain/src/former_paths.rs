@@ -29,12 +29,17 @@ pub mod evolve {
 
 #[doc(hidden)]
 pub mod pki {
+    pub mod rows {
+        pub use crate::model::effect::{CaRow, CaRowKey};
+        pub use crate::model::pki::rows::*;
+    }
     pub use crate::model::pki::*;
     pub use crate::state::pki as state;
 }
 
 #[doc(hidden)]
 pub mod service_ca {
+    pub use super::pki::rows;
     pub use crate::model::pki::*;
     pub use crate::rules::pki::policy::*;
     pub use crate::state::pki as state;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bincode::config::{Configuration, Limit, standard};
 use conclave_domain::id::Id;
+use conclave_domain::model::declare::key::{self, KeyPart};
 use conclave_domain::records::MemberRole;
 use serde::{Deserialize, Serialize};
 
@@ -51,19 +52,8 @@ impl Parser {
         text.map(|text| self.id(text.as_bytes())).transpose()
     }
 
-    pub(super) fn split<'a>(&self, key: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), StorageError> {
-        let end = memchr::memchr(0, key);
-        let end = end.ok_or_else(|| self.damaged("its key is incomplete"))?;
-        Ok((&key[..end], &key[end + 1..]))
-    }
-
-    pub(super) fn numbered(&self, key: &[u8]) -> Result<(Id, u32), StorageError> {
-        let (id, number) = self.split(key)?;
-        Ok((self.id(id)?, u32::from_be_bytes(self.array(number)?)))
-    }
-
-    pub(super) fn array<const N: usize>(&self, bytes: &[u8]) -> Result<[u8; N], StorageError> {
-        bytes.try_into().map_err(|_| self.damaged("a part of its key has the wrong length"))
+    pub(super) fn key<K: KeyPart>(&self, bytes: &[u8]) -> Result<K, StorageError> {
+        key::decode(bytes).map_err(|error| self.damaged(error))
     }
 
     pub(super) fn member_role(&self, byte: u8) -> Result<MemberRole, StorageError> {

@@ -1,32 +1,27 @@
 //! Version 1 of the rows: bodies in bincode's standard configuration, borrowing on both ways so that
-//! a row is copied once. Ids are text, times are milliseconds, addresses are text. Never edit this
-//! module; see [`super`].
+//! a row is copied once. Ids are text, times are milliseconds, addresses are text. Never change these
+//! encodings; see [`super`].
+#![expect(clippy::wildcard_enum_match_arm, reason = "the format of the other rows is derived")]
 
 use std::borrow::Cow;
 
-use conclave_domain::access_request_types::{RequestKey, RequestNumber, TemporaryKey};
 use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
 use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
-use conclave_domain::effect::Row;
-use conclave_domain::id::{AccountName, ResourceId};
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::lease_types::{LeaseId, TokenId};
+use conclave_domain::effect::{CaRow, Row};
+use conclave_domain::id::ResourceId;
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
-    HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
-    MembershipKey, Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role,
-    Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
+    HostFactoryToken, Issuer, JoinToken, MemberRole, Membership, Permission, PolicyVersion,
+    Resource, Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version,
+    WrappedKeyring,
 };
-use conclave_domain::secret_id_types::{Accessor, SecretIdDigest, SecretIdKey};
-use conclave_domain::stage_types::StageId;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Table;
 use super::parser::{Parser, put};
-use super::service_ca;
 use crate::error::StorageError;
 
 pub(super) const VERSION: u8 = 1;
@@ -165,16 +160,6 @@ struct AuditHeadV1 {
     last: u64,
     hash: [u8; 32],
     checkpointed: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-struct AuditSourceV1 {
-    last: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-struct LevelV1 {
-    level: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -322,10 +307,6 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
                 modified_at: issuer.modified_at.0,
             },
         ),
-        // Version 2 has what is written of them.
-        Row::AuditBlock(..) | Row::SecretVersion(..) | Row::SecretValue(..) => {
-            Err(StorageError::corrupt("a row to be written", "it has a later version"))
-        }
         Row::AuditHead(head) => put(
             out,
             &AuditHeadV1 {
@@ -336,29 +317,10 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
                 checkpointed: head.last_checkpointed,
             },
         ),
-        Row::AuditSource(_, last) => put(out, &AuditSourceV1 { last: *last }),
-        Row::ServiceCa(row) => service_ca::put_body(out, row),
-        Row::Retention(retention) => put(out, retention),
-        Row::KvHistory(_, history) => put(out, history),
-        Row::KvLifecycle(_, lifecycle) => put(out, lifecycle),
-        Row::KvConfig(_, settings) => put(out, settings),
-        Row::KvTrash(_, trash) => put(out, trash),
-        Row::Lease(_, lease) => put(out, lease),
-        Row::TokenExtension(_, until) => put(out, until),
-        Row::LoginRevocation(_, stamp) => put(out, stamp),
-        Row::AccessRequest(_, request) => put(out, request),
-        Row::TemporaryMembership(_, membership) => put(out, membership),
-        Row::RejectedRotation(_, rejection) => put(out, rejection),
-        Row::PeriodicToken(_, role) => put(out, role),
-        Row::SecretId(_, record) => put(out, record),
-        Row::SecretIdRevocation(_, entry) => put(out, entry),
-        Row::StagedPart(_, _, part) => put(out, part),
-        Row::RecoverySet(set) => put(out, set),
-        Row::RootKeys(keys) => put(out, keys),
-        Row::RetentionTime(row) => put(out, row),
-        Row::ClusterSettings(row) => put(out, row),
-        Row::Sites(sites) => put(out, sites),
-        Row::Level(level) => put(out, &LevelV1 { level: *level }),
+        Row::ServiceCa(CaRow::CertificateDer(_, der)) => {
+            out.extend_from_slice(der);
+            Ok(())
+        }
         Row::Certificate(_, record) => {
             let one = &record.certificate;
             put(
@@ -393,6 +355,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
                 },
             )
         }
+        _ if row.encode_value(out) => Ok(()),
+        _ => Err(StorageError::corrupt("a row to be written", "it has no version 1")),
     }
 }
 
@@ -400,19 +364,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
 pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
     let table = parser.table;
     Ok(match table {
-        Table::Mark
-        | Table::History
-        | Table::Summary
-        | Table::Delta
-        | Table::Trash
-        | Table::AuditPage
-        | Table::AuditSegment
-        | Table::AuditIndex
-        | Table::AuditProgress => {
-            return Err(parser.damaged("it is not a valid row"));
-        }
         Table::Account => {
-            let name = AccountName::new(parser.text(key)?).map_err(|e| parser.damaged(e))?;
+            let name = parser.key(key)?;
             let AccountV1 { created_at, revision, key_id, key_public, key_private } =
                 parser.body(body)?;
             Row::Account(
@@ -431,12 +384,12 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::Role => {
             let RoleV1 { created_at, policy } = parser.body(body)?;
             let policy = parser.policy(policy)?;
-            Row::Role(parser.id(key)?, Role { created_at: Timestamp(created_at), policy })
+            Row::Role(parser.key(key)?, Role { created_at: Timestamp(created_at), policy })
         }
         Table::Resource => {
             let ResourceV1 { owner, created_at, policy } = parser.body(body)?;
             Row::Resource(
-                parser.id(key)?,
+                parser.key(key)?,
                 Resource {
                     owner: parser.id(owner.as_bytes())?,
                     created_at: Timestamp(created_at),
@@ -445,41 +398,27 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             )
         }
         Table::Membership => {
-            let (role, rest) = parser.split(key)?;
-            let (member, rest) = parser.split(rest)?;
-            let ownership = match rest {
-                [0] => false,
-                [1] => true,
-                _ => return Err(parser.damaged("its key has an invalid suffix")),
-            };
             let MembershipV1 { admin_option, policy } = parser.body(body)?;
             Row::Membership(
-                MembershipKey { role: parser.id(role)?, member: parser.id(member)?, ownership },
+                parser.key(key)?,
                 Membership { admin_option, policy: parser.policy(policy)? },
             )
         }
         Table::Permission => {
-            let (resource, rest) = parser.split(key)?;
-            let (role, privilege) = parser.split(rest)?;
             let PermissionV1 { policy } = parser.body(body)?;
-            let key = PermissionKey {
-                resource: parser.id(resource)?,
-                role: parser.id(role)?,
-                privilege: parser.text(privilege)?.to_owned(),
-            };
-            Row::Permission(key, Permission { policy: parser.policy(policy)? })
+            Row::Permission(parser.key(key)?, Permission { policy: parser.policy(policy)? })
         }
         Table::Annotation => {
-            let (resource, name) = parser.split(key)?;
+            let (resource, name) = parser.key(key)?;
             let AnnotationV1 { value, policy } = parser.body(body)?;
             let annotation = Annotation { value: value.to_owned(), policy: parser.policy(policy)? };
-            Row::Annotation(parser.id(resource)?, parser.text(name)?.to_owned(), annotation)
+            Row::Annotation(resource, name, annotation)
         }
         Table::Credential => {
             let body: CredentialV1<'_> = parser.body(body)?;
             let restricted_to = body.restricted_to.iter().map(|net| net.parse());
             Row::Credential(
-                parser.id(key)?,
+                parser.key(key)?,
                 Credential {
                     api_key: Sealed(body.api_key.to_vec()),
                     api_key_digest: Digest(body.api_key_digest),
@@ -494,7 +433,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             )
         }
         Table::Secret => {
-            let (id, number) = parser.numbered(key)?;
+            let (id, number) = parser.key(key)?;
             let SecretVersionV1 { fingerprint, expires_at, created_at } = parser.body(body)?;
             Row::SecretVersion(
                 id,
@@ -507,11 +446,11 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             )
         }
         Table::SecretValueV1 => {
-            let (id, number) = parser.numbered(key)?;
+            let (id, number) = parser.key(key)?;
             Row::SecretValue(id, Version(number), Sealed(body.to_vec()))
         }
         Table::PolicyVersion => {
-            let (id, number) = parser.numbered(key)?;
+            let (id, number) = parser.key(key)?;
             let body: PolicyVersionV1<'_> = parser.body(body)?;
             Row::PolicyVersion(
                 id,
@@ -533,7 +472,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::JoinToken => {
             let JoinTokenV1 { name, role, expires_at } = parser.body(body)?;
             Row::JoinToken(
-                Digest(parser.array(key)?),
+                parser.key(key)?,
                 JoinToken {
                     name: name.to_owned(),
                     role: parser.member_role(role)?,
@@ -545,7 +484,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::Member => {
             let body: MemberV1<'_> = parser.body(body)?;
             Row::Member(
-                u64::from_be_bytes(parser.array(key)?),
+                parser.key(key)?,
                 ClusterMember {
                     name: body.name.to_owned(),
                     role: parser.member_role(body.role)?,
@@ -556,18 +495,15 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
             )
         }
         Table::Answered => {
-            let (index, request) = key
-                .split_first_chunk::<8>()
-                .ok_or_else(|| parser.damaged("its key is too short"))?;
-            let index = LogIndex(u64::from_be_bytes(*index));
+            let (index, request) = parser.key(key)?;
             let answered = StoredReply { index, reply: body.to_vec() };
-            Row::StoredReply(RequestId(parser.array(request)?), answered)
+            Row::StoredReply(request, answered)
         }
         Table::HostFactoryToken => {
             let body: HostFactoryTokenV1<'_> = parser.body(body)?;
             let cidr = body.cidr.iter().map(|net| net.parse());
             Row::HostFactoryToken(
-                Digest(parser.array(key)?),
+                parser.key(key)?,
                 HostFactoryToken {
                     factory: parser.id(body.factory.as_bytes())?,
                     sealed: Sealed(body.sealed.to_vec()),
@@ -581,17 +517,12 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         }
         Table::AuthenticatorConfig => {
             let AuthenticatorConfigV1 { enabled } = parser.body(body)?;
-            Row::AuthenticatorConfig(parser.id(key)?, AuthenticatorConfig { enabled })
+            Row::AuthenticatorConfig(parser.key(key)?, AuthenticatorConfig { enabled })
         }
         Table::Issuer => {
-            let (account, issuer) = parser.split(key)?;
-            let account = AccountName::new(parser.text(account)?);
             let body: IssuerV1<'_> = parser.body(body)?;
             Row::Issuer(
-                IssuerKey {
-                    account: account.map_err(|error| parser.damaged(error))?,
-                    issuer: parser.text(issuer)?.to_owned(),
-                },
+                parser.key(key)?,
                 Issuer {
                     kind: body.kind.to_owned(),
                     max_ttl: body.max_ttl,
@@ -609,7 +540,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
                 hashes: vec![Digest(body.hash)],
                 texts: AuditTexts::uncompressed(&[body.text]),
             };
-            Row::AuditBlock(u64::from_be_bytes(parser.array(key)?), block)
+            Row::AuditBlock(parser.key(key)?, block)
         }
         Table::AuditHead => {
             let body: AuditHeadV1 = parser.body(body)?;
@@ -621,83 +552,13 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
                 last_checkpointed: body.checkpointed,
             })
         }
-        Table::AuditSource => {
-            let AuditSourceV1 { last } = parser.body(body)?;
-            Row::AuditSource(u64::from_be_bytes(parser.array(key)?), last)
+        Table::Certificate => Row::Certificate(parser.key(key)?, certificate(parser.body(body)?)),
+        Table::CaCertificateDer => {
+            Row::ServiceCa(CaRow::CertificateDer(parser.key(key)?, body.to_vec()))
         }
-        Table::Certificate => {
-            let (name, generation) = parser.split(key)?;
-            let key = CertificateKey {
-                name: parser.text(name)?.to_owned(),
-                generation: u32::from_be_bytes(parser.array(generation)?),
-            };
-            Row::Certificate(key, certificate(parser.body(body)?))
-        }
-        Table::ServiceCa
-        | Table::CaGeneration
-        | Table::CaCertificate
-        | Table::CaCertificateDer
-        | Table::CaLeaf
-        | Table::CaRevocationList
-        | Table::Intention
-        | Table::CaIssuance
-        | Table::Declaration
-        | Table::CaJwtKey
-        | Table::CaSigningRequest
-        | Table::AcmeBinding
-        | Table::AcmeAccount
-        | Table::AcmeOrder
-        | Table::Spent => Row::ServiceCa(service_ca::decode_row(parser, key, body)?),
-        Table::Retention => Row::Retention(parser.body(body)?),
-        Table::KvHistory => Row::KvHistory(KvPath(parser.id(key)?), parser.body(body)?),
-        Table::KvLifecycle => Row::KvLifecycle(KvPath(parser.id(key)?), parser.body(body)?),
-        Table::KvConfig => Row::KvConfig(parser.id(key)?, parser.body(body)?),
-        Table::KvTrash => Row::KvTrash(KvPath(parser.id(key)?), parser.body(body)?),
-        Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
-        Table::TokenExtension => {
-            Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)
-        }
-        Table::LoginRevocation => {
-            let (subject, webservice) = parser.split(key)?;
-            let key = LoginKey { subject: parser.id(subject)?, webservice: parser.id(webservice)? };
-            Row::LoginRevocation(key, parser.body(body)?)
-        }
-        Table::AccessRequest => {
-            let (account, number) = parser.split(key)?;
-            let account = AccountName::new(parser.text(account)?);
-            let account = account.map_err(|error| parser.damaged(error))?;
-            let number = RequestNumber(parser.array(number)?);
-            Row::AccessRequest(RequestKey { account, number }, parser.body(body)?)
-        }
-        Table::TemporaryMembership => {
-            let (group, member) = parser.split(key)?;
-            let key = TemporaryKey { group: parser.id(group)?, member: parser.id(member)? };
-            Row::TemporaryMembership(key, parser.body(body)?)
-        }
-        Table::RejectedRotation => Row::RejectedRotation(parser.id(key)?, parser.body(body)?),
-        Table::PeriodicToken => Row::PeriodicToken(TokenId(parser.array(key)?), parser.body(body)?),
-        Table::SecretId => {
-            let (host, accessor) = parser.split(key)?;
-            let (host, accessor) = (parser.id(host)?, Accessor(parser.array(accessor)?));
-            Row::SecretId(SecretIdKey { host, accessor }, parser.body(body)?)
-        }
-        Table::SecretIdRevocation => {
-            Row::SecretIdRevocation(SecretIdDigest(parser.array(key)?), parser.body(body)?)
-        }
-        Table::StagedPart => {
-            let (stage, number) = key.split_at(key.len().saturating_sub(4));
-            let (stage, number) = (parser.array(stage)?, parser.array(number)?);
-            Row::StagedPart(StageId(stage), u32::from_be_bytes(number), parser.body(body)?)
-        }
-        Table::RecoverySet => Row::RecoverySet(parser.body(body)?),
-        Table::RootKeys => Row::RootKeys(parser.body(body)?),
-        Table::RetentionTime => Row::RetentionTime(parser.body(body)?),
-        Table::ClusterSettings => Row::ClusterSettings(parser.body(body)?),
-        Table::Sites => Row::Sites(parser.body(body)?),
-        Table::Level => {
-            let LevelV1 { level } = parser.body(body)?;
-            Row::Level(level)
-        }
+        _ => Row::decode(table, key, body)
+            .map_err(|error| parser.damaged(error))?
+            .ok_or_else(|| parser.damaged("it has no version 1"))?,
     })
 }
 

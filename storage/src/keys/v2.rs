@@ -181,7 +181,7 @@ fn decode_credential(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, St
         disabled: body.disabled,
         factors: body.factors,
     };
-    Ok(Row::Credential(parser.id(key)?, credential))
+    Ok(Row::Credential(parser.key(key)?, credential))
 }
 
 fn decode_join_token(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
@@ -192,7 +192,7 @@ fn decode_join_token(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, St
         expires_at: Timestamp(expires_at),
         cidr: parse_ranges(parser, &cidr)?,
     };
-    Ok(Row::JoinToken(Digest(parser.array(key)?), token))
+    Ok(Row::JoinToken(parser.key(key)?, token))
 }
 
 fn decode_host_factory_token(
@@ -208,7 +208,7 @@ fn decode_host_factory_token(
         expires_at: Timestamp(body.expires_at),
         uses_left: Some(body.uses_left),
     };
-    Ok(Row::HostFactoryToken(Digest(parser.array(key)?), token))
+    Ok(Row::HostFactoryToken(parser.key(key)?, token))
 }
 
 fn parse_ranges<T: FromStr>(parser: &Parser, texts: &[String]) -> Result<Vec<T>, StorageError> {
@@ -229,13 +229,11 @@ fn decode_audit_block(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, S
         hashes: hashes.iter().copied().map(Digest).collect(),
         texts,
     };
-    Ok(Row::AuditBlock(u64::from_be_bytes(parser.array(key)?), block))
+    Ok(Row::AuditBlock(parser.key(key)?, block))
 }
 
 fn decode_secret(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
-    let (id, rest) = parser.split(key)?;
-    let id = parser.id(id)?;
-    let [place, part] = parser.array(rest)?;
+    let (id, [place, part]): (_, [u8; 2]) = parser.key(key)?;
     let (version, row) = if part == SecretPart::Value as u8 {
         let (version, sealed) = split_secret_value(body)?;
         (version, Row::SecretValue(id, version, Sealed(sealed.to_vec())))

@@ -2,11 +2,10 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_domain::effect::Row;
+use conclave_domain::effect::{CaRow, Row};
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::Archive;
 use conclave_domain::pki::records::CertificateId;
-use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};

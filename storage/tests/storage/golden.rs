@@ -14,7 +14,7 @@ use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
 use conclave_domain::cluster_types::ClusterSettings;
-use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::factor::{Factor, FactorKind, Totp};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::journal_types::Retention;
@@ -23,6 +23,7 @@ use conclave_domain::kv_types::{
     KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash, KvTrashedValue, KvVersion,
 };
 use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
+use conclave_domain::model::declare::rows::Memory;
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
@@ -36,6 +37,7 @@ use conclave_domain::retention_time::{
 use conclave_domain::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
 use conclave_domain::site_types::{Promotion, Sites};
 use conclave_domain::stage_types::{Part, StageId, StagedPart};
+use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, StorageError, keys};
@@ -591,6 +593,16 @@ fn every_table_has_a_golden_row() {
     let is_written = |table: &keys::Table| *table != keys::Table::SecretValueV1;
     let known = keys::Table::ROWS.into_iter().filter(is_written);
     assert_eq!(tables, known.map(|table| table as u8).collect::<Vec<_>>());
+}
+
+#[test]
+fn state_holds_exactly_the_rows_that_are_declared_to_be_in_memory() {
+    for (row, key) in rows() {
+        let mut state = State::from_rows(vec![row.clone()]);
+        assert_eq!(state.rows(), Vec::from_iter((row.memory() != Memory::No).then_some(row)));
+        state.apply(&Effect::Delete(key));
+        assert_eq!(state.rows(), []);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A row of every table of service CAs.
 
 use conclave_domain::ca_policy::profile::ChallengeType;
+use conclave_domain::effect::CaRow;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
@@ -15,7 +16,6 @@ use conclave_domain::pki::records::{
     GenerationStatus, Intention, IntentionId, IssuedCertificate, Leaf, LeafId, Revocation,
     RevocationList, Serial, ServiceCa, SigningMaterial,
 };
-use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::Sealed;
 use conclave_domain::time::{LogIndex, Timestamp};
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Row, RowKey};
 use crate::model::feature_level::VAULT_MIGRATION;
 use crate::model::journal::Attachment;
@@ -14,18 +15,9 @@ use crate::types::id::ResourceId;
 
 /// A row of a path or mount that goes to the trash when it is deleted.
 pub(super) fn path_row(state: &State, key: &RowKey) -> Option<Row> {
-    if state.feature_level() < VAULT_MIGRATION {
-        return None;
-    }
-    Some(match key {
-        RowKey::KvHistory(path) => Row::KvHistory(path.clone(), state.kv_history(path)?.clone()),
-        RowKey::KvLifecycle(path) => {
-            Row::KvLifecycle(path.clone(), state.kv_lifecycle(path)?.clone())
-        }
-        RowKey::KvTrash(path) => Row::KvTrash(path.clone(), state.kv_trash(path)?.clone()),
-        RowKey::KvConfig(mount) => Row::KvConfig(mount.clone(), state.kv_config(mount)?),
-        _ => return None,
-    })
+    let is_kept =
+        key.journaled() == Journaled::WithPath && state.feature_level() >= VAULT_MIGRATION;
+    is_kept.then(|| key.find_in(state.plain()))?
 }
 
 /// What an undo does about a policy that encloses a path.

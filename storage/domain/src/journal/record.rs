@@ -8,8 +8,9 @@ use super::archive::{Archive, Decision, Write};
 use super::deleters;
 use super::delta::{Delta, Origin, RowChange, Scope, Summary};
 use super::paths::path_row;
-use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
+use super::rows::{attached_row, attachment, policy_row, subject};
 use crate::model::command::{Actor, Command, Envelope};
+use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::feature_level::REVOCATION;
 use crate::model::outcome::Rejection;
@@ -125,7 +126,9 @@ impl Applied<'_> {
             let before = row_in(self.before);
             // A lookup in the state costs several cache misses.
             let after = match position.map(|at| &self.effects[at]) {
-                Some(Effect::Put(row)) if is_policy_row(row) => Some(Arc::clone(row)),
+                Some(Effect::Put(row)) if key.journaled() == Journaled::Policy => {
+                    Some(Arc::clone(row))
+                }
                 _ => row_in(self.after),
             };
             debug_assert_eq!(after, row_in(self.after));

@@ -1,7 +1,8 @@
-//! What the journal needs to know about each kind of row.
+//! Looks up the rows that are declared as journaled, and reads their fields.
 #![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most kinds of rows")]
 
 use crate::access::folder;
+use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Row, RowKey};
 use crate::model::journal::Attachment;
 use crate::model::records::{Credential, Digest, Sealed};
@@ -11,6 +12,30 @@ use crate::types::time::Timestamp;
 
 /// A row as a delta has it. Of a credential, only its existence and its address restrictions are policy.
 pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
+    if let RowKey::Credential(id) = key {
+        let restriction = Credential {
+            api_key: Sealed(Vec::new()),
+            api_key_digest: Digest([0; 32]),
+            rotated_at: Timestamp(0),
+            password_hash: None,
+            restricted_to: state.credential(id)?.restricted_to.clone(),
+            disabled: false,
+            factors: None,
+        };
+        return Some(Row::Credential(id.clone(), restriction));
+    }
+    matches!(key.journaled(), Journaled::Policy | Journaled::PolicyAndTrash)
+        .then(|| find(state, key))?
+}
+
+/// A row that goes to the trash when it is deleted. Values do, too, but they are not in the state.
+pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
+    matches!(key.journaled(), Journaled::Trash | Journaled::PolicyAndTrash)
+        .then(|| find(state, key))?
+}
+
+/// Looks up a journaled row.
+fn find(state: &State, key: &RowKey) -> Option<Row> {
     Some(match key {
         RowKey::Role(id) => Row::Role(id.clone(), state.role(id)?.clone()),
         RowKey::Resource(id) => Row::Resource(id.clone(), state.resource(id)?.clone()),
@@ -23,37 +48,6 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
         RowKey::Annotation(id, name) => {
             Row::Annotation(id.clone(), name.clone(), state.annotation(id, name)?.clone())
         }
-        RowKey::Credential(id) => {
-            let restriction = Credential {
-                api_key: Sealed(Vec::new()),
-                api_key_digest: Digest([0; 32]),
-                rotated_at: Timestamp(0),
-                password_hash: None,
-                restricted_to: state.credential(id)?.restricted_to.clone(),
-                disabled: false,
-                factors: None,
-            };
-            Row::Credential(id.clone(), restriction)
-        }
-        _ => return None,
-    })
-}
-
-/// Whether [`policy_row`] returns this row unchanged.
-pub(super) fn is_policy_row(row: &Row) -> bool {
-    matches!(
-        row,
-        Row::Role(..)
-            | Row::Resource(..)
-            | Row::Membership(..)
-            | Row::Permission(..)
-            | Row::Annotation(..)
-    )
-}
-
-/// A row that goes to the trash when it is deleted. Values do, too, but they are not in the state.
-pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
-    Some(match key {
         RowKey::Credential(id) => Row::Credential(id.clone(), state.credential(id)?.clone()),
         RowKey::SecretVersion(id, version) => Row::SecretVersion(
             id.clone(),
@@ -68,12 +62,8 @@ pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
         RowKey::HostFactoryToken(digest) => {
             Row::HostFactoryToken(*digest, state.host_factory_token(digest)?.clone())
         }
-        RowKey::AuthenticatorConfig(id) => {
-            Row::AuthenticatorConfig(id.clone(), state.authenticator_config(id)?)
-        }
         RowKey::SecretId(key) => Row::SecretId(key.clone(), state.secret_ids().get(key)?.clone()),
-        RowKey::Issuer(key) => Row::Issuer(key.clone(), state.issuer(key)?.clone()),
-        _ => return None,
+        _ => key.find_in(state.plain())?,
     })
 }
 

@@ -17,6 +17,7 @@ use super::rows::{
 use super::selection::{Selection, SkipReason, Verdict, compare, may_inherit};
 use crate::access::folder;
 use crate::access::rbac::{Subject, admin_role, is_allowed};
+use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::REVOCATION;
@@ -375,10 +376,8 @@ impl<'a> Planner<'a> {
             let key = effect.key();
             let is_own = attachment(&key).is_some_and(|attachment| attached.contains(&attachment));
             if is_own
-                || matches!(
-                    key,
-                    RowKey::Credential(_) | RowKey::PolicyVersion(..) | RowKey::RejectedRotation(_)
-                )
+                || key.journaled() == Journaled::Disposable
+                || matches!(key, RowKey::Credential(_) | RowKey::PolicyVersion(..))
             {
                 self.write(effect);
             } else if !matches!(key, RowKey::SecretValue(..)) {

@@ -18,8 +18,8 @@ impl EffectWriter<'_> {
         let mut touched = BTreeSet::new();
         for effect in &self.effects {
             touched.extend(match effect {
-                Effect::Put(row) => accounts_of_row(row),
-                Effect::Delete(key) => accounts_of_key(key),
+                Effect::Put(row) => row.revised_accounts(),
+                Effect::Delete(key) => key.revised_accounts(),
             });
         }
         let state = self.state;
@@ -39,104 +39,6 @@ impl EffectWriter<'_> {
             })
             .collect();
         self.extend(moved.into_iter().map(Effect::put));
-    }
-}
-
-/// The accounts whose revision a change to this row updates.
-fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
-    match row {
-        Row::Role(id, _)
-        | Row::Resource(id, _)
-        | Row::Annotation(id, ..)
-        | Row::PolicyVersion(id, ..) => [Some(id.account()), None],
-        Row::Membership(key, _) => [Some(key.role.account()), Some(key.member.account())],
-        Row::Permission(key, _) => [Some(key.resource.account()), Some(key.role.account())],
-        Row::TemporaryMembership(key, _) => [Some(key.group.account()), None],
-        Row::Issuer(key, _) => [Some(&key.account), None],
-        Row::Account(..)
-        | Row::Credential(..)
-        | Row::SecretVersion(..)
-        | Row::SecretValue(..)
-        | Row::Keyring(_)
-        | Row::JoinToken(..)
-        | Row::Member(..)
-        | Row::StoredReply(..)
-        | Row::HostFactoryToken(..)
-        | Row::AuthenticatorConfig(..)
-        | Row::AuditBlock(..)
-        | Row::AuditHead(_)
-        | Row::AuditSource(..)
-        | Row::Certificate(..)
-        | Row::RootKeys(_)
-        | Row::RecoverySet(_)
-        | Row::Retention(_)
-        | Row::Sites(_)
-        | Row::RetentionTime(_)
-        | Row::ClusterSettings(_)
-        | Row::KvHistory(..)
-        | Row::KvLifecycle(..)
-        | Row::KvConfig(..)
-        | Row::KvTrash(..)
-        | Row::Lease(..)
-        | Row::TokenExtension(..)
-        | Row::PeriodicToken(..)
-        | Row::LoginRevocation(..)
-        | Row::RejectedRotation(..)
-        | Row::AccessRequest(..)
-        | Row::SecretId(..)
-        | Row::SecretIdRevocation(..)
-        | Row::StagedPart(..)
-        | Row::Level(_)
-        | Row::ServiceCa(_) => [None, None],
-    }
-}
-
-/// Like [`accounts_of_row`].
-fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
-    match key {
-        RowKey::Role(id)
-        | RowKey::Resource(id)
-        | RowKey::Annotation(id, _)
-        | RowKey::PolicyVersion(id, _) => [Some(id.account()), None],
-        RowKey::TemporaryMembership(key) => [Some(key.group.account()), None],
-        RowKey::Membership(key) => [Some(key.role.account()), Some(key.member.account())],
-        RowKey::Permission(key) => [Some(key.resource.account()), Some(key.role.account())],
-        RowKey::Issuer(key) => [Some(&key.account), None],
-        RowKey::Account(_)
-        | RowKey::Credential(_)
-        | RowKey::SecretVersion(..)
-        | RowKey::SecretValue(..)
-        | RowKey::Keyring
-        | RowKey::JoinToken(_)
-        | RowKey::Member(_)
-        | RowKey::StoredReply(..)
-        | RowKey::HostFactoryToken(_)
-        | RowKey::AuthenticatorConfig(_)
-        | RowKey::AuditBlock(_)
-        | RowKey::AuditHead
-        | RowKey::AuditSource(_)
-        | RowKey::Certificate(_)
-        | RowKey::RootKeys
-        | RowKey::RecoverySet
-        | RowKey::Retention
-        | RowKey::Sites
-        | RowKey::RetentionTime
-        | RowKey::ClusterSettings
-        | RowKey::KvHistory(_)
-        | RowKey::KvLifecycle(_)
-        | RowKey::KvConfig(_)
-        | RowKey::KvTrash(_)
-        | RowKey::Lease(_)
-        | RowKey::TokenExtension(_)
-        | RowKey::PeriodicToken(_)
-        | RowKey::LoginRevocation(_)
-        | RowKey::RejectedRotation(_)
-        | RowKey::AccessRequest(_)
-        | RowKey::SecretId(_)
-        | RowKey::SecretIdRevocation(_)
-        | RowKey::StagedPart(..)
-        | RowKey::Level
-        | RowKey::ServiceCa(_) => [None, None],
     }
 }
 

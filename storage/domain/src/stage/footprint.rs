@@ -1,20 +1,19 @@
 //! Tells which later writes leave a prepared change valid.
 //!
-//! Only the writes of everyday traffic qualify: values, leases, tokens, certificates and audit records. Any other
-//! write, including one of a new kind of row, makes the member prepare the change again. If a load, deletion or undo
-//! begins to read one of these rows in a new way, it must be added here, or members could reach different states.
-#![expect(clippy::wildcard_enum_match_arm, reason = "all other rows conflict")]
+//! Only the writes of everyday traffic qualify: values, leases, tokens, certificates and audit records. Each row
+//! declares its [`Conflicts`].
+#![expect(clippy::wildcard_enum_match_arm, reason = "few rows refer to other records")]
 
 use std::collections::BTreeSet;
 
 use crate::journal::Archive;
 use crate::journal::rows::key_of;
 use crate::model::command::Command;
+use crate::model::declare::rows::{Conflicts, Memory};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::journal::JournalCommand;
 use crate::model::kv::KvPath;
-use crate::model::pki::rows::{CaRow, CaRowKey};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
 
@@ -80,23 +79,23 @@ impl Footprint {
     }
 
     fn add(&mut self, key: RowKey) {
-        match key {
-            RowKey::SecretVersion(id, _) | RowKey::SecretValue(id, _) => {
-                self.paths.extend(self.path_of(&id));
-                self.records.insert(id);
+        match (&key, key.conflicts()) {
+            (_, Conflicts::Value(id)) => {
+                self.paths.extend(self.path_of(id));
+                self.records.insert(id.clone());
             }
-            RowKey::Credential(role) => {
-                self.records.insert(role);
+            (RowKey::Credential(role), _) => {
+                self.records.insert(role.clone());
             }
-            RowKey::KvHistory(path) | RowKey::KvLifecycle(path) | RowKey::KvTrash(path) => {
+            (RowKey::KvTrash(path), _) | (_, Conflicts::Path(path)) => {
                 // An undo can look at a path even if no mount is left.
                 self.uses_kv = true;
-                self.paths.insert(path);
+                self.paths.insert(path.clone());
             }
-            RowKey::Lease(_) | RowKey::TokenExtension(_) | RowKey::PeriodicToken(_) => {
+            (_, Conflicts::SameRow) => {
                 self.keys.insert(key);
             }
-            _ => {}
+            (_, Conflicts::All | Conflicts::Never | Conflicts::AccountDeletion) => {}
         }
     }
 
@@ -112,29 +111,17 @@ impl Footprint {
                 return false;
             }
         }
-        match effect.key() {
-            RowKey::StoredReply(..)
-            | RowKey::AuditBlock(_)
-            | RowKey::AuditHead
-            | RowKey::AuditSource(_)
-            | RowKey::StagedPart(..) => true,
-            RowKey::SecretVersion(id, _) | RowKey::SecretValue(id, _) => {
-                !self.records.contains(&id)
-                    && self.path_of(&id).is_none_or(|path| !self.has_path(&path))
+        let key = effect.key();
+        match key.conflicts() {
+            Conflicts::All => false,
+            Conflicts::Never => true,
+            Conflicts::Value(id) => {
+                !self.records.contains(id)
+                    && self.path_of(id).is_none_or(|path| !self.has_path(&path))
             }
-            RowKey::KvHistory(path) | RowKey::KvLifecycle(path) => !self.has_path(&path),
-            key @ (RowKey::Lease(_) | RowKey::TokenExtension(_) | RowKey::PeriodicToken(_)) => {
-                !self.keys.contains(&key)
-            }
-            RowKey::ServiceCa(
-                CaRowKey::Certificate(_)
-                | CaRowKey::CertificateDer(_)
-                | CaRowKey::Issuance(_)
-                | CaRowKey::Leaf(_)
-                | CaRowKey::RevocationList(_)
-                | CaRowKey::Spent(_),
-            ) => !self.deletes_account,
-            _ => false,
+            Conflicts::Path(path) => !self.has_path(path),
+            Conflicts::SameRow => !self.keys.contains(&key),
+            Conflicts::AccountDeletion => !self.deletes_account,
         }
     }
 
@@ -152,10 +139,5 @@ impl Footprint {
 /// An effect that a prepared change follows in the same way, but that lacks the bytes that are stored only on disk.
 pub fn without_payload(effect: &Effect) -> Effect {
     let Effect::Put(row) = effect else { return effect.clone() };
-    match &**row {
-        Row::SecretValue(..) | Row::AuditBlock(..) | Row::ServiceCa(CaRow::CertificateDer(..)) => {
-            Effect::Delete(row.key())
-        }
-        _ => effect.clone(),
-    }
+    if row.memory() == Memory::No { Effect::Delete(row.key()) } else { effect.clone() }
 }

@@ -1,5 +1,5 @@
 //! Executes a staged command on a copy of the state, and later makes that copy the state.
-#![expect(clippy::wildcard_enum_match_arm, reason = "few rows contain the index of their entry")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "each match selects a few variants")]
 
 use std::collections::BTreeMap;
 
@@ -76,7 +76,8 @@ pub fn prepare<A: Archive>(
     // Which reply the commit evicts depends on the entries until then.
     next.copy_replies_from(state);
     effects.retain(|effect| !is_reply(effect));
-    let numbered = effects.extract_if(.., |effect| may_contain_index(effect));
+    // Deletions are included, because one may be the last write of its row.
+    let numbered = effects.extract_if(.., |effect| effect.key().contains_log_index());
     let numbered = numbered.map(|effect| (effect.key(), effect)).collect();
     let summaries = writes.extract_if(.., |write| matches!(write, Write::Summary(_)));
     let summaries = summaries.filter_map(|write| match write {
@@ -199,22 +200,11 @@ impl Prepared {
     fn renumbered(&self, effect: &Effect, index: LogIndex) -> Effect {
         let Effect::Put(row) = effect else { return effect.clone() };
         let mut row = Row::clone(row);
-        let indexes = match &mut row {
-            Row::Account(name, account) => {
-                let before = self.state.account(name).map_or(0, |before| before.revision.0);
-                account.revision = Revision(index.0.max(before + 1));
-                Vec::new()
-            }
-            Row::Retention(row) => {
-                let row = &mut **row;
-                row.deleted_accounts.values_mut().chain([&mut row.last_undo]).collect()
-            }
-            Row::KvTrash(_, trash) => trash.0.iter_mut().map(|value| &mut value.entry).collect(),
-            Row::SecretIdRevocation(_, entry) => vec![entry],
-            Row::AccessRequest(_, request) => vec![&mut request.changed_in],
-            _ => Vec::new(),
-        };
-        for entry in indexes.into_iter().filter(|entry| **entry == self.provisional) {
+        if let Row::Account(name, account) = &mut row {
+            let before = self.state.account(name).map_or(0, |before| before.revision.0);
+            account.revision = Revision(index.0.max(before + 1));
+        }
+        for entry in row.log_indexes().into_iter().filter(|entry| **entry == self.provisional) {
             *entry = index;
         }
         Effect::put(row)
@@ -266,16 +256,4 @@ fn is_reply(effect: &Effect) -> bool {
         Effect::Put(row) => matches!(**row, Row::StoredReply(..)),
         Effect::Delete(key) => matches!(key, RowKey::StoredReply(..)),
     }
-}
-
-/// Deletions are included, because one may be the last write of its row.
-fn may_contain_index(effect: &Effect) -> bool {
-    matches!(
-        effect.key(),
-        RowKey::Account(_)
-            | RowKey::Retention
-            | RowKey::KvTrash(_)
-            | RowKey::SecretIdRevocation(_)
-            | RowKey::AccessRequest(_)
-    )
 }

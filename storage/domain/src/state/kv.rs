@@ -45,27 +45,27 @@ impl State {
     }
 
     pub(crate) fn uses_kv(&self) -> bool {
-        !self.kv_mounts.is_empty() || !self.kv_histories.is_empty()
+        !self.kv_mounts.is_empty() || !self.plain.kv_histories.is_empty()
     }
 
     /// The stored history of a path; see also [`crate::rules::kv::history`].
     pub fn kv_history(&self, path: &KvPath) -> Option<&KvHistory> {
-        self.kv_histories.get(path)
+        self.plain.kv_histories.get(path)
     }
 
     /// The settings of a path and the states of its versions; `None` if all of them are the defaults.
     pub fn kv_lifecycle(&self, path: &KvPath) -> Option<&KvLifecycle> {
-        self.kv_lifecycles.get(path)
+        self.plain.kv_lifecycles.get(path)
     }
 
     /// The values in the trash that versions of a path contain.
     pub fn kv_trash(&self, path: &KvPath) -> Option<&KvTrash> {
-        self.kv_trash.get(path)
+        self.plain.kv_trash.get(path)
     }
 
     /// The settings of a mount, by its policy.
     pub fn kv_config(&self, mount: &ResourceId) -> Option<KvSettings> {
-        self.kv_configs.get(mount).copied()
+        self.plain.kv_configs.get(mount).copied()
     }
 
     /// The paths at or below the identifier of `branch` that have a stored history.
@@ -73,10 +73,10 @@ impl State {
         let path = |suffix: &str| {
             KvPath::new(branch.account(), &[branch.identifier(), suffix].concat()).ok()
         };
-        let own = path("").and_then(|path| self.kv_histories.get_key_value(&path));
+        let own = path("").and_then(|path| self.plain.kv_histories.get_key_value(&path));
         // `0` is the character after `/`.
         let below =
-            path("/").zip(path("0")).map(|(first, end)| self.kv_histories.range(first..end));
+            path("/").zip(path("0")).map(|(first, end)| self.plain.kv_histories.range(first..end));
         own.into_iter().chain(below.into_iter().flatten()).map(|(path, _)| path)
     }
 }

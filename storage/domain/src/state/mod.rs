@@ -35,7 +35,6 @@ use crate::model::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::model::effect::Row;
 use crate::model::journal::Retention;
 use crate::model::keys::{Compromise, RetiredRootKey, RootKeys};
-use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
 use crate::model::records::{
     Account, Annotation, AuthenticatorConfig, Availability, ClusterMember, Credential, Digest,
     Fingerprint, HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey,
@@ -45,7 +44,7 @@ use crate::model::records::{
 use crate::model::recovery_set::{RecoveryRecord, RecoverySet};
 use crate::model::retention_time::RetentionTime;
 use crate::model::site::Sites;
-use crate::model::stage::{StageId, StagedPart};
+use crate::model::tables::rows::PlainRows;
 use crate::state::pki::CaState;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::persistent::{InlineMap, Map, Set};
@@ -86,6 +85,7 @@ struct Folders {
 /// A clone is cheap and shares its memory with the original until either changes.
 #[derive(Debug, Default, Clone)]
 pub struct State {
+    plain: PlainRows,
     accounts: Map<AccountName, Account>,
     accounts_by_key_id: InlineMap<Arc<str>, AccountName>,
     slots: Slots,
@@ -101,42 +101,20 @@ pub struct State {
     with_rotator: Set<ResourceId>,
     /// Policies with a [`CERTIFICATE_ANNOTATION`].
     with_certificate: Set<ResourceId>,
-    keyring: Option<Arc<WrappedKeyring>>,
-    root_keys: Option<Arc<RootKeys>>,
-    join_tokens: Map<Digest, JoinToken>,
-    cluster_members: Arc<BTreeMap<u64, ClusterMember>>,
     stored_replies: StoredReplies,
     host_factory_tokens: Map<Digest, HostFactoryToken>,
     /// The keys of `host_factory_tokens`, by factory.
     tokens_by_factory: InlineMap<ResourceId, Set<Digest>>,
     /// The keys of `host_factory_tokens`, first to expire first.
     tokens_by_expiry: Set<(Timestamp, Digest)>,
-    authenticator_configs: InlineMap<ResourceId, AuthenticatorConfig>,
-    issuers: Map<IssuerKey, Issuer>,
-    audit_head: Option<AuditHead>,
-    /// Last sequence in the audit chain, by node.
-    last_audit_sequences: Arc<BTreeMap<u64, u64>>,
-    certificates: Map<CertificateKey, CertificateRecord>,
-    feature_level: Option<u32>,
-    retention: Option<Arc<Retention>>,
     service_cas: CaState,
     /// Policies with a [`KV_ANNOTATION`].
     kv_mounts: Set<ResourceId>,
-    kv_histories: Map<KvPath, KvHistory>,
-    kv_lifecycles: Map<KvPath, KvLifecycle>,
-    kv_configs: Map<ResourceId, KvSettings>,
-    kv_trash: Map<KvPath, KvTrash>,
     leases: Leases,
     secret_ids: SecretIds,
     access_requests: Arc<AccessRequests>,
-    recovery_set: Option<Arc<RecoveryRecord>>,
-    rejected_rotations: Map<ResourceId, RejectedRotation>,
     /// By subject and webservice.
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
-    sites: Option<Arc<Sites>>,
-    retention_time: Option<Arc<RetentionTime>>,
-    cluster_settings: Option<Arc<ClusterSettings>>,
-    staged_parts: Map<(StageId, u32), StagedPart>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -179,6 +157,11 @@ impl State {
         snapshot
     }
 
+    /// The rows that need no index.
+    pub(crate) fn plain(&self) -> &PlainRows {
+        &self.plain
+    }
+
     /// An account.
     pub fn account(&self, name: &AccountName) -> Option<&Account> {
         self.accounts.get(name)
@@ -216,7 +199,7 @@ impl State {
 
     /// The same, with the key that authenticates backups.
     pub fn recovery_record(&self) -> Option<&RecoveryRecord> {
-        self.recovery_set.as_deref()
+        self.plain.recovery_set.as_deref()
     }
 
     /// The secret IDs of all hosts.
@@ -226,7 +209,7 @@ impl State {
 
     /// The rejected attempt to rotate the current version of a variable, unless another has been requested since.
     pub fn rejected_rotation(&self, variable: &ResourceId) -> Option<&RejectedRotation> {
-        self.rejected_rotations.get(variable)
+        self.plain.rejected_rotations.get(variable)
     }
 
     /// The versions of a secret; `None` if it has never had a value.
@@ -506,12 +489,12 @@ impl State {
 
     /// The current keyring.
     pub fn keyring(&self) -> Option<&WrappedKeyring> {
-        self.keyring.as_deref()
+        self.plain.keyring.as_deref()
     }
 
     /// `None` while the cluster has its first root key.
     pub fn root_keys(&self) -> Option<&RootKeys> {
-        self.root_keys.as_deref()
+        self.plain.root_keys.as_deref()
     }
 
     /// All root keys that have been replaced, oldest first.
@@ -526,17 +509,17 @@ impl State {
 
     /// The current members of the cluster, by node id.
     pub fn cluster_members(&self) -> &BTreeMap<u64, ClusterMember> {
-        &self.cluster_members
+        &self.plain.cluster_members
     }
 
     /// A join token that has not been used.
     pub fn join_token(&self, digest: &Digest) -> Option<&JoinToken> {
-        self.join_tokens.get(digest)
+        self.plain.join_tokens.get(digest)
     }
 
     /// All join tokens that have not been used.
     pub fn join_tokens(&self) -> impl Iterator<Item = (&Digest, &JoinToken)> {
-        self.join_tokens.iter()
+        self.plain.join_tokens.iter()
     }
 
     /// The stored reply to a request.
@@ -583,19 +566,19 @@ impl State {
 
     /// The settings of an authenticator's webservice.
     pub fn authenticator_config(&self, webservice: &ResourceId) -> Option<AuthenticatorConfig> {
-        self.authenticator_configs.get(webservice).copied()
+        self.plain.authenticator_configs.get(webservice).copied()
     }
 
     /// The settings of all authenticators' webservices, by id.
     pub fn authenticator_configs(
         &self,
     ) -> impl Iterator<Item = (&ResourceId, AuthenticatorConfig)> {
-        self.authenticator_configs.iter().map(|(id, config)| (id, *config))
+        self.plain.authenticator_configs.iter().map(|(id, config)| (id, *config))
     }
 
     /// An issuer.
     pub fn issuer(&self, key: &IssuerKey) -> Option<&Issuer> {
-        self.issuers.get(key)
+        self.plain.issuers.get(key)
     }
 
     /// The issuers of an account, by name.
@@ -604,27 +587,27 @@ impl State {
         account: &'a AccountName,
     ) -> impl Iterator<Item = (&'a IssuerKey, &'a Issuer)> {
         let first = IssuerKey { account: account.clone(), issuer: String::new() };
-        self.issuers.range(first..).take_while(move |(key, _)| key.account == *account)
+        self.plain.issuers.range(first..).take_while(move |(key, _)| key.account == *account)
     }
 
     /// The first and last record of the audit chain.
     pub fn audit_head(&self) -> AuditHead {
-        self.audit_head.unwrap_or_default()
+        self.plain.audit_head.as_deref().copied().unwrap_or_default()
     }
 
     /// Sequence of the last record of a node in the audit chain; 0 if there is none.
     pub fn last_audit_sequence(&self, node: u64) -> u64 {
-        self.last_audit_sequences.get(&node).copied().unwrap_or(0)
+        self.plain.last_audit_sequences.get(&node).copied().unwrap_or(0)
     }
 
     /// Sequence of the last record in the audit chain, by node.
     pub fn last_audit_sequences(&self) -> &BTreeMap<u64, u64> {
-        &self.last_audit_sequences
+        &self.plain.last_audit_sequences
     }
 
     /// The cluster's feature level; see [`crate::model::feature_level`].
     pub fn feature_level(&self) -> u32 {
-        self.feature_level.unwrap_or_default()
+        self.plain.feature_level.as_deref().copied().unwrap_or_default()
     }
 
     /// The certificate authorities for services.
@@ -639,38 +622,38 @@ impl State {
 
     /// The sites; `None` until the first one is named.
     pub fn sites(&self) -> Option<&Arc<Sites>> {
-        self.sites.as_ref()
+        self.plain.sites.as_ref()
     }
 
     /// All certificates of the cluster, by name and generation.
     pub fn certificates(&self) -> impl Iterator<Item = (&CertificateKey, &CertificateRecord)> {
-        self.certificates.iter()
+        self.plain.certificates.iter()
     }
 
     /// A certificate of the cluster by its key.
     pub fn certificate_by_key(&self, key: &CertificateKey) -> Option<&CertificateRecord> {
-        self.certificates.get(key)
+        self.plain.certificates.get(key)
     }
 
     /// The newest certificate with this name.
     pub fn newest_certificate(&self, name: &str) -> Option<(&CertificateKey, &CertificateRecord)> {
         let key = |generation| CertificateKey { name: name.to_owned(), generation };
-        self.certificates.range(key(0)..=key(u32::MAX)).next_back()
+        self.plain.certificates.range(key(0)..=key(u32::MAX)).next_back()
     }
 
     /// How far the journal reaches back; `None` until the cluster has one.
     pub fn retention(&self) -> Option<&Retention> {
-        self.retention.as_deref()
+        self.plain.retention.as_deref()
     }
 
     /// The time by which data is deleted; `None` until a leader has first set it.
     pub fn retention_time(&self) -> Option<&Arc<RetentionTime>> {
-        self.retention_time.as_ref()
+        self.plain.retention_time.as_ref()
     }
 
     /// The settings that must agree between members; `None` until one is stored or a member's file is recorded.
     pub fn cluster_settings(&self) -> Option<&Arc<ClusterSettings>> {
-        self.cluster_settings.as_ref()
+        self.plain.cluster_settings.as_ref()
     }
 
     /// The retention time at which a period ends that began at this timestamp.
@@ -680,55 +663,22 @@ impl State {
 
     /// All rows, sorted by key. Copies the whole state, so use it only to compare states.
     pub fn rows(&self) -> Vec<Row> {
-        let mut rows = Vec::new();
+        let mut rows = Row::all_in(&self.plain);
         rows.extend(
             self.accounts.iter().map(|(name, one)| Row::Account(name.clone(), one.clone())),
         );
         for slot in self.slots.iter() {
             self.rows_of(slot, &mut rows);
         }
-        rows.extend(self.keyring().cloned().map(Row::Keyring));
-        rows.extend(self.join_tokens.iter().map(|(key, one)| Row::JoinToken(*key, one.clone())));
-        rows.extend(self.cluster_members.iter().map(|(key, one)| Row::Member(*key, one.clone())));
         let replies = self.stored_replies.iter();
         rows.extend(replies.map(|(key, one)| Row::StoredReply(key, one.clone())));
         let tokens = self.host_factory_tokens.iter();
         rows.extend(tokens.map(|(key, one)| Row::HostFactoryToken(*key, one.clone())));
-        let configs = self.authenticator_configs.iter();
-        rows.extend(configs.map(|(key, one)| Row::AuthenticatorConfig(key.clone(), *one)));
-        let issuers = self.issuers.iter();
-        rows.extend(issuers.map(|(key, one)| Row::Issuer(key.clone(), one.clone())));
-        rows.extend(self.audit_head.map(Row::AuditHead));
-        let sources = self.last_audit_sequences.iter();
-        rows.extend(sources.map(|(node, last)| Row::AuditSource(*node, *last)));
-        let certificates = self.certificates.iter();
-        rows.extend(certificates.map(|(key, one)| Row::Certificate(key.clone(), one.clone())));
-        rows.extend(self.feature_level.map(Row::Level));
-        rows.extend(self.retention().cloned().map(Box::new).map(Row::Retention));
-        rows.extend(self.root_keys().cloned().map(Row::RootKeys));
-        rows.extend(self.recovery_record().cloned().map(Row::RecoverySet));
         rows.extend(self.service_cas.rows().map(Row::ServiceCa));
-        let histories = self.kv_histories.iter();
-        rows.extend(histories.map(|(path, one)| Row::KvHistory(path.clone(), one.clone())));
-        let lifecycles = self.kv_lifecycles.iter();
-        rows.extend(lifecycles.map(|(path, one)| Row::KvLifecycle(path.clone(), one.clone())));
-        rows.extend(self.kv_configs.iter().map(|(mount, one)| Row::KvConfig(mount.clone(), *one)));
-        rows.extend(
-            self.kv_trash.iter().map(|(path, one)| Row::KvTrash(path.clone(), one.clone())),
-        );
         rows.extend(self.leases.rows());
         rows.extend(self.secret_ids.rows());
         rows.extend(self.access_requests.rows());
-        let rejected = self.rejected_rotations.iter();
-        rows.extend(rejected.map(|(id, one)| Row::RejectedRotation(id.clone(), one.clone())));
         rows.extend(self.login_revocations().map(|(key, stamp)| Row::LoginRevocation(key, stamp)));
-        rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
-        rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
-        rows.extend(
-            self.cluster_settings.as_deref().cloned().map(Box::new).map(Row::ClusterSettings),
-        );
-        let parts = self.staged_parts();
-        rows.extend(parts.map(|(key, part)| Row::StagedPart(key.0, key.1, part.clone())));
         rows.sort_by_cached_key(Row::key);
         rows
     }

@@ -9,12 +9,12 @@ use crate::types::id::Id;
 impl State {
     /// The parts of all stages, sorted by stage and number.
     pub fn staged_parts(&self) -> impl Iterator<Item = (&(StageId, u32), &StagedPart)> {
-        self.staged_parts.iter()
+        self.plain.staged_parts.iter()
     }
 
     /// The parts of one stage, sorted by number.
     pub fn parts_of(&self, stage: StageId) -> impl Iterator<Item = (u32, &StagedPart)> {
-        let parts = self.staged_parts.range((stage, 0)..=(stage, u32::MAX));
+        let parts = self.plain.staged_parts.range((stage, 0)..=(stage, u32::MAX));
         parts.map(|((_, number), part)| (*number, part))
     }
 

@@ -35,6 +35,7 @@ impl State {
     }
 
     /// Inserts or overwrites one row.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other rows are not `Indexed`")]
     pub fn put(&mut self, row: &Row) {
         match row {
             Row::Account(name, account) => {
@@ -56,54 +57,14 @@ impl State {
             Row::SecretVersion(id, version, record) => {
                 self.put_secret_version(id, *version, record);
             }
-            Row::SecretValue(..) | Row::AuditBlock(..) => {}
             Row::PolicyVersion(id, version, record) => {
                 self.put_policy_version(id, *version, record);
-            }
-            Row::Keyring(keyring) => self.keyring = Some(Arc::new(keyring.clone())),
-            Row::JoinToken(digest, token) => {
-                self.join_tokens.insert(*digest, token.clone());
-            }
-            Row::Member(node, member) => {
-                Arc::make_mut(&mut self.cluster_members).insert(*node, member.clone());
             }
             Row::StoredReply(request, answered) => {
                 self.stored_replies.insert(*request, answered.clone());
             }
             Row::HostFactoryToken(digest, token) => self.put_host_factory_token(*digest, token),
-            Row::AuthenticatorConfig(id, config) => {
-                self.authenticator_configs.insert(id.clone(), *config);
-            }
-            Row::Issuer(key, issuer) => {
-                self.issuers.insert(key.clone(), issuer.clone());
-            }
-            Row::AuditHead(head) => self.audit_head = Some(*head),
-            Row::AuditSource(node, last) => {
-                Arc::make_mut(&mut self.last_audit_sequences).insert(*node, *last);
-            }
-            Row::Certificate(key, record) => {
-                self.certificates.insert(key.clone(), record.clone());
-            }
-            Row::RecoverySet(set) => self.recovery_set = Some(Arc::new(set.clone())),
-            Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
-            Row::RetentionTime(row) => self.retention_time = Some(row.clone().into()),
-            Row::ClusterSettings(row) => self.cluster_settings = Some(row.clone().into()),
-            Row::Sites(sites) => self.sites = Some(sites.clone().into()),
-            Row::Retention(retention) => self.retention = Some(retention.clone().into()),
-            Row::Level(level) => self.feature_level = Some(*level),
             Row::ServiceCa(row) => self.service_cas.put(row),
-            Row::KvHistory(path, history) => {
-                self.kv_histories.insert(path.clone(), history.clone());
-            }
-            Row::KvLifecycle(path, lifecycle) => {
-                self.kv_lifecycles.insert(path.clone(), lifecycle.clone());
-            }
-            Row::KvConfig(mount, settings) => {
-                self.kv_configs.insert(mount.clone(), *settings);
-            }
-            Row::KvTrash(path, trash) => {
-                self.kv_trash.insert(path.clone(), trash.clone());
-            }
             Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
             Row::SecretId(key, record) => self.secret_ids.put(key, record),
             Row::SecretIdRevocation(digest, entry) => {
@@ -111,20 +72,16 @@ impl State {
             }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
             Row::LoginRevocation(key, stamp) => self.put_login_revocation(key, *stamp),
-            Row::RejectedRotation(id, rejection) => {
-                self.rejected_rotations.insert(id.clone(), rejection.clone());
-            }
             Row::AccessRequest(key, request) => {
                 Arc::make_mut(&mut self.access_requests).put(key, request);
             }
             Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
             Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
-            Row::StagedPart(stage, number, part) => {
-                self.staged_parts.insert((*stage, *number), part.clone());
-            }
+            _ => row.put_into(&mut self.plain),
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other rows are not `Indexed`")]
     fn delete(&mut self, key: &RowKey) {
         match key {
             RowKey::Account(name) => self.delete_account(name),
@@ -135,64 +92,19 @@ impl State {
             RowKey::Annotation(id, name) => self.delete_annotation(id, name),
             RowKey::Credential(role) => self.delete_credential(role),
             RowKey::SecretVersion(id, version) => self.delete_secret_version(id, *version),
-            RowKey::SecretValue(..) | RowKey::AuditBlock(_) => {}
             RowKey::PolicyVersion(id, version) => self.delete_policy_version(id, *version),
-            RowKey::Keyring => self.keyring = None,
-            RowKey::JoinToken(digest) => {
-                self.join_tokens.remove(digest);
-            }
-            RowKey::Member(node) => {
-                Arc::make_mut(&mut self.cluster_members).remove(node);
-            }
             RowKey::StoredReply(request, index) => self.stored_replies.remove(*request, *index),
             RowKey::HostFactoryToken(digest) => self.delete_host_factory_token(*digest),
-            RowKey::AuthenticatorConfig(id) => {
-                self.authenticator_configs.remove(id);
-            }
-            RowKey::Issuer(key) => {
-                self.issuers.remove(key);
-            }
-            RowKey::AuditHead => self.audit_head = None,
-            RowKey::AuditSource(node) => {
-                Arc::make_mut(&mut self.last_audit_sequences).remove(node);
-            }
-            RowKey::Certificate(key) => {
-                self.certificates.remove(key);
-            }
             RowKey::AccessRequest(key) => Arc::make_mut(&mut self.access_requests).delete(key),
             RowKey::TemporaryMembership(key) => self.set_temporary_membership(key, None),
-            RowKey::RecoverySet => self.recovery_set = None,
-            RowKey::RootKeys => self.root_keys = None,
-            RowKey::RetentionTime => self.retention_time = None,
-            RowKey::ClusterSettings => self.cluster_settings = None,
-            RowKey::Sites => self.sites = None,
-            RowKey::Retention => self.retention = None,
-            RowKey::Level => self.feature_level = None,
             RowKey::ServiceCa(key) => self.service_cas.delete(key),
-            RowKey::KvHistory(path) => {
-                self.kv_histories.remove(path);
-            }
-            RowKey::KvLifecycle(path) => {
-                self.kv_lifecycles.remove(path);
-            }
-            RowKey::KvConfig(mount) => {
-                self.kv_configs.remove(mount);
-            }
-            RowKey::KvTrash(path) => {
-                self.kv_trash.remove(path);
-            }
             RowKey::Lease(id) => self.leases.delete(*id),
             RowKey::SecretId(key) => self.secret_ids.delete(key),
             RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
-            RowKey::RejectedRotation(id) => {
-                self.rejected_rotations.remove(id);
-            }
             RowKey::PeriodicToken(token) => self.leases.delete_periodic(*token),
-            RowKey::StagedPart(stage, number) => {
-                self.staged_parts.remove(&(*stage, *number));
-            }
+            _ => key.delete_from(&mut self.plain),
         }
     }
 

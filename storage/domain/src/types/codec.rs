@@ -70,23 +70,25 @@ fn config() -> bincode::config::Configuration<
 pub(crate) fn encode<T: Serialize>(version: u8, body: &T, usual_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(usual_bytes);
     bytes.push(version);
-    append_body(bytes, body)
+    append(&mut bytes, body);
+    bytes
 }
 
 /// Like [`encode`], without the version byte, for a value inside another one.
 pub(crate) fn encode_body<T: Serialize>(body: &T) -> Vec<u8> {
-    append_body(Vec::new(), body)
+    let mut bytes = Vec::new();
+    append(&mut bytes, body);
+    bytes
 }
 
-fn append_body<T: Serialize>(mut bytes: Vec<u8>, body: &T) -> Vec<u8> {
+pub(crate) fn append<T: Serialize>(bytes: &mut Vec<u8>, body: &T) {
     #[expect(
         clippy::expect_used,
         reason = "the bodies are plain structs, enums and sequences of known length, and a Vec \
                   takes any number of bytes"
     )]
-    bincode::serde::encode_into_std_write(body, &mut bytes, config())
+    bincode::serde::encode_into_std_write(body, bytes, config())
         .expect("plain data is always encodable");
-    bytes
 }
 
 /// Splits off the version byte and rejects unknown versions.

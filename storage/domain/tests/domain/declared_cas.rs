@@ -6,7 +6,7 @@ use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
 use conclave_domain::ca_policy::review;
 use conclave_domain::ca_policy::trust::{trust_sequence, trusted_roots};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::effect::{Effect, Row, RowKey};
+use conclave_domain::effect::{CaRow, CaRowKey, Effect, Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::feature_level::{self, NEWEST};
 use conclave_domain::id::RoleId;
@@ -22,7 +22,6 @@ use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertif
 use conclave_domain::pki::records::{
     CaConfig, CaId, CertificateId, GenerationId, GenerationStatus, RevocationList, Serial,
 };
-use conclave_domain::pki::rows::{CaRow, CaRowKey};
 use conclave_domain::records::{
     Annotation, Fingerprint, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
     SecretVersion, Version,

@@ -123,12 +123,7 @@ impl<'a> CascadingRemoval<'a> {
         }
         let tokens = state.host_factory_tokens(id);
         self.keys.extend(tokens.map(|(digest, _)| RowKey::HostFactoryToken(*digest)));
-        if state.rejected_rotation(id).is_some() {
-            self.keys.insert(RowKey::RejectedRotation(id.clone()));
-        }
-        if state.authenticator_config(id).is_some() {
-            self.keys.insert(RowKey::AuthenticatorConfig(id.clone()));
-        }
+        self.keys.extend(state.plain().keys_of(id));
         // When a whole account is deleted, its issuers are removed separately.
         if state.feature_level() >= feature_level::ISSUERS_DELETED_WITH_POLICIES
             && self.account.is_none()

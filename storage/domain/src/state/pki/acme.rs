@@ -3,9 +3,9 @@
 use std::ops::Bound;
 
 use crate::model::derived::Source;
+use crate::model::effect::CaRowKey;
 use crate::model::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, SpentId};
 use crate::model::pki::issuance::KeyDigest;
-use crate::model::pki::rows::CaRowKey;
 use crate::types::id::{AccountName, RoleId};
 use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::Timestamp;

@@ -2,6 +2,7 @@
 
 pub mod acme;
 
+use crate::model::effect::{CaRow, CaRowKey};
 use crate::model::pki::issuance::{
     Declaration, Issuance, JwtKey, JwtKeyId, KeyDigest, SigningRequest,
 };
@@ -9,7 +10,7 @@ use crate::model::pki::records::{
     CaGeneration, CaId, CertificateId, GenerationId, GenerationStatus, Intention, IntentionId,
     IssuedCertificate, Leaf, LeafId, RevocationList, Serial, ServiceCa,
 };
-use crate::model::pki::rows::{CaRow, CaRowKey, CaSecret};
+use crate::model::pki::rows::CaSecret;
 use crate::state::pki::acme::AcmeState;
 use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::persistent::{InlineMap, Map, Set};

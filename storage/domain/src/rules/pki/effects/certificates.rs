@@ -1,10 +1,10 @@
 //! The rows that events write about certificates of hosts and policies, and about ACME.
 
 use super::writer::CaWriter;
+use crate::model::effect::{CaRow, CaRowKey};
 use crate::model::pki::acme::command::AcmeEvent;
 use crate::model::pki::certificate_command::CertificateEvent;
 use crate::model::pki::records::{CertificateId, IssuedCertificate};
-use crate::model::pki::rows::{CaRow, CaRowKey};
 use crate::types::time::LogIndex;
 
 impl CaWriter<'_> {

@@ -5,6 +5,7 @@ mod writer;
 
 use std::collections::BTreeSet;
 
+use crate::model::effect::{CaRow, CaRowKey};
 use crate::model::pki::acme::records::AcmeBinding;
 use crate::model::pki::command::{CaEvent, IntentionChange, KeptKey};
 use crate::model::pki::issuance::{JwtKey, SigningRequest};
@@ -13,7 +14,7 @@ use crate::model::pki::records::{
     Intention, IntentionId, IssuedCertificate, Leaf, LeafId, Revocation, RevocationList, Serial,
     ServiceCa, SigningMaterial,
 };
-use crate::model::pki::rows::{CaRow, CaRowKey, CaSecret};
+use crate::model::pki::rows::CaSecret;
 use crate::model::records::Sealed;
 use crate::rules::pki::effects::writer::CaWriter;
 use crate::types::id::AccountName;

@@ -1,8 +1,7 @@
 //! Collects the writes of an event of a service CA.
 
-use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::effect::{CaRow, CaRowKey, Effect, Row, RowKey};
 use crate::model::pki::records::{CaId, ServiceCa};
-use crate::model::pki::rows::{CaRow, CaRowKey};
 use crate::rules::writer::EffectWriter;
 use crate::state::pki::CaState;
 use crate::types::time::{LogIndex, Timestamp};
