@@ -14,7 +14,6 @@ use conclave_domain::time::LogIndex;
 use conclave_storage::{HistoryEntry, StorageError, View};
 
 use super::by_resource::ByResource;
-use super::describe::event_type;
 use crate::footprint;
 
 pub(super) struct Entry {
@@ -45,7 +44,7 @@ impl Entry {
 
     /// The type of each event.
     pub(super) fn types(&self) -> &[&'static str] {
-        self.types.get_or_init(|| self.history.events.iter().map(event_type).collect())
+        self.types.get_or_init(|| self.history.events.iter().map(Event::name).collect())
     }
 }
 

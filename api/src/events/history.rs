@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::audit::filter::{HistoryFilter, is_within, matches_id};
 use conclave_api_core::page_cache::{Cacheable, PageCache};
 use conclave_api_core::wire::time::{milliseconds, whole_seconds};
@@ -227,7 +226,6 @@ impl Search<'_> {
 }
 
 fn matches_event(event: &HistoryEvent, filter: &HistoryFilter) -> bool {
-    debug_assert!(EVENT_TYPES.contains(&event.event.as_str()), "{} is not listed", event.event);
     let mut ids = event.fields.values().filter_map(|value| value.as_str());
     filter.event.as_ref().is_none_or(|name| *name == event.event)
         && filter.about.as_deref().is_none_or(|about| ids.any(|id| matches_id(id, about)))

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use conclave_api_core::audit::AuditEvent;
 use conclave_domain::event::Event;
 use conclave_domain::id::ResourceId;
+use conclave_domain::model::policy_change::PolicyChange;
 use conclave_domain::records::MembershipKey;
 
 /// The audit events of a committed load. A load without changes has one, too.
@@ -80,21 +81,21 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
             format!("{user} {did} {what} of {member} {between} {role}"),
         )
     };
-    Some(match change {
-        Event::RoleAdded { role, .. } => {
+    Some(match change.as_policy_change()? {
+        PolicyChange::RoleAdded { role, .. } => {
             policy_event("add", user, vec![pair("role", role)], format!("{user} added role {role}"))
         }
-        Event::RoleRemoved { role } => policy_event(
+        PolicyChange::RoleRemoved { role } => policy_event(
             "remove",
             user,
             vec![pair("role", role)],
             format!("{user} removed role {role}"),
         ),
-        Event::ResourceAdded { resource, .. } => {
+        PolicyChange::ResourceAdded { resource, .. } => {
             let subject = vec![pair("resource", resource)];
             policy_event("add", user, subject, format!("{user} added resource {resource}"))
         }
-        Event::OwnerChanged { resource, owner } => {
+        PolicyChange::OwnerChanged { resource, owner } => {
             let subject = vec![pair("resource", resource), pair("owner", owner)];
             policy_event(
                 "change",
@@ -103,13 +104,13 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
                 format!("{user} changed owner of {resource} to {owner}"),
             )
         }
-        Event::ResourceRemoved { resource } => {
+        PolicyChange::ResourceRemoved { resource } => {
             let subject = vec![pair("resource", resource)];
             policy_event("remove", user, subject, format!("{user} removed resource {resource}"))
         }
-        Event::MembershipAdded { key, .. } => membership("add", "added", "in", key),
-        Event::MembershipRemoved { key } => membership("remove", "removed", "in", key),
-        Event::PermissionAdded { key, .. } => {
+        PolicyChange::MembershipAdded { key, .. } => membership("add", "added", "in", key),
+        PolicyChange::MembershipRemoved { key } => membership("remove", "removed", "in", key),
+        PolicyChange::PermissionAdded { key, .. } => {
             let (role, resource) = (&key.role, &key.resource);
             let subject = vec![
                 pair("resource", resource),
@@ -120,7 +121,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
                 format!("{user} added permission of {role} to {} on {resource}", key.privilege);
             policy_event("add", user, subject, did)
         }
-        Event::PermissionRemoved { key } => {
+        PolicyChange::PermissionRemoved { key } => {
             let (role, resource) = (&key.role, &key.resource);
             let subject = vec![
                 pair("resource", resource),
@@ -131,7 +132,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
                 format!("{user} removed permission of {role} to {} on {resource}", key.privilege);
             policy_event("remove", user, subject, did)
         }
-        Event::AnnotationSet { resource, name, .. } => {
+        PolicyChange::AnnotationSet { resource, name, .. } => {
             let subject = vec![pair("annotation", name), pair("resource", resource)];
             policy_event(
                 "change",
@@ -140,7 +141,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
                 format!("{user} changed annotation {name} on {resource}"),
             )
         }
-        Event::AnnotationRemoved { resource, name } => {
+        PolicyChange::AnnotationRemoved { resource, name } => {
             let subject = vec![pair("annotation", name), pair("resource", resource)];
             policy_event(
                 "remove",
@@ -149,54 +150,19 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
                 format!("{user} removed annotation {name} on {resource}"),
             )
         }
-        Event::RestrictionChanged { role, .. } => {
+        PolicyChange::RestrictionChanged { role, .. } => {
             let subject = vec![pair("role", role)];
             policy_event("change", user, subject, format!("{user} changed restriction of {role}"))
         }
-        Event::SecretVersionAdded { resource, .. } => {
+        PolicyChange::SecretVersionAdded { resource, .. } => {
             let subject = vec![pair("resource", resource)];
             policy_event("change", user, subject, format!("{user} updated {resource}"))
         }
         // Part of creating a role, or never part of a policy load.
-        Event::CredentialCreated { .. }
-        | Event::KeyringInstalled { .. }
-        | Event::AccountCreated { .. }
-        | Event::ApiKeyRotated { .. }
-        | Event::PasswordChanged { .. }
-        | Event::PolicyLoaded { .. }
-        | Event::SecretExpired { .. }
-        | Event::JoinTokenIssued { .. }
-        | Event::MemberAdmitted { .. }
-        | Event::MemberRemoved { .. }
-        | Event::AccountDeleted { .. }
-        | Event::HostFactoryTokensIssued { .. }
-        | Event::HostFactoryTokenUsed { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::HostFactoryTokensExpired { .. }
-        | Event::AuthenticatorToggled { .. }
-        | Event::IssuerSet { .. }
-        | Event::IssuerRemoved { .. }
-        | Event::SecretRotated { .. }
-        | Event::AuditAppended { .. }
-        | Event::AuditCheckpointed { .. }
-        | Event::AuditTrimmed { .. }
-        | Event::CertificatesInstalled { .. }
-        | Event::CertificateMarked { .. }
-        | Event::CertificateRetired { .. }
-        | Event::Resealed { .. }
-        | Event::ClusterRefounded { .. }
-        | Event::LevelRaised { .. }
-        | Event::Keys(_)
-        | Event::Journal(_)
-        | Event::Kv(_)
-        | Event::Lease(_)
-        | Event::Sites(_)
-        | Event::Cluster(_)
-        | Event::SecretIdsAdded(_)
-        | Event::SecretIdRevoked(_)
-        | Event::UserDisabled { .. }
-        | Event::Factor(..)
-        | Event::Access(_)
-        | Event::ServiceCa(_) => return None,
+        PolicyChange::CredentialCreated { .. }
+        | PolicyChange::PasswordChanged { .. }
+        | PolicyChange::AuthenticatorToggled { .. }
+        | PolicyChange::IssuerSet { .. }
+        | PolicyChange::IssuerRemoved { .. } => return None,
     })
 }

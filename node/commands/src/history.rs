@@ -30,7 +30,7 @@ pub struct HistoryArgs {
     role: Option<String>,
     /// Filter by event type, such as secret-version-added.
     #[arg(long, value_name = "TYPE", hide_possible_values = true)]
-    #[arg(value_parser = PossibleValuesParser::new(EVENT_TYPES))]
+    #[arg(value_parser = PossibleValuesParser::new(EVENT_TYPES.as_slice()))]
     event: Option<String>,
     #[command(flatten)]
     times: TimeRange,

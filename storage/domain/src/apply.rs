@@ -64,8 +64,8 @@ pub fn apply<A: Archive>(
         return Ok((execution, Vec::new()));
     }
     let (_, command) = envelope.unwrapped();
-    let origin = journal::origin(command);
-    let is_compared = state.retention().is_some() && (origin.is_some() || affects_logins(command));
+    let origin = command.origin();
+    let is_compared = state.retention().is_some() && (origin.is_some() || command.can_end_logins());
     let before = is_compared.then(|| state.clone());
     let reads_archive = journal::reads_archive(state, envelope);
     let is_kv_upgrade = legacy::is_kv_upgrade(state, command);
@@ -115,22 +115,6 @@ pub(crate) fn replay(state: &State, request: RequestId) -> Option<Execution> {
     let reply = outcome::codec::decode(&state.stored_reply(&request)?.reply)
         .unwrap_or_else(|error| Err(Rejection::Invalid(reason::unreadable_reply(error))));
     Some(Execution { reply, events: Vec::new(), effects: Vec::new(), replayed: true })
-}
-
-/// Whether a command can end logins without changing the policy.
-fn affects_logins(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::ToggleAuthenticator { .. }
-            | Command::Cluster(_)
-            | Command::User(_)
-            | Command::RemoveMemberNode { .. }
-    )
-}
-
-/// Whether a command can be repeated without a stored reply.
-fn is_idempotent(command: &Command) -> bool {
-    matches!(command, Command::AppendAudit { .. } | Command::ChainAudit { .. } | Command::Stage(_))
 }
 
 enum Decision {
@@ -205,7 +189,7 @@ impl<'a> Entry<'a> {
         }
         // The HTTP API plans a stale change again, with the same request ID.
         let is_stale = matches!(self.reply, Err(Rejection::Stale { .. }));
-        if !is_stale && !is_idempotent(&self.envelope.body) {
+        if !is_stale && self.envelope.body.stores_reply() {
             self.store_reply();
         }
     }

@@ -3,7 +3,7 @@
 pub use crate::access::{folder, rbac};
 pub use crate::model::{
     access_request as access_request_types, audit, cluster as cluster_types, cluster_ca,
-    cluster_ca as certificates, command, derived, effect, event, factor, feature_level, issuer,
+    cluster_ca as certificates, command, derived, effect, event, factor, issuer,
     journal as journal_types, keys, kv as kv_types, lease as lease_types, outcome, records,
     recovery_set, retention_time, secret_id as secret_id_types, site as site_types,
     stage as stage_types, user as user_types,
@@ -25,6 +25,15 @@ pub mod evolve {
     pub use crate::apply::{Execution, apply_without_journal as execute};
     pub use crate::rules::evolve;
     pub use crate::rules::replies::{STORED_REPLIES_MAX, store_reply};
+}
+
+#[doc(hidden)]
+pub mod feature_level {
+    pub use crate::model::feature_level::*;
+
+    pub fn required_level(envelope: &crate::model::command::Envelope) -> u32 {
+        envelope.required_level()
+    }
 }
 
 #[doc(hidden)]

@@ -442,6 +442,7 @@ impl ScenarioRunner {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "the scenarios list no other rows")]
 fn row_text(row: &Row) -> Option<String> {
     let by = |policy: &Option<Id>| {
         policy.as_ref().map_or(String::new(), |policy| format!(" by {}", short(policy)))
@@ -483,38 +484,7 @@ fn row_text(row: &Row) -> Option<String> {
             format!("authenticator {} {}", short(id), if config.enabled { "on" } else { "off" })
         }
         Row::Issuer(key, record) => format!("issuer {} {}", key.issuer, record.max_ttl),
-        Row::Account(..)
-        | Row::SecretValue(..)
-        | Row::Keyring(_)
-        | Row::JoinToken(..)
-        | Row::Member(..)
-        | Row::StoredReply(..)
-        | Row::AuditBlock(..)
-        | Row::AuditHead(_)
-        | Row::AuditSource(..)
-        | Row::Certificate(..)
-        | Row::ServiceCa(_)
-        | Row::RootKeys(_)
-        | Row::AccessRequest(..)
-        | Row::TemporaryMembership(..)
-        | Row::RecoverySet(_)
-        | Row::Retention(_)
-        | Row::Sites(_)
-        | Row::RetentionTime(_)
-        | Row::ClusterSettings(_)
-        | Row::KvHistory(..)
-        | Row::KvLifecycle(..)
-        | Row::KvConfig(..)
-        | Row::KvTrash(..)
-        | Row::Lease(..)
-        | Row::TokenExtension(..)
-        | Row::PeriodicToken(..)
-        | Row::RejectedRotation(..)
-        | Row::LoginRevocation(..)
-        | Row::SecretId(..)
-        | Row::SecretIdRevocation(..)
-        | Row::StagedPart(..)
-        | Row::Level(_) => return None,
+        _ => return None,
     })
 }
 

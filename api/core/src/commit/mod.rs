@@ -4,7 +4,6 @@ mod entry;
 mod staged;
 
 use conclave_domain::command::Envelope;
-use conclave_domain::feature_level;
 use conclave_domain::outcome::Reply;
 use conclave_storage::StateStore;
 use tokio::time::Instant;
@@ -25,7 +24,7 @@ pub async fn commit(
     pace: Pace,
     deadline: Instant,
 ) -> Result<(u64, Reply), CommitError> {
-    let needed = feature_level::required_level(envelope);
+    let needed = envelope.required_level();
     let present = state.read(|view| view.state.feature_level());
     if needed > present {
         return Err(CommitError::FeatureLevel { needed, present });

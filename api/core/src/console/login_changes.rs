@@ -1,7 +1,6 @@
 //! The commands that change how roles log in. A session needs reauthentication for them, because a stolen
 //! cookie could otherwise make the server trust the thief's identity provider.
 
-use conclave_domain::access_request_types::AccessCommand;
 use conclave_domain::command::Command;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
@@ -9,37 +8,25 @@ use conclave_domain::folder_write;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
-use conclave_domain::journal_types::{Attachment, JournalCommand};
-use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::journal_types::Attachment;
 use conclave_domain::mfa::REQUIRED_GROUP;
 use conclave_domain::model::annotation::{self, Bearing};
-use conclave_domain::user_types::UserAction;
+use conclave_domain::model::declare::log::Reauthentication;
 
-/// Whether a command changes how roles log in. Disabling an authenticator does not count: it is the way out
-/// when a broken provider prevents reauthentication.
-#[expect(clippy::wildcard_enum_match_arm, reason = "any other command requires reauthentication")]
+/// Whether a command changes how roles log in.
 pub(crate) fn changes_login(command: &Command) -> bool {
-    match command {
-        Command::ToggleAuthenticator { enabled, .. } => *enabled,
-        Command::Access(command) => {
-            matches!(command, AccessCommand::Grant(..) | AccessCommand::Approve(_))
+    match command.reauthentication() {
+        Reauthentication::Always => true,
+        Reauthentication::Never => false,
+        Reauthentication::ForRecord(id) => configures_login(id),
+        Reauthentication::ForGrant(role, member) => {
+            configures_login(role) || configures_login(member)
         }
-        Command::User(command) => command.action != UserAction::SetDisabled(true),
-        Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. } => {
-            configures_login(resource)
-        }
-        Command::WriteFolder(write) => write.values.keys().any(|name| {
+        Reauthentication::ForLeaving(role) => role.identifier() == REQUIRED_GROUP,
+        Reauthentication::ForWrite(write) => write.values.keys().any(|name| {
             folder_write::variable(&write.folder, name).is_ok_and(|id| configures_login(&id))
         }),
-        Command::AddMember { role, member } => configures_login(role) || configures_login(member),
-        Command::RemoveMember { role, .. } => role.identifier() == REQUIRED_GROUP,
-        Command::LoadPolicy { changes, .. } => changes.iter().any(is_login_change),
-        // The command of an undo has only an index, so its route calls `undo_changes_login`.
-        Command::Journal(JournalCommand::Undo(_))
-        | Command::ExpireSecret { .. }
-        | Command::Lease { command: LeaseCommand::Revoke(_), .. }
-        | Command::ServiceCa(_) => false,
-        _ => true,
+        Reauthentication::ForPlan => command.planned_changes().iter().any(is_login_change),
     }
 }
 

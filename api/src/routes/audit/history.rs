@@ -22,7 +22,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         to: number(query, "to")?,
         role: text(query, "role"),
         about: text(query, "about"),
-        event: one_of(query, "event", EVENT_TYPES)?,
+        event: one_of(query, "event", &EVENT_TYPES)?,
         since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };

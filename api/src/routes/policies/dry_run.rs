@@ -17,6 +17,7 @@ use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::id::{Id, ResourceId};
 use conclave_domain::journal::check_trash_size;
+use conclave_domain::model::policy_change::PolicyChange;
 use conclave_domain::rbac;
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
@@ -127,13 +128,15 @@ pub(super) fn invalid_policy(error: &PolicyError, target: &Id) -> ApiError {
 
 /// Adds the records that a change affects, compared with `before`.
 fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceId>) {
+    let Some(change) = change.as_policy_change() else { return };
     match change {
-        Event::RoleAdded { role, .. }
-        | Event::CredentialCreated { role, .. }
-        | Event::RestrictionChanged { role, .. } => {
+        PolicyChange::RoleAdded { role, .. }
+        | PolicyChange::CredentialCreated { role, .. }
+        | PolicyChange::RestrictionChanged { role, .. } => {
             touched.insert(role.clone());
         }
-        Event::ResourceAdded { resource, owner, .. } | Event::OwnerChanged { resource, owner } => {
+        PolicyChange::ResourceAdded { resource, owner, .. }
+        | PolicyChange::OwnerChanged { resource, owner } => {
             touched.insert(resource.clone());
             // Owning a role implies membership, so both the new and the previous owner are
             // affected.
@@ -142,61 +145,27 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
                 touched.extend(before.resource(resource).map(|record| record.owner.clone()));
             }
         }
-        Event::RoleRemoved { role: id } | Event::ResourceRemoved { resource: id } => {
+        PolicyChange::RoleRemoved { role: id } | PolicyChange::ResourceRemoved { resource: id } => {
             touched.insert(id.clone());
             touched.extend(related_ids(before, id));
         }
-        Event::AnnotationSet { resource, .. } | Event::AnnotationRemoved { resource, .. } => {
+        PolicyChange::AnnotationSet { resource, .. }
+        | PolicyChange::AnnotationRemoved { resource, .. } => {
             touched.insert(resource.clone());
         }
-        Event::MembershipAdded { key, .. } | Event::MembershipRemoved { key } => {
+        PolicyChange::MembershipAdded { key, .. } | PolicyChange::MembershipRemoved { key } => {
             touched.insert(key.role.clone());
             touched.insert(key.member.clone());
         }
-        Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key } => {
+        PolicyChange::PermissionAdded { key, .. } | PolicyChange::PermissionRemoved { key } => {
             touched.insert(key.role.clone());
             touched.insert(key.resource.clone());
         }
-        Event::KeyringInstalled { .. }
-        | Event::AccountCreated { .. }
-        | Event::ApiKeyRotated { .. }
-        | Event::PasswordChanged { .. }
-        | Event::PolicyLoaded { .. }
-        | Event::SecretVersionAdded { .. }
-        | Event::SecretExpired { .. }
-        | Event::JoinTokenIssued { .. }
-        | Event::MemberAdmitted { .. }
-        | Event::MemberRemoved { .. }
-        | Event::AccountDeleted { .. }
-        | Event::HostFactoryTokensIssued { .. }
-        | Event::HostFactoryTokenUsed { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::HostFactoryTokensExpired { .. }
-        | Event::AuthenticatorToggled { .. }
-        | Event::IssuerSet { .. }
-        | Event::IssuerRemoved { .. }
-        | Event::SecretRotated { .. }
-        | Event::AuditAppended { .. }
-        | Event::AuditCheckpointed { .. }
-        | Event::AuditTrimmed { .. }
-        | Event::CertificatesInstalled { .. }
-        | Event::CertificateMarked { .. }
-        | Event::CertificateRetired { .. }
-        | Event::Resealed { .. }
-        | Event::ClusterRefounded { .. }
-        | Event::LevelRaised { .. }
-        | Event::Keys(_)
-        | Event::Journal(_)
-        | Event::Kv(_)
-        | Event::Lease(_)
-        | Event::Sites(_)
-        | Event::Cluster(_)
-        | Event::SecretIdsAdded(_)
-        | Event::SecretIdRevoked(_)
-        | Event::UserDisabled { .. }
-        | Event::Factor(..)
-        | Event::Access(_)
-        | Event::ServiceCa(_) => {}
+        PolicyChange::PasswordChanged { .. }
+        | PolicyChange::SecretVersionAdded { .. }
+        | PolicyChange::AuthenticatorToggled { .. }
+        | PolicyChange::IssuerSet { .. }
+        | PolicyChange::IssuerRemoved { .. } => {}
     }
 }
 

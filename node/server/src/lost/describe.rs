@@ -1,24 +1,14 @@
 //! Describes a lost change without anything secret, and recognizes revocations.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "few commands and events need special treatment"
-)]
 
 use conclave_api::events::describe_event;
 use conclave_common::clock::format_time;
-use conclave_domain::access_request_types::Cause;
 use conclave_domain::command::{Command, Envelope};
 use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
-use conclave_domain::factor::FactorEvent;
-use conclave_domain::journal_types::JournalEvent;
-use conclave_domain::keys::KeyEvent;
 use conclave_domain::kv_types::KvCommand;
 use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::login_revocation::AUTHENTICATOR_PREFIX;
-use conclave_domain::pki::certificate_command::CertificateEvent;
-use conclave_domain::pki::command::CaEvent;
-use conclave_domain::records::Availability;
+use conclave_domain::model::declare::log::Revokes;
 use conclave_storage::HistoryEntry;
 
 use crate::admin::lost::LostChange;
@@ -62,6 +52,7 @@ pub(super) fn from_command(
 }
 
 /// Renewals are omitted, because a new timeline extends all leases.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the history has the other commands")]
 fn outside_history(command: &Command) -> Vec<HistoryEvent> {
     let event = |name: &str, field: &str, value: String| HistoryEvent {
         event: name.to_owned(),
@@ -86,53 +77,13 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
 }
 
 fn is_revocation(event: &Event) -> bool {
-    match event {
-        Event::Access(event) => {
-            event.request.closure.as_ref().is_some_and(|closure| closure.cause != Cause::Expired)
-        }
-        Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. } => {
-            name.starts_with(AUTHENTICATOR_PREFIX)
-        }
-        Event::AccountDeleted { .. }
-        | Event::RoleRemoved { .. }
-        | Event::ResourceRemoved { .. }
-        | Event::OwnerChanged { .. }
-        | Event::MembershipRemoved { .. }
-        | Event::PermissionRemoved { .. }
-        | Event::RestrictionChanged { .. }
-        | Event::ApiKeyRotated { .. }
-        | Event::PasswordChanged { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::SecretIdRevoked(_)
-        | Event::UserDisabled { disabled: true, .. }
-        | Event::Factor(_, FactorEvent::Enrolled(_) | FactorEvent::Removed(_))
-        | Event::AuthenticatorToggled { enabled: false, .. }
-        | Event::IssuerRemoved { .. }
-        | Event::MemberRemoved { .. }
-        | Event::CertificateRetired { .. }
-        | Event::Journal(
-            JournalEvent::Destroyed(..)
-            | JournalEvent::DeletedDestroyed(..)
-            | JournalEvent::AvailabilityChanged(
-                _,
-                _,
-                Availability::ByVersion | Availability::Deleted,
-            ),
-        ) => true,
-        Event::Keys(event) => {
-            !matches!(event, KeyEvent::RecoveryCompleted | KeyEvent::Dismissed(_))
-        }
-        Event::ServiceCa(event) => match &**event {
-            CaEvent::RevocationListPublished { revoked, .. } => !revoked.is_empty(),
-            CaEvent::IntentionChanged { change, .. } => {
-                change.as_ref().is_none_or(|change| !change.allowed)
-            }
-            CaEvent::GenerationRemoved { .. }
-            | CaEvent::Certificate(
-                CertificateEvent::CaRemoved { .. } | CertificateEvent::JwtKeySet { key: None, .. },
-            ) => true,
-            _ => false,
-        },
-        _ => false,
+    match event.revokes() {
+        Revokes::Yes => true,
+        Revokes::No => false,
+        Revokes::ByAnnotation(name) => affects_access(name),
     }
+}
+
+fn affects_access(annotation: &str) -> bool {
+    annotation.starts_with(AUTHENTICATOR_PREFIX)
 }

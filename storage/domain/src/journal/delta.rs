@@ -11,22 +11,10 @@ use crate::model::effect::{Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::REVOCATION;
 use crate::model::journal::Attachment;
+pub use crate::model::journal::Origin;
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
-
-/// What caused a change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
-    /// A load into this policy.
-    Load(ResourceId),
-    /// A request that changes roles or resources without a policy document.
-    Api,
-    /// The undo of this entry.
-    Undo(LogIndex),
-    /// A change that is final, such as the creation of an account or the start of a temporary membership.
-    System,
-}
 
 /// Describes an entry without its rows, so that the journal can be listed cheaply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

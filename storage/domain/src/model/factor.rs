@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::Timestamp;
 
 /// Identifies a factor among those of its user.
@@ -39,7 +39,6 @@ pub enum FactorKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totp {
     /// The secret that the app shares.
-    #[serde(with = "sealed")]
     pub seed: Sealed,
     /// The time step of the last accepted code.
     pub last_step: i64,

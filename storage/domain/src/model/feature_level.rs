@@ -6,18 +6,12 @@
 //! Each constant below is the level from which on its feature applies.
 //!
 //! A release adds at most one level, which all of its new rules share. To add a feature, add a constant for the level
-//! after the last one in [`RELEASED`], make sure that [`NEWEST`] is that level, and return it from [`required_level`].
+//! after the last one in [`RELEASED`], make sure that [`NEWEST`] is that level, and name it in the
+//! declaration of the command. A constant that only a new command needs can be next to that declaration.
 //! If an existing command is to be decided differently, check
 //! [`crate::state::State::feature_level`] in `decide`. Commands are proposed only if the cluster
 //! has reached their level, so no member ever sees one that it does not know.
 
-use crate::model::cluster_ca::BALANCER_PREFIX;
-use crate::model::command::{Actor, Command, Envelope};
-use crate::model::event::Event;
-use crate::model::keys::KeyCommand;
-use crate::model::kv::KvCommand;
-use crate::model::pki::acme::command::AcmeCommand;
-use crate::model::pki::command::CaCommand;
 use crate::types::folder_scope::Scope;
 use crate::types::id::{ResourceId, ResourceKind};
 
@@ -140,76 +134,6 @@ pub const STATE_DIGEST: u32 = 28;
 /// must be valid.
 pub const DECLARED_ANNOTATIONS: u32 = 28;
 
-/// The feature level that the cluster must have before a command may be proposed. Raising the level
-/// itself requires none: it is proposed once all members support the new level.
-pub fn required_level(envelope: &Envelope) -> u32 {
-    // Not recursive because of a miscompilation: `5.max(required_level(inner))` always returns 5 in
-    // optimised builds (Rust 1.95, LLVM 22).
-    let (command, of_wrapper) =
-        if let Command::AsMember { incarnation, command, .. } = &envelope.body {
-            (&**command, if incarnation.is_some() { REVOCATION } else { TOKEN_GROUPS })
-        } else if let Command::WithAudit { command, .. } = &envelope.body {
-            (&**command, AUDITED_JOBS)
-        } else {
-            (&envelope.body, 0)
-        };
-    of_wrapper.max(match (command, &envelope.actor) {
-        (Command::LoadPolicy { changes, .. } | Command::ChangeAccount { changes, .. }, _) => {
-            changes.iter().map(of_change).max().unwrap_or(0)
-        }
-        (Command::IssueJoinToken { token, .. }, _) if !token.cidr.is_empty() => JOIN_TOKEN_CIDRS,
-        (Command::CreateHostFactoryTokens { uses: Some(_), .. }, _) => LIMITED_USE_TOKENS,
-        (Command::IssueJoinToken { .. }, Actor::Role(_)) => SEED_SERVICE_JOIN_TOKENS,
-        (Command::ChainAudit { .. }, _) => COMPRESSED_AUDIT,
-        (Command::ForgetHistory { .. }, _) => HISTORY_RETENTION,
-        (Command::ServiceCa(CaCommand::Acme(command)), _)
-            if matches!(
-                **command,
-                AcmeCommand::AddOwnBinding { .. } | AcmeCommand::DeactivateAccount { .. }
-            ) =>
-        {
-            REVOCATION
-        }
-        (Command::ServiceCa(CaCommand::Certificate(_) | CaCommand::Acme(_)), _) => {
-            CERTIFICATE_SERVICE
-        }
-        (Command::ServiceCa(_), _) => SERVICE_CAS,
-        (Command::InstallCertificates { certificates }, _)
-            if certificates.iter().any(|(key, _)| key.name.starts_with(BALANCER_PREFIX)) =>
-        {
-            BALANCER_CERTIFICATES
-        }
-        (Command::Keys(KeyCommand::ReplaceRecoverySet(_) | KeyCommand::RemoveRecoverySet), _) => {
-            RECOVERY_SHARES
-        }
-        (Command::Keys(_), _) => KEY_ROTATION,
-        (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
-        (Command::Journal(_), _) => JOURNAL,
-        (Command::WriteFolder(_), _) => FOLDERS,
-        (
-            Command::AddSecretIds(_)
-            | Command::RevokeSecretId(_)
-            | Command::Kv(
-                KvCommand::Delete(_)
-                | KvCommand::ChangeVersions(..)
-                | KvCommand::ChangeMetadata { .. }
-                | KvCommand::Configure(..),
-            ),
-            _,
-        ) => VAULT_MIGRATION,
-        (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
-        (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
-        (Command::RetentionTime(_), _) => RETENTION_TIME,
-        (Command::RecordRejectedRotation(..), _) => REJECTED_ROTATIONS,
-        (Command::User(command), _) if command.action.concerns_factors() => SECOND_FACTORS,
-        (Command::User(_), _) => DISABLED_USERS,
-        (Command::Access(_), _) => TEMPORARY_ACCESS,
-        (Command::Stage(_), _) => STAGED_CHANGES,
-        (Command::Cluster(_), _) => CLUSTER_SETTINGS,
-        _ => 0,
-    })
-}
-
 /// The feature level from which a resource can have permits.
 pub fn of_permit_on(resource: &ResourceId) -> u32 {
     if resource.kind() != ResourceKind::Folder {
@@ -221,30 +145,18 @@ pub fn of_permit_on(resource: &ResourceId) -> u32 {
     }
 }
 
-fn of_change(change: &Event) -> u32 {
-    if let Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key } = change {
-        of_permit_on(&key.resource)
-    } else {
-        0
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::command::{Actor, Command, Envelope};
     use crate::model::records::RequestId;
     use crate::types::id::Id;
     use crate::types::time::Timestamp;
 
     fn required_level_of(body: Command) -> u32 {
         let (request_id, at) = (RequestId([0; 16]), Timestamp(0));
-        required_level(&Envelope {
-            request_id,
-            actor: Actor::Node,
-            at,
-            client_ip: String::new(),
-            body,
-        })
+        Envelope { request_id, actor: Actor::Node, at, client_ip: String::new(), body }
+            .required_level()
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::records::{Availability, IssuerKey, Version};
 use crate::model::secret_id::SecretIdKey;
 use crate::types::id::{AccountName, ResourceId, RoleId};
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// For how many days a change can be undone, until the leader applies its configuration.
@@ -76,7 +76,6 @@ pub struct TrashedValue {
     /// What it belongs to.
     pub attachment: Attachment,
     /// The ciphertext.
-    #[serde(with = "sealed")]
     pub sealed: Sealed,
 }
 
@@ -128,4 +127,17 @@ impl JournalEvent {
             | Self::AvailabilityChanged(id, ..) => id.account(),
         }
     }
+}
+
+/// What caused a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    /// A load into this policy.
+    Load(ResourceId),
+    /// A request that changes roles or resources without a policy document.
+    Api,
+    /// The undo of this entry.
+    Undo(LogIndex),
+    /// A change that is final, such as the creation of an account or the start of a temporary membership.
+    System,
 }

@@ -9,7 +9,7 @@ use crate::model::records::{Credential, SigningKey, WrappedKeyring};
 use crate::model::recovery_set::RecoveryRecord;
 use crate::types::digest::sha256;
 use crate::types::id::{AccountName, RoleId};
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// The row that exists once the cluster has replaced its first root key.
@@ -29,7 +29,6 @@ pub struct RootKeyEnvelope {
     /// The public node key of the recipient.
     pub node_key: [u8; 32],
     /// The encrypted root key.
-    #[serde(with = "sealed")]
     pub sealed: Sealed,
 }
 
@@ -37,7 +36,6 @@ pub struct RootKeyEnvelope {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredRootKey {
     /// The key, sealed with the data key that was generated together with its successor.
-    #[serde(with = "sealed")]
     pub sealed: Sealed,
     /// The public audit key that was derived from it.
     pub audit_key: [u8; 32],
@@ -101,7 +99,6 @@ pub struct RootRotation {
     /// The new root key, for every member and no other node.
     pub envelopes: Vec<RootKeyEnvelope>,
     /// Becomes [`RetiredRootKey::sealed`].
-    #[serde(with = "sealed")]
     pub previous: Sealed,
     /// Becomes [`RetiredRootKey::audit_key`].
     pub previous_audit_key: [u8; 32],
@@ -143,7 +140,6 @@ pub enum KeyCommand {
         /// The account.
         account: AccountName,
         /// The new API key.
-        #[serde(with = "sealed")]
         api_key: Sealed,
         /// Its SHA-256.
         api_key_digest: [u8; 32],

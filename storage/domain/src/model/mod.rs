@@ -2,6 +2,7 @@
 
 pub mod access_request;
 pub mod annotation;
+mod arguments;
 pub mod audit;
 pub mod cluster;
 pub mod cluster_ca;
@@ -19,6 +20,7 @@ pub mod kv;
 pub mod lease;
 pub mod outcome;
 pub mod pki;
+pub mod policy_change;
 pub mod records;
 pub mod recovery_set;
 pub mod retention_time;

@@ -1,5 +1,5 @@
 //! The records that make up the state, as plain data. [`crate::rules`] and [`crate::rules::evolve`] hold
-//! the logic.
+//! the logic. Types that derive `Serialize` are stored as they are declared, so their fields never change.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -87,7 +87,6 @@ pub enum Availability {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewValue {
     /// The value, sealed for its variable.
-    #[serde(with = "crate::types::sealed")]
     pub sealed: Sealed,
     /// The fingerprint of the plain value.
     pub fingerprint: Fingerprint,
@@ -128,7 +127,7 @@ impl Version {
 /// Revision of an account: the log index of the last change to its roles, resources, memberships,
 /// permissions or annotations (or the previous revision plus one, if that is greater). A policy
 /// plan contains the revision it was made from and is rejected if the account has changed since.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Revision(pub u64);
 
 /// How many versions of a secret are kept.
@@ -155,7 +154,6 @@ pub struct SigningKey {
     /// DER `SubjectPublicKeyInfo`.
     pub public: Vec<u8>,
     /// Sealed PKCS#8 private key.
-    #[serde(with = "crate::types::sealed")]
     pub private: Sealed,
 }
 
@@ -181,7 +179,7 @@ pub struct Resource {
 }
 
 /// Key of a membership: `role` is granted to `member`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MembershipKey {
     /// The granted role.
     pub role: RoleId,
@@ -201,7 +199,7 @@ pub struct Membership {
 }
 
 /// Key of a permission: `role` has `privilege` on `resource`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PermissionKey {
     /// The resource.
     pub resource: ResourceId,
@@ -219,7 +217,7 @@ pub struct Permission {
 }
 
 /// One annotation of a resource.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Annotation {
     /// Its value.
     pub value: String,
@@ -285,7 +283,7 @@ pub struct LoginKey {
 }
 
 /// A new API key, sealed for storage and hashed for comparison.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewApiKey {
     /// The sealed key.
     pub sealed: Sealed,
@@ -357,7 +355,7 @@ pub struct Issuer {
 
 /// Where a sealed value is stored in the state, and what identifies the value, so that a newer one
 /// is not overwritten.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SealedLocation {
     /// The private signing key of an account, by the key's id.
     SigningKey(AccountName, String),
@@ -378,7 +376,7 @@ pub enum SealedLocation {
 }
 
 /// A value that has been sealed again with another data key. The plaintext is the same.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResealedValue {
     /// Where it is stored.
     pub location: SealedLocation,
@@ -533,12 +531,11 @@ pub struct WrappedKeyring {
     /// Generation of the newest data key.
     pub generation: u32,
     /// The encrypted keyring.
-    #[serde(with = "crate::types::sealed")]
     pub wrapped: Sealed,
 }
 
 /// The Raft role of a cluster member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MemberRole {
     /// Votes, and may become leader.
     Voter,
@@ -552,7 +549,7 @@ pub const FIRST_NODE_ID: u64 = 1;
 
 /// A node of the cluster. Its id is the index of the log entry that added it; that of the first
 /// node is [`FIRST_NODE_ID`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterMember {
     /// Its name, unique among current members.
     pub name: String,
@@ -567,7 +564,7 @@ pub struct ClusterMember {
 }
 
 /// Allows one node to join the cluster once.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// The name that the node must have.
     pub name: String,
@@ -576,6 +573,7 @@ pub struct JoinToken {
     /// When it expires.
     pub expires_at: Timestamp,
     /// Addresses from which the node may join; empty means any.
+    #[serde(with = "crate::types::codec::ranges")]
     pub cidr: Vec<IpNet>,
 }
 
@@ -590,5 +588,7 @@ pub struct StoredReply {
 
 /// Identifies a request across retries: 16 random bytes, or a digest of the client's idempotency
 /// key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Zeroize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Zeroize, Serialize, Deserialize,
+)]
 pub struct RequestId(pub [u8; 16]);

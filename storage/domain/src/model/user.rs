@@ -55,16 +55,9 @@ pub enum UserAction {
     },
 }
 
-impl UserAction {
-    pub(crate) fn concerns_factors(&self) -> bool {
-        matches!(self, Self::Enroll { .. } | Self::RemoveFactor(_) | Self::UseCode { .. })
-    }
-}
-
 /// A [`NewApiKey`] in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndisclosedKey {
-    #[serde(with = "crate::types::sealed")]
     sealed: Sealed,
     digest: [u8; 32],
 }

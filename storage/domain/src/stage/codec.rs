@@ -6,7 +6,6 @@
 
 use crate::model::command::{self, Command, Envelope};
 use crate::model::event::Event;
-use crate::model::event::v1::{CiphertextMode, EventV1};
 use crate::model::outcome::{Rejection, reason};
 use crate::model::stage::{Part, StageId};
 use crate::state::State;
@@ -64,7 +63,7 @@ pub fn split(envelope: &Envelope, at: Timestamp, part_bytes: usize) -> Result<St
     let mut frames = Vec::new();
     put_frame(&mut frames, &command::codec::encode_at(&head, at));
     for change in envelope.unwrapped().1.planned_changes() {
-        put_frame(&mut frames, &encode_body(&EventV1::new(change, CiphertextMode::Include)));
+        put_frame(&mut frames, &encode_body(change));
     }
     if frames.len() > CHANGE_BYTES_MAX {
         return Err(TooLarge(frames.len()));
@@ -103,8 +102,8 @@ fn decode(content: &[u8]) -> Option<Envelope> {
         return None;
     }
     while !rest.is_empty() {
-        let change: EventV1 = decode_body("a change", take_frame(&mut rest)?).ok()?;
-        changes_mut(&mut envelope.body)?.push(change.try_into().ok()?);
+        let change = decode_body("a change", take_frame(&mut rest)?).ok()?;
+        changes_mut(&mut envelope.body)?.push(change);
     }
     Some(envelope)
 }

@@ -118,9 +118,35 @@ pub(crate) fn decode_body<T: DeserializeOwned>(
     }
 }
 
-/// A byte string that is encoded in one piece instead of byte by byte.
-/// For `#[serde(with)]` on a `Vec<u8>`. The encoding is the same, but it is copied at once instead of
-/// byte by byte.
+/// The number with which an encoded enum begins.
+pub(crate) fn variant_number(body: &[u8]) -> Option<u32> {
+    bincode::decode_from_slice(body, config()).ok().map(|(number, _)| number)
+}
+
+/// For `#[serde(with)]` on address ranges, which are stored as texts.
+pub(crate) mod ranges {
+    use ipnet::IpNet;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de};
+
+    pub(crate) fn format(ranges: &[IpNet]) -> Vec<String> {
+        ranges.iter().map(ToString::to_string).collect()
+    }
+
+    pub(crate) fn parse<E: de::Error>(texts: &[String]) -> Result<Vec<IpNet>, E> {
+        let invalid = |text| E::custom(format_args!("{text:?} is not an address range"));
+        texts.iter().map(|text| text.parse().map_err(|_| invalid(text))).collect()
+    }
+
+    pub(crate) fn serialize<S: Serializer>(ranges: &[IpNet], to: S) -> Result<S::Ok, S::Error> {
+        format(ranges).serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<IpNet>, D::Error> {
+        parse(&Vec::<String>::deserialize(from)?)
+    }
+}
+
+/// For `#[serde(with)]` on a vector or array of bytes. They follow their length, and are copied in one piece.
 pub(crate) mod bytes {
     use serde::{Deserialize as _, Deserializer, Serializer};
 
@@ -128,8 +154,12 @@ pub(crate) mod bytes {
         serializer.serialize_bytes(bytes)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        crate::types::codec::Bytes::deserialize(from).map(|bytes| bytes.0)
+    pub(crate) fn deserialize<'de, T: TryFrom<Vec<u8>>, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        let bytes = crate::types::codec::Bytes::deserialize(from)?.0;
+        T::try_from(bytes)
+            .map_err(|_| serde::de::Error::custom("a byte string has the wrong length"))
     }
 }
 

@@ -1,12 +1,10 @@
-//! Encrypted values, and how they are encoded as fields of other records.
+//! Encrypted values.
 
-use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
-
-use crate::types::codec::Bytes;
+use serde::{Deserialize, Serialize};
 
 /// Ciphertext with its header. Only `conclave-storage` encrypts and decrypts it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Sealed(pub Vec<u8>);
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed(#[serde(with = "crate::types::codec::bytes")] pub Vec<u8>);
 
 impl Sealed {
     /// The generation of the data key in a version 1 header.
@@ -19,12 +17,4 @@ impl std::fmt::Debug for Sealed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Sealed({} bytes)", self.0.len())
     }
-}
-
-pub(crate) fn serialize<S: Serializer>(sealed: &Sealed, serializer: S) -> Result<S::Ok, S::Error> {
-    Bytes(sealed.0.clone()).serialize(serializer)
-}
-
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sealed, D::Error> {
-    Bytes::deserialize(deserializer).map(|bytes| Sealed(bytes.0))
 }

@@ -4,7 +4,7 @@ use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::event::Event;
 use conclave_domain::evolve::evolve;
-use conclave_domain::feature_level::{FOLDERS, NEWEST, required_level};
+use conclave_domain::feature_level::{FOLDERS, NEWEST};
 use conclave_domain::folder_write::{self, FolderWrite, SEGMENTS_MAX};
 use conclave_domain::journal::MemoryArchive;
 use conclave_domain::kv::{self, KEYS_MAX};
@@ -310,5 +310,5 @@ fn decisions_below_the_level_are_those_of_the_previous_release() {
         assert_eq!(fixture.may_create("secret/a"), !is_old);
         assert_eq!(fixture.write("dev", "secret/a", &[("key", Some(1))]).is_err(), is_old);
     }
-    assert_eq!(required_level(&envelope(Command::WriteFolder(write("a", &[])))), FOLDERS);
+    assert_eq!(envelope(Command::WriteFolder(write("a", &[]))).required_level(), FOLDERS);
 }

@@ -17,21 +17,22 @@ use conclave_domain::codec::DecodeError;
 use conclave_domain::command::{self, Command};
 use conclave_domain::event::{self, Event};
 use conclave_domain::feature_level;
+use conclave_domain::model::retention_time::Cause;
 use conclave_domain::outcome::{self, Rejection, reason};
 use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use crate::support::{
     ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,
-    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, FACTOR_EVENTS,
-    JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
-    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS,
-    USER_ACTIONS, access_command_name, acme_command_name, acme_event_name, ca_command_name,
-    ca_event_name, certificate_command_name, certificate_event_name, cluster_command_name,
-    cluster_event_name, command_name, envelopes, event_name, events, factor_event_name,
-    journal_command_name, journal_event_name, key_command_name, key_event_name, kv_command_name,
-    kv_event_name, lease_command_name, lease_event_name, policy_load_with, replies, reply_name,
-    site_command_name, stage_command_name, user_action_name, without_ciphertext,
+    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, FACTOR_EVENTS, JOURNAL_COMMANDS,
+    JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS,
+    OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS, TIME_CAUSES, USER_ACTIONS,
+    access_command_name, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
+    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
+    envelopes, events, factor_event_name, id, journal_command_name, journal_event_name,
+    key_command_name, key_event_name, kv_command_name, kv_event_name, lease_command_name,
+    lease_event_name, policy_load_with, replies, reply_name, site_command_name, stage_command_name,
+    time_cause_name, user_action_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -48,7 +49,7 @@ const SITES_EVENT: &str = "SitesChanged";
 
 /// The names without the variants that have names of their own inside.
 fn names(
-    outer: &[&'static str],
+    outer: &[(u32, &'static str)],
     inner: &[&'static str],
     more: &[&'static str],
 ) -> Vec<&'static str> {
@@ -70,7 +71,7 @@ fn names(
                 | "Stage"
         )
     };
-    outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
+    outer.iter().map(|(_, name)| name).chain(inner).filter(has_own).chain(more).copied().collect()
 }
 
 fn nested_commands() -> Vec<&'static str> {
@@ -108,6 +109,10 @@ fn nested_events() -> Vec<&'static str> {
     .concat()
 }
 
+fn name_of(numbers: &[(u32, &'static str)], number: u32) -> &'static str {
+    numbers.iter().find(|(known, _)| *known == number).unwrap().1
+}
+
 fn is_of_ca(values: &[ResealedValue]) -> bool {
     values.iter().all(|value| matches!(value.location, SealedLocation::ServiceCa(..)))
 }
@@ -136,6 +141,10 @@ fn golden_command_name(body: &Command) -> &'static str {
         cluster_command_name(command)
     } else if let Command::Access(command) = body {
         access_command_name(command)
+    } else if let Command::RetentionTime(command) = body
+        && command.cause != Cause::Downtime
+    {
+        time_cause_name(&command.cause)
     } else if let Command::Stage(command) = body {
         stage_command_name(command)
     } else if let Command::User(command) = body {
@@ -147,7 +156,7 @@ fn golden_command_name(body: &Command) -> &'static str {
     } else if matches!(body, Command::Reseal { values } if is_of_ca(values)) {
         CA_RESEAL
     } else {
-        command_name(body)
+        name_of(Command::NUMBERS, body.number())
     }
 }
 
@@ -187,7 +196,7 @@ fn golden_event_name(event: &Event) -> &'static str {
     } else if matches!(event, Event::Resealed { values } if is_of_ca(values)) {
         CA_RESEAL
     } else {
-        event_name(event)
+        name_of(Event::NUMBERS, event.number())
     }
 }
 
@@ -206,7 +215,7 @@ fn command_format() -> GoldenFormat<command::Envelope> {
         what: "command",
         version: command::codec::VERSION,
         names: names(
-            COMMANDS,
+            Command::NUMBERS,
             &nested_commands(),
             &[BOUND_COMMAND, LIMITED_COMMAND, INCARNATION_COMMAND, CA_RESEAL],
         ),
@@ -221,7 +230,7 @@ fn change_format() -> GoldenFormat<event::Event> {
     GoldenFormat {
         what: "change",
         version: command::codec::VERSION,
-        names: names(EVENTS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
+        names: names(Event::NUMBERS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
         samples: events().into_iter().map(|one| (golden_event_name(&one), one)).collect(),
         encode: |event| command::codec::encode(&policy_load_with(event.clone())),
         decode: |bytes| {
@@ -239,7 +248,7 @@ fn event_format() -> GoldenFormat<event::Event> {
     GoldenFormat {
         what: "event",
         version: event::codec::VERSION,
-        names: names(EVENTS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
+        names: names(Event::NUMBERS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
         samples: events()
             .iter()
             .map(|one| (golden_event_name(one), without_ciphertext(one)))
@@ -316,6 +325,55 @@ fn event_history_encoding_omits_ciphertext_and_password_hashes() {
     for event in events() {
         let bytes = event::codec::encode(&event);
         assert_eq!(event::codec::decode(&bytes), Ok(without_ciphertext(&event)));
+    }
+}
+
+/// Finds ciphertext by its type, so that it also covers a field that nobody has marked as `Redacted`.
+#[test]
+fn no_canary_reaches_the_history() {
+    const HASH: &str = "$argon2id$canary";
+    let has_canary = |event: &Event| {
+        let text = format!("{event:?}").replace("Sealed(0 bytes)", "");
+        text.contains("Sealed(") || text.contains("$argon2")
+    };
+    let password = Event::PasswordChanged { role: id("user:alice"), password_hash: HASH.into() };
+    let samples: Vec<_> = events().into_iter().chain([password]).filter(has_canary).collect();
+    assert!(samples.len() > 15, "the canaries are recognized");
+    for sample in samples {
+        let stored = event::codec::decode(&event::codec::encode(&sample)).unwrap();
+        assert!(!has_canary(&stored), "{stored:?}");
+        assert!(sample.shown_fields().eq(stored.shown_fields()), "{stored:?} shows what it omits");
+    }
+}
+
+#[test]
+fn every_declared_number_and_cause_has_a_sample() {
+    let (envelopes, events) = (envelopes(), events());
+    for (number, name) in Command::NUMBERS {
+        assert!(
+            envelopes.iter().any(|one| one.body.number() == *number),
+            "command {number}, {name}"
+        );
+    }
+    for (number, name) in Event::NUMBERS {
+        assert!(events.iter().any(|one| one.number() == *number), "event {number}, {name}");
+    }
+    for name in TIME_CAUSES {
+        let has_cause = |body: &Command| matches!(body, Command::RetentionTime(one) if time_cause_name(&one.cause) == *name);
+        assert!(envelopes.iter().any(|one| has_cause(&one.body)), "{name}");
+    }
+}
+
+#[test]
+fn only_commands_that_wrap_no_other_can_be_wrapped() {
+    for inner in envelopes() {
+        let outer = inner.with_body(inner.body.clone().with_claims(vec![id("group:eng")], None));
+        let decoded = command::codec::decode(&command::codec::encode(&outer));
+        if *inner.unwrapped().1 == inner.body {
+            assert_eq!(decoded, Ok(outer));
+        } else {
+            assert!(matches!(decoded, Err(DecodeError::Malformed { .. })), "{decoded:?}");
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use conclave_domain::apply::apply_in_memory;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{NEWEST, SITES, required_level};
+use conclave_domain::feature_level::{NEWEST, SITES};
 use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::records::MemberRole::{self, Follower, Voter};
@@ -150,7 +150,7 @@ fn cluster_without_sites_has_no_site_events_and_refuses_site_commands() {
     assert_eq!(log.accept(admit(2, Voter)).len(), 1);
     assert_eq!(log.accept(remove(FIRST_NODE_ID)).len(), 1);
     for command in [switch("a"), lease(0), RESUME_LEASE, promote("a"), seed(3, Voter, Some("a"))] {
-        assert_eq!(required_level(&log.envelope(command.clone())), SITES);
+        assert_eq!(log.envelope(command.clone()).required_level(), SITES);
         log.reject(command, "has no sites");
     }
     assert_eq!(log.state.sites(), None);

@@ -63,30 +63,7 @@ macro_rules! variants {
     };
 }
 
-variants!(COMMANDS, command_name, Command:
-    InstallKeyring, CreateAccount, LoadPolicy, SetSecret, ExpireSecret, RotateApiKey,
-    ChangePassword, AddMember, RemoveMember, IssueJoinToken, AdmitMember, RemoveMemberNode,
-    DeleteAccount,
-    CreateHostFactoryTokens, RevokeHostFactoryToken, EnrolHost, SweepHostFactoryTokens,
-    ToggleAuthenticator, ChangeAccount, RotateSecret, ImportSecret, AppendAudit, CheckpointAudit, TrimAudit,
-    InstallCertificates, MarkCertificate, RetireCertificate,
-    Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
-    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, User, Access, Stage,
-);
-variants!(EVENTS, event_name, Event:
-    KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
-    ResourceRemoved, MembershipAdded, MembershipRemoved, PermissionAdded, PermissionRemoved,
-    AnnotationSet, AnnotationRemoved, CredentialCreated, RestrictionChanged, ApiKeyRotated,
-    PasswordChanged, PolicyLoaded, SecretVersionAdded, SecretExpired, JoinTokenIssued,
-    MemberAdmitted, MemberRemoved, AccountDeleted,
-    HostFactoryTokensIssued, HostFactoryTokenUsed, HostFactoryTokenRevoked,
-    HostFactoryTokensExpired, AuthenticatorToggled, IssuerSet, IssuerRemoved,
-    SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
-    CertificatesInstalled, CertificateMarked, CertificateRetired,
-    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
-    SecretIdsAdded, SecretIdRevoked, UserDisabled, Factor, Access,
-);
+variants!(TIME_CAUSES, time_cause_name, Cause, "RetentionTime": Uptime, Downtime, Correction);
 variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
     Request, Grant, Approve, Deny, End, Expire,
 );
@@ -459,6 +436,11 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(user_commands())
         .chain(access::commands())
         .chain(stage_commands().map(Command::Stage))
+        .chain([Cause::Uptime, Cause::Correction { from: Timestamp(1_600_000_000_000) }].map(
+            |cause| {
+                Command::RetentionTime(RetentionTimeCommand { cause, ..retention_time_command() })
+            },
+        ))
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -678,6 +660,7 @@ fn resealed() -> Vec<ResealedValue> {
 }
 
 /// The event as read from history: without ciphertext and password hash.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the canary test covers all events")]
 pub(crate) fn without_ciphertext(event: &Event) -> Event {
     let mut event = event.clone();
     match &mut event {
@@ -718,45 +701,7 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         }
         Event::Keys(event) => *event = event.without_ciphertext(),
         Event::ServiceCa(event) => **event = event.without_ciphertext(),
-        Event::RoleAdded { .. }
-        | Event::RoleRemoved { .. }
-        | Event::ResourceAdded { .. }
-        | Event::OwnerChanged { .. }
-        | Event::ResourceRemoved { .. }
-        | Event::MembershipAdded { .. }
-        | Event::MembershipRemoved { .. }
-        | Event::PermissionAdded { .. }
-        | Event::PermissionRemoved { .. }
-        | Event::AnnotationSet { .. }
-        | Event::AnnotationRemoved { .. }
-        | Event::RestrictionChanged { .. }
-        | Event::PolicyLoaded { .. }
-        | Event::SecretExpired { .. }
-        | Event::JoinTokenIssued { .. }
-        | Event::MemberAdmitted { .. }
-        | Event::MemberRemoved { .. }
-        | Event::AccountDeleted { .. }
-        | Event::HostFactoryTokenUsed { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::HostFactoryTokensExpired { .. }
-        | Event::AuthenticatorToggled { .. }
-        | Event::IssuerRemoved { .. }
-        | Event::AuditAppended { .. }
-        | Event::AuditCheckpointed { .. }
-        | Event::AuditTrimmed { .. }
-        | Event::CertificateMarked { .. }
-        | Event::CertificateRetired { .. }
-        | Event::ClusterRefounded { .. }
-        | Event::Journal(_)
-        | Event::Kv(_)
-        | Event::Lease(_)
-        | Event::Sites(_)
-        | Event::Cluster(_)
-        | Event::SecretIdsAdded(_)
-        | Event::SecretIdRevoked(_)
-        | Event::Access(_)
-        | Event::UserDisabled { .. }
-        | Event::LevelRaised { .. } => {}
+        _ => {}
     }
     event
 }

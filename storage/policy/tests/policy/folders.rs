@@ -9,7 +9,7 @@ use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{FOLDERS, NEWEST, VAULT_MIGRATION, required_level};
+use conclave_domain::feature_level::{FOLDERS, NEWEST, VAULT_MIGRATION};
 use conclave_domain::folder::{self, PRIVILEGES};
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::outcome::reason::{self, Reason};
@@ -97,7 +97,7 @@ fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on
             client_ip: String::new(),
             body: load_into_shop(&fixture, change).with_claims(Vec::new(), Some(Timestamp(1))),
         };
-        assert_eq!(required_level(&envelope), FOLDERS);
+        assert_eq!(envelope.required_level(), FOLDERS);
     }
 
     fixture.execute(Actor::Node, Command::RaiseLevel { level: FOLDERS }).unwrap();

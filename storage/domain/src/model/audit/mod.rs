@@ -17,6 +17,7 @@ mod texts;
 use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 
 pub use self::texts::{AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, InvalidAuditTexts};
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
@@ -120,7 +121,7 @@ impl AuditBlock {
 }
 
 /// A signature of the cluster over the hash of one record, which covers all records before it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditCheckpoint {
     /// The record's number.
     pub number: u64,
@@ -131,6 +132,7 @@ pub struct AuditCheckpoint {
     /// Ed25519 public key.
     pub key: [u8; 32],
     /// Over [`AuditCheckpoint::signed_bytes`].
+    #[serde(with = "crate::types::codec::bytes")]
     pub signature: [u8; 64],
 }
 

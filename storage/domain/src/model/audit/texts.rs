@@ -11,6 +11,10 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::types::codec::bytes;
+
 /// Most bytes of text in one batch.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Most records in one batch. Readers of the state wait while a batch is hashed and written, a few
@@ -40,6 +44,18 @@ struct Inner {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode audit records: {0}")]
 pub struct InvalidAuditTexts(&'static str);
+
+impl Serialize for AuditTexts {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(self.as_bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for AuditTexts {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Self::from_bytes(bytes::deserialize(from)?).map_err(de::Error::custom)
+    }
+}
 
 impl AuditTexts {
     /// Encodes texts, compressed.

@@ -1,7 +1,9 @@
 //! The key of a certificate in the state.
 
+use serde::{Deserialize, Serialize};
+
 /// Identifies a certificate.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CertificateKey {
     /// Its name, which determines its purpose.
     pub name: String,

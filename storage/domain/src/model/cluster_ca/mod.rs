@@ -13,6 +13,8 @@
 
 pub mod key;
 
+use serde::{Deserialize, Serialize};
+
 pub use self::key::CertificateKey;
 use crate::types::sealed::Sealed;
 use crate::types::time::Timestamp;
@@ -35,7 +37,7 @@ pub const CSR_PREFIX: &str = "request/";
 pub const BALANCER_PREFIX: &str = "balancer/";
 
 /// Where a certificate comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateOrigin {
     /// The cluster signed it.
     Internal,
@@ -44,7 +46,7 @@ pub enum CertificateOrigin {
 }
 
 /// An issued certificate. It never changes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     /// Where it comes from.
     pub origin: CertificateOrigin,
@@ -71,7 +73,7 @@ pub struct Certificate {
 }
 
 /// The renewal status of a certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RenewalStatus {
     /// No renewal is in progress.
     Ready,

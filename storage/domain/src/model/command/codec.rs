@@ -1,15 +1,9 @@
-//! Binary format of an [`Envelope`] in the log: a version byte, then bincode of that version's
-//! types.
-//!
-//! To add a version: copy `v1.rs` to `v2.rs`, change the copy, let [`encode`] write it and
-//! [`decode`] read both, raise [`VERSION`], and add golden bytes for the new version (see
-//! `tests/domain/golden.rs`). The old module and its golden bytes stay as they are.
+//! Binary format of an [`Envelope`] in the log: a version byte, then its fields in bincode.
 //!
 //! All members must decode the same commands. Anything that older members cannot decode, even a
 //! looser check or a higher limit, needs its own feature level ([`crate::model::feature_level`]).
 
-use super::Envelope;
-use super::v1::EnvelopeV1;
+use super::{Actor, Envelope};
 use crate::types::codec;
 pub use crate::types::codec::DecodeError;
 use crate::types::time::Timestamp;
@@ -25,9 +19,12 @@ pub fn encode(envelope: &Envelope) -> Vec<u8> {
 
 /// As [`encode`], with another time.
 pub fn encode_at(envelope: &Envelope, at: Timestamp) -> Vec<u8> {
-    let mut encoded = EnvelopeV1::from(envelope);
-    encoded.at = at;
-    codec::encode(VERSION, &encoded, 512)
+    let role = envelope.subject().map(|subject| subject.role);
+    codec::encode(
+        VERSION,
+        &(envelope.request_id, role, at, &envelope.client_ip, &envelope.body),
+        512,
+    )
 }
 
 /// Decodes a command.
@@ -36,7 +33,9 @@ pub fn encode_at(envelope: &Envelope, at: Timestamp) -> Vec<u8> {
 /// [`DecodeError`] when the bytes are of a newer version, malformed, or too many.
 pub fn decode(bytes: &[u8]) -> Result<Envelope, DecodeError> {
     let (_version, body) = codec::split_version(TYPE_NAME, VERSION, bytes)?;
-    codec::decode_body::<EnvelopeV1>(TYPE_NAME, body)?.try_into()
+    let (request_id, role, at, client_ip, body): (_, Option<_>, _, _, _) =
+        codec::decode_body(TYPE_NAME, body)?;
+    Ok(Envelope { request_id, actor: role.map_or(Actor::Node, Actor::Role), at, client_ip, body })
 }
 
 /// Checks that [`decode`] can read a command before it is appended to the log.

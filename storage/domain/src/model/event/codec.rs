@@ -1,15 +1,12 @@
-//! Binary format of an [`Event`] in history: a version byte, then bincode of that version's types.
+//! Binary format of an [`Event`] in history: a version byte, then the event as it is declared.
 //!
 //! History outlives encryption keys, so it contains no ciphertext and no password hashes: secret
 //! values are written as absent, sealed API keys, signing keys and keyrings as empty bytes, hashes
 //! as an empty string. Events inside a command (see [`crate::model::command::codec`]) keep all of that.
-//!
-//! To add a version: copy `v1.rs` to `v2.rs`, change the copy, let [`encode`] write it and
-//! [`decode`] read both, raise [`VERSION`], and add golden bytes for the new version (see
-//! `tests/domain/golden.rs`). The old module and its golden bytes stay as they are.
+
+use serde::{Serialize, Serializer};
 
 use super::Event;
-use super::v1::{CiphertextMode, EventV1};
 use crate::types::codec;
 pub use crate::types::codec::DecodeError;
 
@@ -17,9 +14,17 @@ pub use crate::types::codec::DecodeError;
 pub const VERSION: u8 = 1;
 const TYPE_NAME: &str = "an event";
 
+struct ForHistory<'a>(&'a Event);
+
+impl Serialize for ForHistory<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.0.put(to, true)
+    }
+}
+
 /// Encodes an event for history.
 pub fn encode(event: &Event) -> Vec<u8> {
-    codec::encode(VERSION, &EventV1::new(event, CiphertextMode::Omit), 128)
+    codec::encode(VERSION, &ForHistory(event), 128)
 }
 
 /// Decodes an event from history.
@@ -28,5 +33,5 @@ pub fn encode(event: &Event) -> Vec<u8> {
 /// [`DecodeError`] when the bytes are of a newer version, malformed, or too many.
 pub fn decode(bytes: &[u8]) -> Result<Event, DecodeError> {
     let (_version, body) = codec::split_version(TYPE_NAME, VERSION, bytes)?;
-    codec::decode_body::<EventV1>(TYPE_NAME, body)?.try_into()
+    codec::decode_body(TYPE_NAME, body)
 }

@@ -8,7 +8,7 @@ use super::issuance::{Declaration, Issuance, JwtKey, JwtKeyId, SignedCertificate
 use super::kinds::CertificateUsage;
 use super::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use crate::types::id::ResourceId;
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::Timestamp;
 
 /// A new value of a variable that belongs to a declared certificate.
@@ -17,7 +17,6 @@ pub struct DeclaredValue {
     /// The variable.
     pub variable: ResourceId,
     /// The value.
-    #[serde(with = "sealed")]
     pub value: Sealed,
     /// Its fingerprint.
     pub fingerprint: [u8; 16],

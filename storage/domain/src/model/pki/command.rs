@@ -9,14 +9,13 @@ use super::records::{
     CaConfig, CaId, CertificateId, GenerationId, IntentionId, IssuedCertificate, LeafId,
     RevocationList, Serial, SigningMaterial,
 };
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// The key of a certificate that the cluster keeps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptKey {
     /// The PKCS#8 key, sealed.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// When the certificate is due for renewal.
     pub renew_at: Timestamp,

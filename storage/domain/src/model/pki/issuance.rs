@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest as sha256};
 use serde::{Deserialize, Serialize};
 
 use super::records::{CaFailure, CaId, CertificateId, Serial};
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// How a certificate was requested.
@@ -131,7 +131,6 @@ pub struct JwtKey {
     /// The public key: a point on P-256, not compressed.
     pub public_key: Vec<u8>,
     /// The PKCS#8 key, sealed.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// From when on it signs. It is in the bundle before.
     pub signs_since: Timestamp,
@@ -145,7 +144,6 @@ pub struct SigningRequest {
     /// The request.
     pub pem: String,
     /// Its PKCS#8 key, sealed.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// When it was made.
     pub created_at: Timestamp,

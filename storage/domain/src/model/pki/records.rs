@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::types::id::{AccountName, IdError, ResourceId, ResourceKind, RoleId};
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// The name of the root that the CAs of an account share.
@@ -187,7 +187,6 @@ pub struct CaConfig {
     /// The settings as JSON, without secrets.
     pub settings: String,
     /// The settings as JSON, with secrets.
-    #[serde(with = "sealed")]
     pub sealed_settings: Sealed,
     /// What the provider remembers, as a JSON object; empty for nothing.
     pub provider_state: String,
@@ -242,7 +241,6 @@ pub struct SigningMaterial {
     /// Certificates that lead from older roots to this one, the newest first.
     pub cross_certificates: Vec<CrossCertificate>,
     /// The PKCS#8 key, sealed; empty if the provider keeps it.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// End of validity of the certificate that signs.
     pub not_after: Timestamp,
@@ -326,7 +324,6 @@ pub struct Leaf {
     /// Its serial number.
     pub serial: Serial,
     /// Its PKCS#8 key, sealed.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// The generation that signed it, and that generation's revision.
     pub signed_by: (u32, u32),

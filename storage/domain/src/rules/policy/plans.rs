@@ -8,6 +8,7 @@ use crate::model::command::{Actor, LoadMode, RequiredPrivilege};
 use crate::model::event::Event;
 use crate::model::outcome::reason::{self, Reason};
 use crate::model::outcome::{Outcome, Rejection};
+use crate::model::policy_change::PolicyChange;
 use crate::model::records::{Revision, Version};
 use crate::rules::context::{Decision, DecisionContext, forbidden, not_found, single_event};
 use crate::state::State;
@@ -202,33 +203,35 @@ fn check_policy_change(
     secrets: &mut BTreeSet<ResourceId>,
     keyed: &BTreeSet<&RoleId>,
 ) -> Result<(), Reason> {
-    let (about, declared_by) = match change {
-        Event::RoleAdded { role, policy } => (role, Some(policy.as_ref())),
-        Event::ResourceAdded { resource, policy, .. } => (resource, Some(policy.as_ref())),
-        Event::MembershipAdded { key, policy, .. } => (&key.role, Some(policy.as_ref())),
-        Event::PermissionAdded { key, policy } => (&key.resource, Some(policy.as_ref())),
-        Event::AnnotationSet { resource, annotation, .. } => {
+    let planned = change.as_policy_change().ok_or_else(reason::not_a_policy_change)?;
+    let (about, declared_by) = match planned {
+        PolicyChange::RoleAdded { role, policy } => (role, Some(policy.as_ref())),
+        PolicyChange::ResourceAdded { resource, policy, .. } => (resource, Some(policy.as_ref())),
+        PolicyChange::MembershipAdded { key, policy, .. } => (&key.role, Some(policy.as_ref())),
+        PolicyChange::PermissionAdded { key, policy } => (&key.resource, Some(policy.as_ref())),
+        PolicyChange::AnnotationSet { resource, annotation, .. } => {
             (resource, Some(annotation.policy.as_ref()))
         }
-        Event::RoleRemoved { role } => (role, None),
-        Event::ResourceRemoved { resource }
-        | Event::OwnerChanged { resource, .. }
-        | Event::AnnotationRemoved { resource, .. } => (resource, None),
-        Event::MembershipRemoved { key } => (&key.role, None),
-        Event::PermissionRemoved { key } => (&key.resource, None),
-        Event::CredentialCreated { role, .. } | Event::RestrictionChanged { role, .. } => {
+        PolicyChange::RoleRemoved { role } => (role, None),
+        PolicyChange::ResourceRemoved { resource }
+        | PolicyChange::OwnerChanged { resource, .. }
+        | PolicyChange::AnnotationRemoved { resource, .. } => (resource, None),
+        PolicyChange::MembershipRemoved { key } => (&key.role, None),
+        PolicyChange::PermissionRemoved { key } => (&key.resource, None),
+        PolicyChange::CredentialCreated { role, .. }
+        | PolicyChange::RestrictionChanged { role, .. } => {
             if !role.kind().has_credentials() {
                 return Err(reason::cannot_hold_credentials(role));
             }
             (role, None)
         }
-        Event::PasswordChanged { role, .. } => {
+        PolicyChange::PasswordChanged { role, .. } => {
             if role.kind() != ResourceKind::User || !keyed.contains(role) {
                 return Err(reason::load_changes_password(role));
             }
             (role, None)
         }
-        Event::SecretVersionAdded { resource, value, .. } => {
+        PolicyChange::SecretVersionAdded { resource, value, .. } => {
             if resource.kind() != ResourceKind::PublicKey || value.is_none() {
                 return Err(reason::load_sets_value(resource));
             }
@@ -237,44 +240,9 @@ fn check_policy_change(
             }
             (resource, None)
         }
-        Event::KeyringInstalled { .. }
-        | Event::AccountCreated { .. }
-        | Event::ApiKeyRotated { .. }
-        | Event::PolicyLoaded { .. }
-        | Event::SecretExpired { .. }
-        | Event::JoinTokenIssued { .. }
-        | Event::MemberAdmitted { .. }
-        | Event::MemberRemoved { .. }
-        | Event::AccountDeleted { .. }
-        | Event::HostFactoryTokensIssued { .. }
-        | Event::HostFactoryTokenUsed { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::HostFactoryTokensExpired { .. }
-        | Event::AuthenticatorToggled { .. }
-        | Event::IssuerSet { .. }
-        | Event::IssuerRemoved { .. }
-        | Event::SecretRotated { .. }
-        | Event::AuditAppended { .. }
-        | Event::AuditCheckpointed { .. }
-        | Event::AuditTrimmed { .. }
-        | Event::CertificatesInstalled { .. }
-        | Event::CertificateMarked { .. }
-        | Event::CertificateRetired { .. }
-        | Event::Resealed { .. }
-        | Event::ClusterRefounded { .. }
-        | Event::LevelRaised { .. }
-        | Event::Keys(_)
-        | Event::Journal(_)
-        | Event::Kv(_)
-        | Event::Lease(_)
-        | Event::Sites(_)
-        | Event::Cluster(_)
-        | Event::SecretIdsAdded(_)
-        | Event::SecretIdRevoked(_)
-        | Event::UserDisabled { .. }
-        | Event::Factor(..)
-        | Event::Access(_)
-        | Event::ServiceCa(_) => {
+        PolicyChange::AuthenticatorToggled { .. }
+        | PolicyChange::IssuerSet { .. }
+        | PolicyChange::IssuerRemoved { .. } => {
             return Err(reason::not_a_policy_change());
         }
     };
@@ -291,26 +259,30 @@ fn check_policy_change(
 /// Checks one change in a plan that the HTTP API made outside a policy load: it must be a kind of
 /// change that the API makes, and concern `account`.
 fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Result<(), Reason> {
-    let about = match change {
-        Event::RoleAdded { role, .. } | Event::RoleRemoved { role } => role,
-        Event::ResourceAdded { resource, .. }
-        | Event::ResourceRemoved { resource }
-        | Event::OwnerChanged { resource, .. }
-        | Event::AnnotationSet { resource, .. }
-        | Event::AnnotationRemoved { resource, .. } => resource,
-        Event::MembershipAdded { key, .. } | Event::MembershipRemoved { key } => &key.role,
-        Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key } => &key.resource,
-        Event::AuthenticatorToggled { webservice, .. }
+    let about = match change.as_policy_change().ok_or_else(reason::not_an_api_change)? {
+        PolicyChange::RoleAdded { role, .. } | PolicyChange::RoleRemoved { role } => role,
+        PolicyChange::ResourceAdded { resource, .. }
+        | PolicyChange::ResourceRemoved { resource }
+        | PolicyChange::OwnerChanged { resource, .. }
+        | PolicyChange::AnnotationSet { resource, .. }
+        | PolicyChange::AnnotationRemoved { resource, .. } => resource,
+        PolicyChange::MembershipAdded { key, .. } | PolicyChange::MembershipRemoved { key } => {
+            &key.role
+        }
+        PolicyChange::PermissionAdded { key, .. } | PolicyChange::PermissionRemoved { key } => {
+            &key.resource
+        }
+        PolicyChange::AuthenticatorToggled { webservice, .. }
             if webservice.kind() == ResourceKind::Webservice =>
         {
             webservice
         }
-        Event::SecretVersionAdded { resource, value: Some(_), .. }
+        PolicyChange::SecretVersionAdded { resource, value: Some(_), .. }
             if resource.kind() == ResourceKind::Variable =>
         {
             resource
         }
-        Event::IssuerSet { key, .. } | Event::IssuerRemoved { key } => {
+        PolicyChange::IssuerSet { key, .. } | PolicyChange::IssuerRemoved { key } => {
             let its_own = key.account == *account;
             return if its_own {
                 Ok(())
@@ -318,46 +290,11 @@ fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Res
                 Err(reason::issuer_of_other_account(format_args!("{key:?}")))
             };
         }
-        Event::KeyringInstalled { .. }
-        | Event::AccountCreated { .. }
-        | Event::CredentialCreated { .. }
-        | Event::RestrictionChanged { .. }
-        | Event::ApiKeyRotated { .. }
-        | Event::PasswordChanged { .. }
-        | Event::PolicyLoaded { .. }
-        | Event::SecretVersionAdded { .. }
-        | Event::SecretExpired { .. }
-        | Event::JoinTokenIssued { .. }
-        | Event::MemberAdmitted { .. }
-        | Event::MemberRemoved { .. }
-        | Event::AccountDeleted { .. }
-        | Event::HostFactoryTokensIssued { .. }
-        | Event::HostFactoryTokenUsed { .. }
-        | Event::HostFactoryTokenRevoked { .. }
-        | Event::HostFactoryTokensExpired { .. }
-        | Event::AuthenticatorToggled { .. }
-        | Event::SecretRotated { .. }
-        | Event::AuditAppended { .. }
-        | Event::AuditCheckpointed { .. }
-        | Event::AuditTrimmed { .. }
-        | Event::CertificatesInstalled { .. }
-        | Event::CertificateMarked { .. }
-        | Event::CertificateRetired { .. }
-        | Event::Resealed { .. }
-        | Event::ClusterRefounded { .. }
-        | Event::LevelRaised { .. }
-        | Event::Keys(_)
-        | Event::Journal(_)
-        | Event::Kv(_)
-        | Event::Lease(_)
-        | Event::Sites(_)
-        | Event::Cluster(_)
-        | Event::SecretIdsAdded(_)
-        | Event::SecretIdRevoked(_)
-        | Event::UserDisabled { .. }
-        | Event::Factor(..)
-        | Event::Access(_)
-        | Event::ServiceCa(_) => {
+        PolicyChange::CredentialCreated { .. }
+        | PolicyChange::RestrictionChanged { .. }
+        | PolicyChange::PasswordChanged { .. }
+        | PolicyChange::SecretVersionAdded { .. }
+        | PolicyChange::AuthenticatorToggled { .. } => {
             return Err(reason::not_an_api_change());
         }
     };

@@ -8,7 +8,7 @@ use crate::model::pki::kinds::ChallengeType;
 use crate::model::pki::names::SubjectName;
 use crate::model::pki::records::{CaId, Serial};
 use crate::types::id::{AccountName, RoleId};
-use crate::types::sealed::{self, Sealed};
+use crate::types::sealed::Sealed;
 use crate::types::time::Timestamp;
 
 /// Starts the id of a binding that another role has created for a host, and of each account registered with it. The
@@ -57,7 +57,6 @@ pub struct AcmeBinding {
     /// The host.
     pub host: RoleId,
     /// The HMAC key, sealed.
-    #[serde(with = "sealed")]
     pub key: Sealed,
     /// How many more accounts may register with it.
     pub uses_left: u32,
