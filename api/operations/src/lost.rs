@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::results::HistoryItem;
 
+/// The event of a revoked token or a logout. An operator cannot repeat it without the token.
+pub const TOKEN_REVOKED: &str = "token-revoked";
+
 /// The changes that promotions have lost, as far as the members know them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LostReport {

@@ -31,7 +31,5 @@ pub(crate) fn check(cipher: &Cipher, text: &str, now: Timestamp) -> Option<Nonce
     let expected = cipher.hmac_tag(PURPOSE, &[&value]);
     let is_right = mac.len() == MAC_BYTES
         && aws_lc_rs::constant_time::verify_slices_are_equal(mac, &expected[..MAC_BYTES]).is_ok();
-    let end = u32::from_be_bytes([value[12], value[13], value[14], value[15]]);
-    let expires_at = Timestamp(i64::from(end) * 1000);
-    (is_right && now < expires_at).then_some(Nonce { value, expires_at })
+    Some(Nonce::new(value)).filter(|nonce| is_right && now < nonce.expires_at)
 }

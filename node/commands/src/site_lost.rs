@@ -4,7 +4,7 @@ use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::ListLostChanges;
-use conclave_operations::lost::{LostChange, LostReport};
+use conclave_operations::lost::{LostChange, LostReport, TOKEN_REVOKED};
 
 use super::config_arg::ConfigArg;
 use super::connection::send;
@@ -56,5 +56,12 @@ fn report_text(report: &LostReport) -> Text {
 
 fn change_text(change: &LostChange) -> Text {
     let doubt = if change.is_committed { "" } else { " (not known to be committed)" };
-    entry_text(&change.entry, &format!(" (not in timeline {}){doubt}", change.timeline))
+    let text = entry_text(&change.entry, &format!(" (not in timeline {}){doubt}", change.timeline));
+    if change.entry.events.iter().all(|event| event.event != TOKEN_REVOKED) {
+        return text;
+    }
+    text.then(
+        "  This token or session is valid again. To end it, rotate the API key of its role with",
+    )
+    .then("  `conclave user rotate-api-key ID` or `conclave host rotate-api-key ID`.")
 }

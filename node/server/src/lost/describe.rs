@@ -9,6 +9,10 @@ use conclave_domain::kv_types::KvCommand;
 use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::login_revocation::AUTHENTICATOR_PREFIX;
 use conclave_domain::model::declare::log::Revokes;
+use conclave_domain::model::pki::acme::command::AcmeEvent;
+use conclave_domain::model::pki::command::CaEvent;
+use conclave_domain::rules::mfa::REQUIRED_GROUP;
+use conclave_operations::lost::TOKEN_REVOKED;
 use conclave_storage::HistoryEntry;
 
 use crate::admin::lost::LostChange;
@@ -19,17 +23,23 @@ const LEASE_REVOKED: &str = "lease-revoked";
 /// Describes an entry that has been committed.
 pub(super) fn from_history(timeline: u64, entry: HistoryEntry) -> LostChange {
     let events = entry.events.iter().filter(|event| !event.is_excluded_from_history());
+    let mut events: Vec<_> = events.map(describe_event).collect();
+    let role = entry.role.map(|role| role.to_string());
+    // Only its holder can revoke a token, and the event does not name that role.
+    for event in events.iter_mut().filter(|event| event.event == TOKEN_REVOKED) {
+        event.fields.insert("role".to_owned(), role.clone().into());
+    }
     LostChange {
         timeline,
         is_committed: true,
-        is_revocation: entry.events.iter().any(is_revocation),
+        is_revocation: is_revocation(&entry.events),
         entry: HistoryItem {
             index: entry.index,
             at: format_time(entry.at),
-            role: entry.role.map(|role| role.to_string()),
+            role,
             client_ip: entry.client_ip,
             request_id: hex(&entry.request_id.0),
-            events: events.map(describe_event).collect(),
+            events,
         },
     }
 }
@@ -76,14 +86,63 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
     }
 }
 
-fn is_revocation(event: &Event) -> bool {
-    match event.revokes() {
+fn is_revocation(events: &[Event]) -> bool {
+    events.iter().any(|event| match event.revokes() {
         Revokes::Yes => true,
         Revokes::No => false,
         Revokes::ByAnnotation(name) => affects_access(name),
-    }
+        Revokes::ByGroup(group) => group.identifier() == REQUIRED_GROUP,
+        Revokes::UnlessRegistration => !events.iter().any(uses_binding),
+    })
+}
+
+fn uses_binding(event: &Event) -> bool {
+    matches!(event, Event::ServiceCa(event) if matches!(**event, CaEvent::Acme(AcmeEvent::BindingSet { .. })))
 }
 
 fn affects_access(annotation: &str) -> bool {
     annotation.starts_with(AUTHENTICATOR_PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_domain::model::pki::acme::command::Nonce;
+    use conclave_domain::model::pki::acme::records::SpentId;
+    use conclave_domain::model::records::{MembershipKey, RequestId};
+    use conclave_domain::types::id::RoleId;
+    use conclave_domain::types::time::Timestamp;
+
+    use super::*;
+
+    fn alice() -> RoleId {
+        "demo:user:alice".parse().unwrap()
+    }
+
+    fn lost(event: Event) -> LostChange {
+        let (role, events, client_ip) = (Some(alice()), vec![event], String::new());
+        let (at, request_id) = (Timestamp(0), RequestId([0; 16]));
+        from_history(1, HistoryEntry { index: 1, at, role, request_id, client_ip, events })
+    }
+
+    #[test]
+    fn lost_logout_is_a_revocation_that_names_its_role_and_a_used_nonce_is_not() {
+        let spent = |expires_at| {
+            let id = SpentId { account: alice().account().clone(), value: [7; 16] };
+            lost(Event::ServiceCa(Box::new(CaEvent::Acme(AcmeEvent::Spent { id, expires_at }))))
+        };
+        let logout = spent(Timestamp(1_700_000_000_000));
+        assert!(logout.is_revocation);
+        assert_eq!(logout.entry.events[0].fields["role"], "demo:user:alice");
+        assert!(!spent(Nonce::new([7; 16]).expires_at).is_revocation);
+    }
+
+    #[test]
+    fn lost_grant_is_a_revocation_only_if_it_required_a_second_factor() {
+        for (group, revokes) in [(REQUIRED_GROUP, true), ("developers", false)] {
+            let role = format!("demo:group:{group}").parse().unwrap();
+            let key = MembershipKey { role, member: alice(), ownership: false };
+            let change = lost(Event::MembershipAdded { key, admin_option: false, policy: None });
+            assert_eq!(change.is_revocation, revokes, "{group}");
+        }
+    }
 }

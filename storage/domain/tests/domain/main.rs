@@ -13,6 +13,7 @@ mod golden;
 mod key_rotation;
 mod periodic_tokens;
 mod properties;
+mod revocations;
 mod service_ca;
 mod sites;
 #[path = "../support/mod.rs"]

@@ -45,6 +45,10 @@ pub enum Revokes<'a> {
     No,
     /// If the annotation with this name affects access.
     ByAnnotation(&'a str),
+    /// If this group restricts the logins of its members.
+    ByGroup(&'a RoleId),
+    /// Unless its entry registers the ACME account. Any later change may replace the account's key, or deactivate it.
+    UnlessRegistration,
 }
 
 impl From<bool> for Revokes<'_> {

@@ -42,7 +42,7 @@ use crate::model::journal::{JournalCommand, JournalEvent, Origin};
 use crate::model::keys::{KeyCommand, KeyEvent};
 use crate::model::kv::{FolderWrite, KvCommand, KvEvent};
 use crate::model::lease::{LeaseCommand, LeaseEvent};
-use crate::model::pki::acme::command::{AcmeCommand, AcmeEvent};
+use crate::model::pki::acme::command::{AcmeCommand, AcmeEvent, Nonce};
 use crate::model::pki::certificate_command::{CertificateCommand, CertificateEvent};
 use crate::model::pki::command::{CaCommand, CaEvent};
 use crate::model::records::{
@@ -688,7 +688,7 @@ variants! {
         },
         /// A membership was added, or its admin option changed.
         7: MembershipAdded { key: MembershipKey, admin_option: bool, policy: Option<ResourceId> } => {
-            name: "membership-added", history: true, revokes: false, scope: Resource(&key.role),
+            name: "membership-added", history: true, revokes: ByGroup(&key.role), scope: Resource(&key.role),
             shows: [role = key.role, member = key.member, ownership = key.ownership.then_some(true)],
         },
         /// A membership was removed.
@@ -753,7 +753,8 @@ variants! {
             fingerprint: Fingerprint,
             value: Option<Sealed> as Redacted,
         } => {
-            name: "secret-version-added", history: true, revokes: false, scope: Resource(resource),
+            name: "secret-version-added", history: true, revokes: *fingerprint == Fingerprint::REMOVED,
+            scope: Resource(resource),
             shows: [resource, version, removed = (*fingerprint == Fingerprint::REMOVED).then_some(true)],
         },
         /// All versions of a secret became due for rotation.
@@ -860,7 +861,7 @@ variants! {
         },
         /// The cluster was reinitialized with a single node.
         38: ClusterRefounded { node: u64, member: ClusterMember } => {
-            name: "cluster-refounded", history: true, revokes: false, scope: Cluster,
+            name: "cluster-refounded", history: true, revokes: true, scope: Cluster,
             shows: [node, name = member.name],
         },
         /// The cluster's feature level was raised.
@@ -964,18 +965,28 @@ variants! {
                     shows: [binding = id.id, host = binding.host],
                 },
                 AcmeEvent::AccountSet { id, account } => {
-                    name: "acme-account-set", history: true, revokes: false, scope: Account(&id.account),
-                    shows: [account = id.id, host = account.host],
+                    name: "acme-account-set", history: true, revokes: UnlessRegistration, scope: Account(&id.account),
+                    shows: [account = id.id, host = account.host, deactivated = account.is_deactivated.then_some(true)],
                 },
                 AcmeEvent::OrderSet { id, order } => {
-                    name: "acme-order-set", history: true, revokes: false, scope: Account(&id.account),
+                    name: "acme-order-set", history: true, revokes: order.has_deactivated_authorization(),
+                    scope: Account(&id.account),
                     shows: [
                         order = id.id, host = order.host,
                         names = order.identifiers.iter().map(|one| &one.value).collect::<Vec<_>>(),
                     ],
                 },
+                AcmeEvent::Spent { id, expires_at } if Nonce::new(id.value).expires_at != *expires_at => {
+                    name: "token-revoked", history: true, revokes: true, scope: Account(&id.account),
+                    shows: [expires_at],
+                },
                 AcmeEvent::Spent { .. } => {
                     name: "nonce-used", history: true, revokes: false, scope: Cluster, shows: [],
+                },
+                // A revoked binding. The expiry of a single binding is stored in the same way.
+                AcmeEvent::Swept { bindings, orders, spent } if [bindings.len(), orders.len(), spent.len()] == [1, 0, 0] => {
+                    name: "acme-swept", history: true, revokes: true, scope: Account(&bindings[0].account),
+                    shows: [orders = orders.len(), binding = bindings[0].id],
                 },
                 AcmeEvent::Swept { orders, .. } => {
                     name: "acme-swept", history: true, revokes: false, scope: Cluster, shows: [orders = orders.len()],
@@ -1076,12 +1087,12 @@ variants! {
         /// The cluster's settings, or a member's addresses, changed.
         49: Cluster(event: Box<ClusterEvent>) => match (&**event) {
             ClusterEvent::SettingChanged { key, from, to: Some(to), by } => {
-                name: "setting-stored", history: true, revokes: false,
+                name: "setting-stored", history: true, revokes: controls_access(key),
                 scope: by.as_ref().map_or(Cluster, |role| Account(role.account())),
                 shows: [setting = key, previous = from, value = to, by],
             },
             ClusterEvent::SettingChanged { key, from, to: None, by } => {
-                name: "setting-removed", history: true, revokes: false,
+                name: "setting-removed", history: true, revokes: controls_access(key),
                 scope: by.as_ref().map_or(Cluster, |role| Account(role.account())),
                 shows: [setting = key, previous = from, by],
             },
@@ -1175,6 +1186,13 @@ fn level_of_plan(changes: &[Event]) -> u32 {
 
 fn has_balancer(certificates: &[(CertificateKey, Certificate)]) -> bool {
     certificates.iter().any(|(key, _)| key.name.starts_with(BALANCER_PREFIX))
+}
+
+/// Whether a setting is in a section that decides who can log in, and what they can reach.
+fn controls_access(setting: &str) -> bool {
+    setting
+        .split_once('.')
+        .is_some_and(|(section, _)| matches!(section, "api" | "connect" | "console" | "vault"))
 }
 
 fn firsts<A, B>(pairs: &[(A, B)]) -> Vec<&A> {

@@ -26,6 +26,15 @@ pub struct Nonce {
     pub expires_at: Timestamp,
 }
 
+impl Nonce {
+    /// The last four bytes of a nonce are its expiry, in seconds. This also distinguishes a used nonce from a revoked
+    /// token, which is stored in the same way.
+    pub fn new(value: [u8; 16]) -> Self {
+        let seconds = u32::from_be_bytes([value[12], value[13], value[14], value[15]]);
+        Self { value, expires_at: Timestamp(i64::from(seconds) * 1000) }
+    }
+}
+
 /// A new public key of an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountKey {
@@ -141,7 +150,7 @@ pub enum AcmeEvent {
     AccountSet { id: AcmeId, account: AcmeAccount },
     /// An order was made or changed.
     OrderSet { id: AcmeId, order: AcmeOrder },
-    /// A nonce or token was used up.
+    /// A nonce was used, or a token or session was revoked; see [`Nonce::new`].
     Spent { id: SpentId, expires_at: Timestamp },
     /// What had ended was removed.
     Swept { bindings: Vec<AcmeId>, orders: Vec<AcmeId>, spent: Vec<SpentId> },

@@ -182,6 +182,10 @@ pub enum OrderStatus {
 }
 
 impl AcmeOrder {
+    pub(crate) fn has_deactivated_authorization(&self) -> bool {
+        self.authorizations.iter().any(|one| one.status == AuthorizationStatus::Deactivated)
+    }
+
     /// Its status at a time.
     pub fn status(&self, at: Timestamp) -> OrderStatus {
         let has = |wanted: AuthorizationStatus| {
@@ -191,7 +195,7 @@ impl AcmeOrder {
             OrderStatus::Valid
         } else if at >= self.expires_at
             || has(AuthorizationStatus::Invalid)
-            || has(AuthorizationStatus::Deactivated)
+            || self.has_deactivated_authorization()
         {
             OrderStatus::Invalid
         } else if has(AuthorizationStatus::Pending) {
