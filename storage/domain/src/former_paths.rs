@@ -48,7 +48,7 @@ pub mod pki {
 
 #[doc(hidden)]
 pub mod service_ca {
-    pub use super::pki::rows;
+    pub use crate::former_paths::pki::rows;
     pub use crate::model::pki::*;
     pub use crate::rules::pki::policy::*;
     pub use crate::state::pki as state;

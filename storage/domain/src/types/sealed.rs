@@ -1,4 +1,4 @@
-//! Encrypted values.
+//! Encrypted values, and how they are encoded as fields of other records.
 
 use serde::{Deserialize, Serialize};
 

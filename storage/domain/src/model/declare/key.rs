@@ -170,7 +170,6 @@ macro_rules! key_parts {
                 out$(.part(&self.$field))+;
             }
 
-            #[allow(clippy::init_numbered_fields, reason = "also for tuple structs")]
             fn take(bytes: &mut &[u8], is_last: bool) -> Result<Self, DecodeError> {
                 let mut remaining = (0..[$(stringify!($field)),+].len()).rev();
                 Ok(Self { $($field: KeyPart::take(bytes, is_last && remaining.next() == Some(0))?),+ })

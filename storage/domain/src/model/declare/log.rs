@@ -107,7 +107,7 @@ macro_rules! property {
 
 macro_rules! command_properties {
     (($actor:ident) $arms:tt) => {
-        #[allow(unused, clippy::pedantic, reason = "each property uses only some fields and arms")]
+        #[expect(unused, reason = "each property uses only some fields and arms")]
         impl Command {
             /// The feature level that it requires, not counting a command that it wraps.
             pub(crate) fn level(&self, $actor: &Actor) -> u32 {
@@ -152,7 +152,7 @@ macro_rules! command_properties {
 
 macro_rules! event_properties {
     (() $arms:tt) => {
-        #[allow(unused, clippy::pedantic, reason = "each property uses only some fields and arms")]
+        #[expect(unused, reason = "each property uses only some fields and arms")]
         impl Event {
             /// The names of all events that the history keeps, in alphabetical order.
             pub fn names_in_history() -> Vec<&'static str> {

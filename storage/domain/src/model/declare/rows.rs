@@ -110,7 +110,7 @@ macro_rules! rows {
                 $(#[doc = "A row of a nested table."] $group($GroupKey),)?
             )*}
 
-            #[allow(unused, clippy::pedantic, clippy::ptr_arg, reason = "all rows expand to the same code")]
+            #[expect(unused, reason = "all rows expand to the same code")]
             impl $Row {
                 /// The key of this row.
                 pub fn key(&self) -> $Key {
@@ -189,7 +189,7 @@ macro_rules! rows {
                 }
             }
 
-            #[allow(unused, clippy::pedantic, reason = "all rows expand to the same code")]
+            #[expect(unused, reason = "all rows expand to the same code")]
             impl $Key {
                 /// Appends the table byte and the parts of the key, as they are declared.
                 pub fn encode(&self, out: &mut Vec<u8>) {

@@ -162,7 +162,7 @@ macro_rules! wire_enum {
             $($($variant)*,)*
         }
 
-        #[allow(unused_variables, reason = "all variants expand to the same code")]
+        #[expect(unused_variables, reason = "all variants expand to the same code")]
         const _: () = {
             use serde::de::{Deserialize, Deserializer, Error as _, SeqAccess, Visitor};
             use serde::ser::{Serialize, SerializeTuple as _, Serializer};

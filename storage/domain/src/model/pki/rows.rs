@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::acme::records::AcmeId;
-use super::issuance::{JwtKey, JwtKeyId};
+use super::issuance::JwtKeyId;
 use super::records::{CaId, GenerationId, LeafId};
 
 /// A sealed value of a service CA.
