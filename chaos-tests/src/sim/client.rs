@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command, Envelope, codec as command_codec};
-use conclave_domain::feature_level::required_level;
 use conclave_domain::id::{Id, ResourceId, RoleId};
 use conclave_domain::outcome::{self, Outcome as Done};
 use conclave_domain::records::{Fingerprint, RequestId, Sealed, Version};
@@ -127,7 +126,7 @@ impl SimulationState {
         node: &RunningNode,
         envelope: &Envelope,
     ) -> Result<CommittedCommand, ProposeError> {
-        if required_level(envelope) > node.level() {
+        if envelope.required_level() > node.level() {
             return Err(ProposeError::Forbidden);
         }
         let committed = node.handle.propose(command_codec::encode(envelope)).await?;

@@ -101,15 +101,6 @@ pub fn apply_in_memory(
     execution
 }
 
-/// The phases of [`apply`] that precede the checks.
-#[doc(hidden)]
-pub fn apply_without_journal(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execution {
-    replay(state, envelope.request_id).unwrap_or_else(|| {
-        let decision = Decision::Events(rules::decide(state, index, envelope));
-        Entry::write(state, index, envelope, decision).finish().0
-    })
-}
-
 /// The result of a request that has been executed before.
 pub(crate) fn replay(state: &State, request: RequestId) -> Option<Execution> {
     let reply = outcome::codec::decode(&state.stored_reply(&request)?.reply)

@@ -22,7 +22,7 @@ pub mod decide {
 
 #[doc(hidden)]
 pub mod evolve {
-    pub use crate::apply::{Execution, apply_without_journal as execute};
+    pub use crate::apply::Execution;
     pub use crate::rules::evolve;
     pub use crate::rules::replies::{STORED_REPLIES_MAX, store_reply};
 }

@@ -24,8 +24,7 @@
 pub mod access;
 pub mod apply;
 mod former_paths;
-#[path = "journal/mod.rs"]
-mod journal_items;
+pub mod journal;
 pub mod model;
 pub mod preview;
 pub mod rules;
@@ -35,10 +34,3 @@ pub mod types;
 
 #[doc(hidden)]
 pub use self::former_paths::*;
-
-/// The record of policy changes, and their undo.
-pub mod journal {
-    #[doc(hidden)]
-    pub use crate::apply::apply as execute;
-    pub use crate::journal_items::*;
-}

@@ -5,7 +5,7 @@ use std::iter::repeat_n;
 
 use conclave_domain::audit::AuditTexts;
 use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::feature_level::{AUDITED_JOBS, TOKEN_GROUPS, required_level};
+use conclave_domain::feature_level::{AUDITED_JOBS, TOKEN_GROUPS};
 use conclave_domain::id::{AccountName, ResourceKind};
 use conclave_domain::journal::{Archive, Summary, rows};
 use conclave_domain::records::RequestId;
@@ -82,7 +82,7 @@ impl Generator {
                 self.run_step(state, applied, now)
             };
             if let Some(envelope) =
-                envelope.filter(|one| required_level(one) <= state.feature_level())
+                envelope.filter(|one| one.required_level() <= state.feature_level())
             {
                 return Ok(Envelope { at: now, ..envelope });
             }

@@ -15,7 +15,7 @@ use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
-use conclave_domain::{feature_level, journal};
+use conclave_domain::{apply, feature_level};
 use conclave_storage::View;
 
 use super::invariants::UNDO;
@@ -201,7 +201,7 @@ impl Model {
             *based_on = account.revision;
         }
         // Without a row for the retention, the archive is never read.
-        let (execution, _) = journal::execute(&mut state, &view.journal(), index, envelope)
+        let (execution, _) = apply::apply(&mut state, &view.journal(), index, envelope)
             .map_err(|error| error.to_string())?;
         execution
             .reply

@@ -2,12 +2,15 @@
 //! `storage/tests/storage/properties`.
 
 use conclave_domain::access_request_types::AccessCommand;
+use conclave_domain::apply::{Execution, apply_in_memory};
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, RequiredPrivilege};
 use conclave_domain::decide::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
 use conclave_domain::effect::{Effect, Row};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::{Execution, STORED_REPLIES_MAX, execute, store_reply};
+use conclave_domain::evolve::{STORED_REPLIES_MAX, store_reply};
+use conclave_domain::feature_level::NEWEST;
+use conclave_domain::journal::MemoryArchive;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
 use conclave_domain::records::{
@@ -19,6 +22,7 @@ use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_domain::{command, event, outcome};
 use proptest::prelude::*;
 
+use crate::founding::state_at_level;
 use crate::support::{
     account, api_key, envelope, envelopes, events, id, replies, signing_key, without_ciphertext,
 };
@@ -26,12 +30,21 @@ use crate::support::{
 /// A log with the resulting state.
 struct CommandLog {
     state: State,
+    archive: MemoryArchive,
     log: Vec<Envelope>,
 }
 
 impl CommandLog {
     fn new() -> Self {
-        let mut history = Self { state: State::new(), log: Vec::new() };
+        Self::at_level(NEWEST)
+    }
+
+    fn at_level(level: u32) -> Self {
+        let mut history = Self {
+            state: state_at_level(level),
+            archive: MemoryArchive::default(),
+            log: Vec::new(),
+        };
         let create = Command::CreateAccount {
             account: account("demo"),
             signing_key: signing_key("k1"),
@@ -51,7 +64,8 @@ impl CommandLog {
             at: Timestamp(i64::try_from(number).unwrap() * 1000),
             ..envelope(body)
         };
-        let execution = execute(&mut self.state, LogIndex(number), &envelope);
+        let execution =
+            apply_in_memory(&mut self.state, &mut self.archive, LogIndex(number), &envelope);
         self.log.push(envelope);
         execution
     }
@@ -176,7 +190,7 @@ fn retried_request_gets_the_first_reply_and_changes_nothing() {
     assert_eq!(first.reply, Ok(Outcome::PolicyLoaded { version: 1 }));
     let before = history.state.rows();
     let retry = history.log.last().unwrap().clone();
-    let second = execute(&mut history.state, LogIndex(99), &retry);
+    let second = apply_in_memory(&mut history.state, &mut history.archive, LogIndex(99), &retry);
     assert_eq!((second.reply, second.replayed), (first.reply, true));
     assert_eq!((second.events, second.effects), (Vec::new(), Vec::new()));
     assert_eq!(history.state.rows(), before);
@@ -409,7 +423,13 @@ fn join_token_with_cidrs_rejects_other_addresses_without_being_consumed() {
             actor: Actor::Node,
             ..envelope(Command::AdmitMember { token: Some(digest), member })
         };
-        execute(&mut history.state, LogIndex(100 + u64::from(number)), &envelope).reply
+        apply_in_memory(
+            &mut history.state,
+            &mut history.archive,
+            LogIndex(100 + u64::from(number)),
+            &envelope,
+        )
+        .reply
     };
     for (number, address) in ["10.0.1.1", "::1", "", "nonsense"].into_iter().enumerate() {
         let refused = from(u8::try_from(number).unwrap(), address);
@@ -467,7 +487,7 @@ fn keyring_install_is_accepted_only_for_the_next_generation() {
 
 #[test]
 fn role_can_issue_follower_join_tokens_from_feature_level_1_and_levels_only_rise() {
-    let mut history = CommandLog::new();
+    let mut history = CommandLog::at_level(0);
     let change = |at: u64, changes| Command::LoadPolicy {
         policy: id("policy:root"),
         mode: LoadMode::Append,

@@ -1,7 +1,7 @@
 //! Changes that are sent in parts while other commands continue.
 
 use conclave_domain::command::{Command, Envelope};
-use conclave_domain::feature_level::{STAGED_CHANGES, required_level};
+use conclave_domain::feature_level::STAGED_CHANGES;
 use conclave_domain::stage::{self, Stage};
 use conclave_domain::stage_types::StageCommand;
 
@@ -33,7 +33,7 @@ fn change(cx: &Context<'_>) -> Option<Proposal> {
 
 /// The entries that stage a change. Some stages lose a part, or are discarded.
 pub(crate) fn entries(cx: &Context<'_>, change: &Envelope) -> Option<Vec<Envelope>> {
-    if required_level(change) > cx.state.feature_level() {
+    if change.required_level() > cx.state.feature_level() {
         return None;
     }
     let Stage { id, parts } = stage::split(change, change.at, cx.one_of([192, 4096])).ok()?;

@@ -8,7 +8,7 @@ use conclave_domain::stage::{self, Stage};
 use conclave_domain::stage_types::StageCommand;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_domain::{event, journal};
+use conclave_domain::{apply, event};
 use conclave_storage::keys::{Table, decode_row};
 
 use super::run::runs;
@@ -60,7 +60,7 @@ fn decisions_do_not_depend_on_row_order() {
                 shuffled.sort_by_cached_key(|_| run.client.random.below(usize::MAX));
                 let [one, other] = replica.store.read(|view| {
                     [view.state.clone(), State::from_rows(shuffled)].map(|mut state| {
-                        journal::execute(
+                        apply::apply(
                             &mut state,
                             &view.journal(),
                             LogIndex(view.applied.0 + 1),

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::effect::CaRow;
 use conclave_domain::effect::Row;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::lease_types::LeaseState;
-use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{MembershipKey, SecretVersion};
 use conclave_domain::state::State;
 

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::PathBuf;
 
 use conclave_domain::command::{self, Command, Envelope};
-use conclave_domain::feature_level::required_level;
 use conclave_domain::outcome;
 use conclave_domain::stage_types::StageCommand;
 use conclave_generator::{RELEASED_LEVELS, Random, command_name, wrapper_name};
@@ -120,7 +119,7 @@ fn batches_restarts_and_prepared_stages_do_not_change_the_results() {
 fn every_released_command_is_accepted_in_a_recorded_log() {
     let released = *RELEASED_LEVELS.last().unwrap();
     let mut missing = accepted_commands().clone();
-    missing.retain(|_, example| required_level(example) <= released);
+    missing.retain(|_, example| example.required_level() <= released);
     for (_, entries) in logs() {
         let replies = Replica::new().apply_all(entries.iter().map(|entry| entry.kind.clone()));
         let accepted = entries
