@@ -7,7 +7,7 @@ use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
 use conclave_domain::kv_types::KvCommand;
 use conclave_domain::lease_types::LeaseCommand;
-use conclave_domain::login_revocation::AUTHENTICATOR_PREFIX;
+use conclave_domain::model::annotation;
 use conclave_domain::model::declare::log::Revokes;
 use conclave_domain::model::pki::acme::command::AcmeEvent;
 use conclave_domain::model::pki::command::CaEvent;
@@ -90,7 +90,9 @@ fn is_revocation(events: &[Event]) -> bool {
     events.iter().any(|event| match event.revokes() {
         Revokes::Yes => true,
         Revokes::No => false,
-        Revokes::ByAnnotation(name) => affects_access(name),
+        Revokes::ByAnnotation(resource, name) => {
+            annotation::bearing(resource.kind(), name).affects_access()
+        }
         Revokes::ByGroup(group) => group.identifier() == REQUIRED_GROUP,
         Revokes::UnlessRegistration => !events.iter().any(uses_binding),
     })
@@ -98,10 +100,6 @@ fn is_revocation(events: &[Event]) -> bool {
 
 fn uses_binding(event: &Event) -> bool {
     matches!(event, Event::ServiceCa(event) if matches!(**event, CaEvent::Acme(AcmeEvent::BindingSet { .. })))
-}
-
-fn affects_access(annotation: &str) -> bool {
-    annotation.starts_with(AUTHENTICATOR_PREFIX)
 }
 
 #[cfg(test)]
@@ -134,6 +132,20 @@ mod tests {
         assert!(logout.is_revocation);
         assert_eq!(logout.entry.events[0].fields["role"], "demo:user:alice");
         assert!(!spent(Nonce::new([7; 16]).expires_at).is_revocation);
+    }
+
+    #[test]
+    fn lost_annotation_is_a_revocation_if_it_affects_access() {
+        for (resource, name, revokes) in [
+            ("demo:webservice:conjur/authn-oidc/sso", "mfa/trusted", true),
+            ("demo:host:web", "ca/names", true),
+            ("demo:host:web", "authn-jwt/ci/sub", true),
+            ("demo:host:web", "description", false),
+        ] {
+            let resource = resource.parse().unwrap();
+            let change = lost(Event::AnnotationRemoved { resource, name: name.to_owned() });
+            assert_eq!(change.is_revocation, revokes, "{name}");
+        }
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub enum Revokes<'a> {
     /// It does not.
     No,
     /// If the annotation with this name affects access.
-    ByAnnotation(&'a str),
+    ByAnnotation(&'a Id, &'a str),
     /// If this group restricts the logins of its members.
     ByGroup(&'a RoleId),
     /// Unless its entry registers the ACME account. Any later change may replace the account's key, or deactivate it.

@@ -708,12 +708,12 @@ variants! {
         },
         /// An annotation was added or changed.
         11: AnnotationSet { resource: ResourceId, name: String, annotation: Annotation } => {
-            name: "annotation-set", history: true, revokes: ByAnnotation(name), scope: Resource(resource),
+            name: "annotation-set", history: true, revokes: ByAnnotation(resource, name), scope: Resource(resource),
             shows: [resource, name],
         },
         /// An annotation was removed.
         12: AnnotationRemoved { resource: ResourceId, name: String } => {
-            name: "annotation-removed", history: true, revokes: ByAnnotation(name), scope: Resource(resource),
+            name: "annotation-removed", history: true, revokes: ByAnnotation(resource, name), scope: Resource(resource),
             shows: [resource, name],
         },
         /// A user or host got its first API key.
