@@ -24,6 +24,7 @@ mod properties;
 mod recorded;
 mod replica;
 mod seal;
+mod secret_ids;
 mod service_ca;
 mod snapshots;
 mod staging;

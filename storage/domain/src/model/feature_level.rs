@@ -134,6 +134,9 @@ pub const STATE_DIGEST: u32 = 28;
 /// must be valid.
 pub const DECLARED_ANNOTATIONS: u32 = 28;
 
+/// An undo that removes a host leaves none of its secret IDs behind.
+pub const SECRET_IDS_END_WITH_HOST: u32 = 28;
+
 /// The feature level from which a resource can have permits.
 pub fn of_permit_on(resource: &ResourceId) -> u32 {
     if resource.kind() != ResourceKind::Folder {

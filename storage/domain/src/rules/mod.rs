@@ -282,7 +282,7 @@ impl EffectWriter<'_> {
             Event::CertificateMarked { key, status } => self.certificate_marked(key, status),
             Event::CertificateRetired { key } => self.delete(RowKey::Certificate(key.clone())),
             Event::Resealed { values } => values.iter().for_each(|value| self.reseal(value)),
-            Event::LevelRaised { level } => self.put(Row::Level(*level)),
+            Event::LevelRaised { level } => self.level_raised(*level),
             Event::Journal(JournalEvent::Destroyed(id, version)) => {
                 self.value_destroyed(id, *version);
             }

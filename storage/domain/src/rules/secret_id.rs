@@ -103,6 +103,16 @@ pub(crate) fn revocation_effects(
 }
 
 impl EffectWriter<'_> {
+    /// At earlier feature levels, an undo that removed a host left its secret IDs behind.
+    pub(crate) fn delete_orphaned_secret_ids(&mut self) {
+        let state = self.state;
+        for (key, _) in state.secret_ids().all() {
+            if state.credential(&key.host).is_none() {
+                self.delete(RowKey::SecretId(key.clone()));
+            }
+        }
+    }
+
     pub(crate) fn secret_id_revoked(&mut self, key: &SecretIdKey) {
         let revoked = self.state.secret_ids().get(key).map(|record| (key, record));
         self.extend(revocation_effects(self.state, self.index, revoked.as_slice()));

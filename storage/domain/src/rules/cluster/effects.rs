@@ -13,6 +13,13 @@ use crate::state::State;
 const FORMER_MEMBERS: u64 = 0;
 
 impl EffectWriter<'_> {
+    pub(crate) fn level_raised(&mut self, level: u32) {
+        self.put(Row::Level(level));
+        if level >= feature_level::SECRET_IDS_END_WITH_HOST {
+            self.delete_orphaned_secret_ids();
+        }
+    }
+
     pub(crate) fn join_token_issued(&mut self, digest: Digest, token: &JoinToken) {
         self.put(Row::JoinToken(digest, token.clone()));
     }

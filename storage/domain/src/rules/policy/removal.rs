@@ -79,8 +79,12 @@ impl<'a> CascadingRemoval<'a> {
         if state.role(id).is_some() {
             self.keys.insert(RowKey::Role(id.clone()));
         }
-        if state.credential(id).is_some() {
+        let has_credential = state.credential(id).is_some();
+        if has_credential {
             self.keys.insert(RowKey::Credential(id.clone()));
+        }
+        // An undo has already deleted the credential.
+        if has_credential || state.feature_level() >= feature_level::SECRET_IDS_END_WITH_HOST {
             let secret_ids = state.secret_ids().of_host(id).into_iter();
             self.keys.extend(secret_ids.map(|(key, _)| RowKey::SecretId(key.clone())));
         }
