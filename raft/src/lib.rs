@@ -32,6 +32,8 @@
 //! Invariants: nothing is acknowledged before a majority has it on disk; a linearizable read is served only
 //! if the leadership was confirmed after the read arrived; a peer must prove its node key; log indexes
 //! start at 1 outside the engine.
+//!
+//! The log and the messages have formats of our own, so an update of openraft changes neither.
 
 mod adapter;
 mod cadence;

@@ -13,6 +13,9 @@
 //!
 //! A member of another [timeline](crate::timeline) can only make the calls of [`crate::sites`]. A peer without a
 //! certificate can only send an inquiry, which changes nothing.
+//!
+//! Followers are read-only unless the operator allows them to forward writes. A command names its actor, so a node that
+//! may propose commands can act as anyone.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};

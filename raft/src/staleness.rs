@@ -8,6 +8,9 @@
 //! until entries are applied, so a large command does not make a node look cut off.
 //!
 //! Contacts without an expiry between them form an unbroken *majority*, which protects the cluster from a recovered copy.
+//!
+//! A message from the leader cannot replace the member's own question, because it may have waited in a buffer for any
+//! length of time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,6 @@
 //! Shares the capacity of a node among requests, so that no client can use all of it.
+//!
+//! Watchers, audit searches and all other scans have separate quotas, so that reading cannot delay a revocation.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -2,6 +2,8 @@
 //! decode it again.
 //!
 //! The cache knows nothing about permissions or retention. Check both before each use of a value.
+//!
+//! The delta and the events of an entry are each stored as one value, so a page cannot decode only its own part.
 
 use std::any::Any;
 use std::collections::VecDeque;

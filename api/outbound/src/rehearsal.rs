@@ -2,6 +2,9 @@
 //!
 //! The switch belongs to the process and cannot be turned off, so that no client has to be told about it and no reload
 //! can lift it. Each place that opens a connection or a store calls [`ensure_inactive`] first.
+//!
+//! Connections that only read are exempt. A rehearsal is marked in its cluster ID, so the mark reaches every seed and
+//! backup.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,6 @@
 //! Reads and writes files of keys and values. Errors and warnings never quote a file, whose lines may be secrets.
+//!
+//! The server parses imported files, so the command line and the console cannot disagree.
 
 mod dotenv;
 mod entry;

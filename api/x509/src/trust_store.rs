@@ -2,6 +2,9 @@
 //!
 //! Being configured does not exempt a certificate from validation. A path continues through a configured
 //! intermediate CA to its root if that is configured too, so the root's constraints and CRL apply.
+//!
+//! This one validator checks the certificates of logins and of outbound servers. Only connections between nodes, and
+//! chains that the command line receives, use rustls's verifier.
 
 use std::collections::BTreeSet;
 

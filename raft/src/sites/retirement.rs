@@ -1,4 +1,7 @@
 //! Fences a cluster that a recovery has replaced, keeps a mistaken fence from spreading, and lifts it.
+//!
+//! A recovery fences its old cluster only if that cluster has lost its majority since then, so a copy cannot stop a
+//! healthy cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

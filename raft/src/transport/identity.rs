@@ -13,6 +13,9 @@
 //! ```
 //!
 //! The disk state detects nodes that come back with an old copy of their disk.
+//!
+//! With a shared certificate and a key for each node, there is only one certificate to rotate, and a single node can
+//! still be excluded.
 
 use std::fmt;
 use std::sync::Arc;

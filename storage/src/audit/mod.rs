@@ -6,6 +6,9 @@
 //!
 //! Invariant: the segments and then the blocks contain each record of the chain exactly once. The oldest of them can
 //! also contain records that retention has deleted, which are never returned.
+//!
+//! Compacting in the background keeps the cost of applying an entry low. The state hash covers the records, not the
+//! rows that store them, so members need not produce identical compressed bytes.
 
 mod chain;
 mod compaction;

@@ -1,4 +1,8 @@
 //! Prepares a staged change while other entries are applied, and commits it. See [`conclave_domain::stage`].
+//!
+//! To keep the commit entry short, each member prepares the result on a copy of the state, and applies later entries to
+//! the copy too. It starts again if one of them touches the change's footprint. The commit swaps the copy in, and
+//! `write_behind` writes the rows to disk on another thread.
 
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

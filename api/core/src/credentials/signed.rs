@@ -1,4 +1,7 @@
 //! Values that every member can verify without storing them, because a key of the cluster authenticates them.
+//!
+//! Sessions, session keys and invitations are such values, so a follower can issue session keys without a leader. Each
+//! contains a digest of its user's API key and password, and the log records only a logout.
 
 use conclave_domain::digest::hex;
 use conclave_domain::records::Credential;

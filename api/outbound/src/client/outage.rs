@@ -1,4 +1,7 @@
 //! Tells an outage of another server from its refusal of a request.
+//!
+//! An outage is never the client's fault. Logins and dynamic secrets report it with a 5xx status, so clients retry and
+//! no failed login is counted.
 
 use http::StatusCode;
 use serde_json::Value;

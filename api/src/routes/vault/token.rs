@@ -1,4 +1,7 @@
 //! `/v1/auth/token/…`: looks up, renews and revokes the caller's token, and creates child tokens.
+//!
+//! A token is stored only once it is extended or revoked. Leases and periods share one record of the extension. A
+//! revocation is kept until the last extension expires.
 
 use conclave_api_core::credentials::access_token::{TokenRestrictions, VerifiedToken};
 use conclave_api_core::error::ApiError;

@@ -4,6 +4,9 @@
 //! and their status ([`inventory`],
 //! [`report_schedule`]). A node's own copies are in [`crate::data_dir`]; [`crate::jobs`] loads and
 //! renews them.
+//!
+//! Like all CAs, the cluster CA is replicated state, so any leader can issue certificates and no machine is special.
+//! The code that opens its key is in this crate, which no handler of the API can call.
 
 pub mod authority;
 pub mod check;

@@ -1,4 +1,7 @@
 //! Proves that this node could unseal if it restarted now, and moves its master key to the newest version of its KMS key.
+//!
+//! Each KMS call logs in again, so this hourly check takes the same path as a restart, and no credential expires
+//! unnoticed.
 
 use std::sync::Arc;
 use std::time::Duration;

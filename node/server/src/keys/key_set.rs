@@ -1,4 +1,8 @@
 //! The decrypted keys of one version of the state, and the generation of their successors.
+//!
+//! A new root key travels through the log, encrypted for each member's node key. A member that was down finds its copy
+//! in the state, and a former member cannot open any. Recovery from a theft is one command in the log; the leader's
+//! ordinary jobs derive the remaining work from the state.
 
 use std::sync::Arc;
 

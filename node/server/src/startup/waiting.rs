@@ -1,5 +1,7 @@
 //! Waits for the master key when a node starts. Usually it is there at once. Otherwise the node reports that it is
 //! sealed, retries its method, and meanwhile accepts a passphrase or recovery shares.
+//!
+//! A sealed node takes no part in Raft. Otherwise its identity would have to be readable from a stolen disk.
 
 use std::future::pending;
 use std::sync::Arc;

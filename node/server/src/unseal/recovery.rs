@@ -1,4 +1,9 @@
 //! Splits a recovery key into shares with Shamir's scheme, combines them, and encrypts other keys to it.
+//!
+//! The state holds the public key, to which members encrypt without the shares. The shares protect each member's master
+//! key, but only a backup's own keys. A backup does not contain the master key, so a replaced set of shares and an old
+//! backup open no later backup. Because anyone can encrypt to a public key, a backup's envelope also depends on a key
+//! that only the state and the shares have.
 
 use std::convert::Infallible;
 

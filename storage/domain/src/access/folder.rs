@@ -5,6 +5,10 @@
 //!
 //! The ID can have a [`Scope`]. A privilege on a plain folder is the privilege on its own keys, present and future, so
 //! `PATH/.` gives it too. An operation on everything below a folder needs [`crate::access::rbac::is_allowed_throughout`].
+//!
+//! A scope is a suffix that limits a permit to the folder's keys or to its subfolders. Because access is computed from
+//! ordinary rows, the journal, undo and previews need no rules for folders, and a grant costs the same for any number
+//! of variables.
 
 use std::cell::LazyCell;
 

@@ -2,6 +2,9 @@
 //!
 //! From [`REVOCATION`] on, an undo reverts the rows that its actor governs and that nobody has revoked since, and can
 //! be repeated for the others. Below that level, it reverts all rows or none.
+//!
+//! An undo is a load of the old rows, and passes the checks of a load. The state cannot tell a mistaken removal from a
+//! later revocation, so the undo also reads the later deltas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //! The timestamp of an entry or an audit record comes from the clock of one node, so it cannot decide alone when that
 //! data expires. The leader therefore regularly marks how long the log and the audit chain are at a time that a majority has
 //! confirmed. Data has expired once a later mark has, and its timestamp too, because all clocks may have been behind.
+//!
+//! The retention time cannot jump. A majority protects against one wrong clock, but not against a wrong time server or
+//! on a single voter, so this time is also limited by the uptime. See `node/docs/operate/time.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Tells a role from earlier and later ones of the same name.
+//!
+//! Disabling a role starts a new incarnation, so enabling it again revives no token or session.
 
 use crate::model::command::{Actor, Command, Envelope};
 use crate::model::effect::{Effect, Row};

@@ -2,6 +2,8 @@
 //!
 //! The cluster does not store these credentials. Each contains the [epoch](State::login_epoch) of its login instead,
 //! and an entry that revokes the login starts a new epoch. Allowing the login again therefore restores none of them.
+//!
+//! An entry revokes a login if it disables the authenticator, or takes it away from the role.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};

@@ -2,6 +2,10 @@
 //!
 //! Only a node can verify a code, because the seed is sealed. The log decides whether the code counts, so that it works
 //! once in the whole cluster and failures on different nodes add up.
+//!
+//! Every credential records whether its login had a second factor, and the verifier refuses those that lack one if
+//! their user needs it. A route that forgets to ask for a factor therefore issues nothing that works. Factors are part
+//! of the user's credential row. Unlike a code, a passkey needs no write.
 
 use std::collections::BTreeSet;
 

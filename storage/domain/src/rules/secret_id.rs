@@ -1,4 +1,8 @@
 //! Registers and revokes the secret IDs with which hosts log in through Vault's AppRole method.
+//!
+//! A secret ID is found by its digest. Only then is the role ID compared, so role IDs need no index. Tokens name the
+//! secret ID's random **accessor**, and are valid only while its row exists. A revocation is remembered for as long as
+//! an undo could restore an earlier registration.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,11 @@
 //!
 //! Decoding limits memory, rejects trailing bytes, and reports clearly when the bytes were written
 //! by a newer version.
+//!
+//! bincode is pinned to 2.0.1. Commands, events and rows are stored in its encoding, which has no field names, so any
+//! change in the library could make existing data unreadable. The library is no longer maintained, and its version 3
+//! contains no code. Golden files fix the bytes, and the version byte allows another encoding to be introduced as a new
+//! version.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,5 +1,8 @@
 //! `import --write-policy`: translates the ACL policies and roles of a Vault into a policy file. Whatever cannot be
 //! expressed exactly is reduced or left out, and reported. Nothing is sent to Conclave.
+//!
+//! The translation decides as Vault does for each existing secret. The server never evaluates Vault's policies, so it
+//! has one permission model.
 
 mod bounds;
 mod decision;

@@ -6,6 +6,10 @@
 //! A deposed leader may continue for a moment, and cannot harm a live user. It locks or drops a user only for a reason
 //! that no later entry can undo: the lease is committed as revoking, or it is missing behind a barrier that was taken
 //! after the user was seen. Names are never reused, and the log checks every step again.
+//!
+//! A request commits a lease and waits until the leader has created its user. The password is derived from the root
+//! key, and the user's name contains its latest expiry, so even a cluster that was restored from a backup can clean up
+//! without any other record.
 
 mod connector;
 mod entitlements;

@@ -3,6 +3,8 @@
 //! The membership is one more edge in the graph of roles, so every permission check includes it. It is not one of the
 //! rows that policy declares, so loads, exports and undo do not see it. Between its expiry and the entry that removes it,
 //! readers and commands use [`crate::state::State::without_expired_memberships`].
+//!
+//! A command is decided by its own time, and the log itself checks the rules of approval.
 
 mod control;
 mod decide;

@@ -2,6 +2,10 @@
 //!
 //! Versions of a path share the values that did not change between them. A value can be read while a live version
 //! contains it, and is destroyed once no version that could be undeleted contains it.
+//!
+//! This **availability** is marked in the value's own row, so it follows the value into the trash. The storage crate's
+//! `View::secret_value` withholds a deleted value from every reader. Only key rotation and the exposure report bypass
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Decides the commands that change a path.
+//!
+//! Narrow privileges fail closed. Only the KV routes accept parts of `update`, such as `write` and `delete`. Every
+//! other route requires `update`, so an imported role cannot gain the privilege to destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
