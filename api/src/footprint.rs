@@ -1,10 +1,10 @@
 //! Estimates the memory of decoded events and rows, for the limit of the page cache.
 
-use conclave_domain::effect::Row;
-use conclave_domain::event::{self, Event};
-use conclave_domain::id::Id;
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::rows::{declaring_policy, grantee, subject};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::{self, Event};
+use conclave_domain::types::id::Id;
 
 /// The structure that holds an ID, and the bookkeeping of its allocations.
 const ID_BYTES: usize = 80;

@@ -9,8 +9,8 @@ use conclave_api_core::credentials::token_service::TokenService;
 use conclave_api_core::request::body_params;
 use conclave_api_core::wire::query::{self, Query};
 use conclave_api_core::wire::{json, path};
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, RoleId};
+use conclave_domain::types::time::Timestamp;
 use ipnet::IpNet;
 use serde_json::Value;
 

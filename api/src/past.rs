@@ -7,16 +7,16 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_domain::access::Access;
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::effect::{Effect, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::rows::subject;
-use conclave_domain::journal_types::Retention;
-use conclave_domain::records::Version;
+use conclave_domain::model::effect::{Effect, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::journal::Retention;
+use conclave_domain::model::records::Version;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::{StorageError, View};
 
 /// Most rows, and most variables, that a comparison holds in memory.

@@ -9,7 +9,7 @@
 use std::sync::LazyLock;
 
 use conclave_api_core::error;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use http::Method;
 
 use crate::protocols;

@@ -11,7 +11,7 @@ use axum::routing::get;
 use conclave_api_core::error::{ApiError, JSON};
 use conclave_api_core::ports::Clock;
 use conclave_api_core::wire::query::Query;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};

@@ -1,11 +1,11 @@
 //! The account, policies and commands of the benchmarks that run in this process.
 
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::id::{AccountName, Id, ResourceId};
-use conclave_domain::rbac;
-use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::access::rbac;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, Id, ResourceId};
+use conclave_domain::types::time::Timestamp;
 use conclave_policy::{LoadMode, LoadRequest, Plan, PolicyRules, plan};
 use conclave_storage::StorageError;
 use conclave_storage::seal::{Cipher, Keyring, RootKey, Secret};

@@ -7,15 +7,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_domain::access::rbac;
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::decide::decide;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::rbac;
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::rules::decide;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::seal::{Cipher, Secret};
 use conclave_storage::{
     CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, LogStore, StateStore,

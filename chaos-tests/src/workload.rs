@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::model::records::SECRET_VERSIONS_KEPT;
 use http::StatusCode;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;

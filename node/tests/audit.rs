@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use conclave_api_core::audit::{SpoolError, SpoolReader};
 use conclave_common::clock::SystemClock;
-use conclave_domain::audit::{AuditTexts, ChainVerifier};
-use conclave_domain::command::{self, Actor, Envelope, codec};
-use conclave_domain::records::RequestId;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::model::audit::{AuditTexts, ChainVerifier};
+use conclave_domain::model::command::{self, Actor, Envelope, codec};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
 use conclave_server::audit::export_files::verify_files;
 use conclave_server::cluster::join::join;
@@ -102,7 +102,7 @@ async fn one_archive_covers_several_deletions_and_no_unexpired_record() {
     let archives: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     let chain = verify_files(&archives, None).unwrap().unwrap();
     assert_eq!((archives.len(), chain.first, chain.last), (1, 1, 9000));
-    assert_eq!(chain.hash, conclave_domain::digest::hex(&head().base.0));
+    assert_eq!(chain.hash, conclave_domain::types::digest::hex(&head().base.0));
     drop(tasks);
     node.core.stop().await;
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::Duration;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_server::running_node::RunningNode;
 use conclave_server::runtime::watchdog::{Watchdog, exit_process};
 use conclave_storage::failpoint::Action;

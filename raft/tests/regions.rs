@@ -19,11 +19,11 @@ use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use conclave_domain::command::{self, Actor, Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::Id;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{self, Actor, Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::Timestamp;
 
 /// A simulated network with the same round trip between any two nodes.
 #[derive(Clone)]
@@ -155,7 +155,7 @@ async fn start(network: &TestNetwork, id: u64, known: Vec<KnownMember>) -> RaftH
         state: StateStore::open(&datadir).unwrap(),
         transport: Arc::new(TestTransport { network: network.clone(), id }),
         on_fatal_error: Arc::new(|text: &str| println!("fault: {text}")),
-        check_command: Arc::new(conclave_domain::command::codec::validate),
+        check_command: Arc::new(conclave_domain::model::command::codec::validate),
     };
     let fsync = Some(Duration::from_millis(5));
     sim::start(parts, sim::Tweaks { fsync_delay: fsync, ..sim::Tweaks::default() }).await.unwrap()

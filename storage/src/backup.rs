@@ -15,7 +15,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use crate::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;

@@ -2,7 +2,7 @@
 //! checksum at the end. Decoding never panics.
 
 use crate::error::StorageError;
-pub(crate) use conclave_domain::digest::hex;
+pub(crate) use conclave_domain::types::digest::hex;
 
 /// Reads fields from the front of a byte slice.
 pub(crate) struct Reader<'a> {

@@ -15,8 +15,8 @@ mod parser;
 mod v1;
 mod v2;
 
-use conclave_domain::effect::Row;
-use conclave_domain::records::{Sealed, Version};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::records::{Sealed, Version};
 
 pub use self::layout::{Table, certificate_der_key, put_key, secret_value_key};
 pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_privilege};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use conclave_domain::command::codec;
-pub use conclave_domain::site_types::Sites;
+use conclave_domain::model::command::codec;
+pub use conclave_domain::model::site::Sites;
 
 use crate::state::StateStore;
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 
 use crate::applied_mark::AppliedMark;
 use crate::background::at_low_priority;

@@ -29,16 +29,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
-use conclave_domain::audit::AuditRecord;
-use conclave_domain::codec::DecodeError;
-use conclave_domain::command::Envelope;
-use conclave_domain::feature_level;
 use conclave_domain::journal::reads_archive;
-use conclave_domain::retention_time::Cutoff;
-use conclave_domain::stage_types::StageId;
+use conclave_domain::model::audit::AuditRecord;
+use conclave_domain::model::command::Envelope;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome;
+use conclave_domain::model::retention_time::Cutoff;
+use conclave_domain::model::stage::StageId;
+use conclave_domain::stage;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
-use conclave_domain::{outcome, stage};
+use conclave_domain::types::codec::DecodeError;
+use conclave_domain::types::time::LogIndex;
 
 pub use self::apply::{CommittedEntry, EntryKind};
 use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};

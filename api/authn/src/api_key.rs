@@ -9,8 +9,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_types::authn::SESSION_KEY_PREFIX;
-use conclave_domain::id::RoleId;
-use conclave_domain::pki::acme::records::SpentId;
+use conclave_domain::model::pki::acme::records::SpentId;
+use conclave_domain::types::id::RoleId;
 use futures::future::BoxFuture;
 
 use super::attempt::{Attempt, AuthnOutcome, Denied};

@@ -7,9 +7,9 @@ use conclave_api_core::authenticator_names::{full_name, webservice};
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::Outage;
 use http::StatusCode;
 

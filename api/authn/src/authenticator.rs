@@ -1,7 +1,7 @@
 //! The trait that all authenticators implement.
 
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::model::annotation::{self, short_name};
-use conclave_domain::pki::records::CertificateId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::CertificateId;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_outbound::client::parse_ca_certs;
 use conclave_x509::{Certificate, PathError, RevocationLists, TrustStore, file, rustls_chain};
 use futures::future::BoxFuture;

@@ -2,7 +2,7 @@
 //! those after a failed one.
 
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::types::id::{ResourceId, RoleId};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Clouds;
 use conclave_api_core::wire::query::secret_form_value;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
 use futures::future::BoxFuture;
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 //! its variables cannot name others. Policy grants them their permissions.
 
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 use serde_json::Value;
 
 use crate::attempt::Denied;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::secret_form_value;
-use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::model::annotation;
+use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::client::{OutboundClient, Target, parse_ca_certs};
 use futures::future::BoxFuture;
 use serde_json::Value;

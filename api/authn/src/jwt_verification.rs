@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use conclave_api_core::wire::base64;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::{Map, Value};
 

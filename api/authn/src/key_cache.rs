@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use conclave_api_core::error::ApiError;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use conclave_outbound::client::{Outage, OutboundClient, OutboundError, Target, parse_ca_certs};
 use serde_json::Value;
 use tokio::sync::Semaphore;

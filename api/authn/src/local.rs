@@ -8,8 +8,8 @@ use conclave_api_core::credentials::access_token::{Provenance, TokenRestrictions
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::services::Services;
-use conclave_domain::digest::hex;
-use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::{AccountName, RoleId};
 use ipnet::IpNet;
 use serde::Deserialize;
 
@@ -108,7 +108,7 @@ async fn create_local_token(
             LocalTokenError::InvalidRequest("cidr must list IP addresses or ranges".to_owned())
         })?;
     let now = services.clock.now().seconds();
-    let usual = if role.kind() == conclave_domain::id::ResourceKind::User {
+    let usual = if role.kind() == conclave_domain::types::id::ResourceKind::User {
         services.settings().user_token_seconds
     } else {
         services.settings().host_token_seconds

@@ -12,9 +12,9 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_api_core::settings::Clouds;
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use conclave_domain::mfa::is_trusted;
+use conclave_domain::rules::mfa::is_trusted;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::OutboundClient;
 use zeroize::Zeroizing;
 

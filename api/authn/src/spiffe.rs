@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_api_core::wire::base64;
-use conclave_domain::pki::names::SpiffeId;
+use conclave_domain::model::pki::names::SpiffeId;
 use serde_json::Value;
 
 use super::attempt::Denied;

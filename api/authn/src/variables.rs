@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::open_setting;
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
-use conclave_domain::text;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
+use conclave_domain::types::text;
 use zeroize::Zeroizing;
 
 use super::attempt::Denied;

@@ -24,16 +24,16 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{
     Basis, Conditions, Credential, NO_SECOND_FACTOR, REPLACED,
 };
-use conclave_domain::derived::{Kind, Source};
-use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
-use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::rbac::is_allowed;
-use conclave_domain::records::Digest;
-use conclave_domain::secret_id_types::{
+use conclave_domain::access::rbac::is_allowed;
+use conclave_domain::model::derived::{Kind, Source};
+use conclave_domain::model::pki::acme::records::AcmeId;
+use conclave_domain::model::records::Digest;
+use conclave_domain::model::secret_id::{
     AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION, SecretIdDigest, SecretIdKey,
 };
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use zeroize::Zeroizing;
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind};
 
 /// The default authenticator, which every account has.
 pub const DEFAULT: &str = "authn";

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_domain::budget::Budget;
+use conclave_domain::types::budget::Budget;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinError;
 

@@ -7,9 +7,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::Body;
-use conclave_domain::budget::Exhausted;
-use conclave_domain::id::{AccountName, Id, IdError, ResourceId, RoleId};
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::types::budget::Exhausted;
+use conclave_domain::types::id::{AccountName, Id, IdError, ResourceId, RoleId};
 use conclave_outbound::rehearsal::Blocked;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};

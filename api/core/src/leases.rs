@@ -1,8 +1,8 @@
 //! What the routes for leases need from their node. Only the leader talks to databases, so other members ask it.
 
 use conclave_api_types::issuer_status::{IssuerStatus, SweepResult};
-use conclave_domain::id::AccountName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 

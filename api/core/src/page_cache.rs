@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::site::Promotion;
 use conclave_domain::state::State;
 use tokio::time::{Instant, sleep_until};
 

@@ -11,10 +11,10 @@ use arc_swap::ArcSwapOption;
 pub use conclave_api_types::destroy::ScrubStatus;
 pub use conclave_api_types::filters::HistoryFilter;
 pub use conclave_api_types::operator::Refusal;
-use conclave_domain::id::RoleId;
-use conclave_domain::outcome::Rejection;
-use conclave_domain::stage_types::StageId;
-pub use conclave_domain::time::Clock;
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::stage::StageId;
+use conclave_domain::types::id::RoleId;
+pub use conclave_domain::types::time::Clock;
 pub use conclave_raft::wire::COMMAND_BYTES_MAX;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, ProposalGroup, RaftHandle};
@@ -38,7 +38,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Committed {
     /// Its log index.
     pub index: u64,
-    /// The encoded [`conclave_domain::outcome::Reply`].
+    /// The encoded [`conclave_domain::model::outcome::Reply`].
     pub reply: Vec<u8>,
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::id::{AccountName, ResourceKind, RoleId};
+use conclave_domain::types::id::{AccountName, ResourceKind, RoleId};
 use conclave_policy::PolicyRules;
 use conclave_policy::effective::RenderLimits;
 use ipnet::IpNet;

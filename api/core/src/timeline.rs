@@ -3,10 +3,10 @@
 //! The promotion of a site takes the state of a running node back to an earlier point, and keeps the cluster's ID.
 //! Whatever outlives a view and refers to a position in the log or the audit chain must remember its timeline.
 
-use conclave_domain::digest::hex;
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::site::Promotion;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::LogIndex;
 pub use conclave_raft::INDEX_GAP;
 
 use crate::ports::Fork;

@@ -1,6 +1,6 @@
 //! A page of the audit chain, as `conclave audit verify` and `audit export` read it.
 
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use conclave_api_types::time::whole_seconds;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

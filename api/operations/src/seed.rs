@@ -1,6 +1,6 @@
 //! The seed with which a node joins a cluster.
 
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::records::MemberRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_api_types::audit::ChainPage;
 use conclave_api_types::filters::{AuditFilter, HistoryFilter};
-use conclave_domain::site_types::SITE_LEASE_S;
+use conclave_domain::model::site::SITE_LEASE_S;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::hmac;
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::time::Timestamp;
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

@@ -5,8 +5,8 @@ use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Cipher;
 use conclave_api_core::wire::base64;
-use conclave_domain::pki::acme::command::Nonce;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::acme::command::Nonce;
+use conclave_domain::types::time::Timestamp;
 
 /// How long a nonce is good.
 const LIFE_SECONDS: i64 = 3600;

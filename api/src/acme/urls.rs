@@ -2,8 +2,8 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::AccountName;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::types::id::AccountName;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// What a path segment need not encode.

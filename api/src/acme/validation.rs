@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_api_core::wire::base64;
-use conclave_domain::ca_policy::profile::ChallengeType;
-use conclave_domain::digest::sha256;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::ChallengeType;
+use conclave_domain::types::digest::sha256;
 use conclave_outbound::client::OutboundClient;
 use conclave_outbound::client::target::BoxedStream;
 use http::header::{HOST, LOCATION, USER_AGENT};

@@ -1,7 +1,7 @@
 //! Checks certificate signing requests of services: the signature, the key and every name.
 
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_x509::Csr;
 
 /// What a CSR asks for.

@@ -1,9 +1,9 @@
 //! Which service may call which: exact names win over `*`.
 
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::id::AccountName;
-use conclave_domain::pki::records::{Intention, IntentionId};
+use conclave_domain::model::pki::records::{Intention, IntentionId};
 use conclave_domain::state::State;
+use conclave_domain::types::id::AccountName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -93,9 +93,9 @@ pub(crate) fn find<'a>(
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::effect::{CaRow, Effect, Row};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::time::{LogIndex, Timestamp};
+    use conclave_domain::model::effect::{CaRow, Effect, Row};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::types::time::{LogIndex, Timestamp};
 
     use super::*;
 

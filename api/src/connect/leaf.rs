@@ -6,10 +6,10 @@ use std::time::Duration;
 use conclave_api_core::ports::{Secret, View};
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::field::SecretText;
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::records::{
     CaGeneration, CertificateId, GenerationId, GenerationStatus, IssuedCertificate, Leaf, LeafId,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::pem;
 use schemars::JsonSchema;
 use serde::Serialize;

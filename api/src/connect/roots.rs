@@ -2,12 +2,12 @@
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::records::{
     CaGeneration, CaId, GenerationStatus, Serial, ServiceCa, SigningMaterial,
 };
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::to_pem;
 use schemars::JsonSchema;

@@ -1,6 +1,6 @@
 //! SPIFFE ids of services: `spiffe://TRUST-DOMAIN/ns/default/dc/DATACENTER/svc/NAME`.
 
-use conclave_domain::pki::names::SpiffeId;
+use conclave_domain::model::pki::names::SpiffeId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// What a path segment need not encode.

@@ -9,7 +9,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_api_core::rehearsal;
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use http::header::HeaderValue;
 
 macro_rules! embed {

@@ -1,11 +1,11 @@
 //! Builds the request to STS that the annotations of a dynamic variable describe. Pure.
 
 use conclave_authn::sts_host;
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::model::annotation;
-use conclave_domain::records::Issuer;
+use conclave_domain::model::records::Issuer;
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::sigv4::encode;
 use conclave_policy::dynamic::{AWS_TTL_MIN, AwsMethod};
 

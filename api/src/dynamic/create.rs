@@ -7,9 +7,9 @@ use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::timeline;
-use conclave_domain::lease::is_entitled;
-use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState};
-use conclave_domain::rbac::Permit;
+use conclave_domain::access::rbac::Permit;
+use conclave_domain::model::lease::{CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState};
+use conclave_domain::rules::lease::is_entitled;
 use conclave_outbound::client::Outage;
 use zeroize::Zeroizing;
 

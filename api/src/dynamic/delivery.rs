@@ -9,10 +9,10 @@ use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::services::Services;
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::id::ResourceId;
-use conclave_domain::lease_types::{LeaseCommand, LeaseId};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::id::ResourceId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use conclave_api_core::ports::Secret;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use conclave_policy::dynamic::AWS_TTL_MIN;
 use http::Method;
 use serde::Serialize;

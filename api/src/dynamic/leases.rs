@@ -7,13 +7,13 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::leases::Lease as LeaseDocument;
-use conclave_domain::id::AccountName;
-use conclave_domain::lease::{Terms, may_manage};
-use conclave_domain::lease_types::{Lease, LeaseCommand, LeaseId};
 use conclave_domain::model::annotation;
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::lease::{Lease, LeaseCommand, LeaseId};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::rules::lease::{Terms, may_manage};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 
 use super::log;
 

@@ -8,10 +8,10 @@ use conclave_api_core::ports::ReadError;
 use conclave_api_core::rehearsal;
 use conclave_api_core::request::consistency::LEASE_WAIT_MAX;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::lease_types::LeaseCommand;
-use conclave_domain::outcome::Reply;
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::lease::LeaseCommand;
+use conclave_domain::model::outcome::Reply;
+use conclave_domain::model::records::RequestId;
 use conclave_domain::state::State;
 use tokio::time::Instant;
 

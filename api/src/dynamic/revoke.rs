@@ -4,12 +4,12 @@ use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::consistency::LEASE_WAIT_MAX;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
-use conclave_domain::issuer::DYNAMIC_PREFIX;
-use conclave_domain::lease::{BATCH_MAX, may_forget, may_manage};
-use conclave_domain::lease_types::{Lease, LeaseCommand, LeaseId};
-use conclave_domain::rbac::is_visible;
+use conclave_domain::access::rbac::is_visible;
+use conclave_domain::model::issuer::DYNAMIC_PREFIX;
+use conclave_domain::model::lease::{Lease, LeaseCommand, LeaseId};
+use conclave_domain::rules::lease::{BATCH_MAX, may_forget, may_manage};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 
 use super::{leases, log, variable};
 

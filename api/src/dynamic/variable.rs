@@ -2,11 +2,11 @@
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Settings;
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
-use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
-use conclave_domain::lease::{self, DatabaseIssuer};
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::lease::{self, DatabaseIssuer};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 
 /// Whether a variable gets its values from an issuer on this node.
 pub(crate) fn is_dynamic(settings: &Settings, state: &State, variable: &ResourceId) -> bool {

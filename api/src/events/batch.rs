@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use conclave_api_core::page_cache::PageCache;
 use conclave_api_core::timeline;
-use conclave_domain::journal_types::Retention;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::journal::Retention;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{StorageError, View};
 
 use super::entry::Entry;

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
+use conclave_domain::model::event::Event;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 
 use super::scope::resource_of;
 

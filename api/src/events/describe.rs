@@ -2,8 +2,8 @@
 //! secret, and no policy text: `conclave policy show` shows that to those who may see it.
 
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::event::Event;
 use conclave_domain::model::declare::show::Shown;
+use conclave_domain::model::event::Event;
 use conclave_operations::results::HistoryEvent;
 
 /// Describes an event without anything secret.

@@ -1,9 +1,9 @@
 //! What the event stream and the history withhold from a role that receives an event.
 
-use conclave_domain::event::Event;
-use conclave_domain::id::RoleId;
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::event::Event;
 use conclave_domain::state::State;
+use conclave_domain::types::id::RoleId;
 use conclave_operations::results::HistoryEvent;
 
 use super::describe::describe_event;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use conclave_api_core::page_cache::Cacheable;
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::folder;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::access::folder;
 use conclave_domain::journal::{Archive as _, Delta, RowChange};
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::event::Event;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::id::{ResourceId, RoleId};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{HistoryEntry, StorageError, View};
 
 use super::by_resource::ByResource;

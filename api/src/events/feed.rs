@@ -10,9 +10,9 @@ use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::services::Services;
 use conclave_api_core::timeline;
-use conclave_domain::id::RoleId;
-use conclave_domain::site_types::Promotion;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::site::Promotion;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::View;
 use tokio::time::Instant;
 

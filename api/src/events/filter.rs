@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::folder;
-use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 
 /// Selects events. The default selects all of them.
 #[derive(Debug, Clone, Default)]

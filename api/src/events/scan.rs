@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::digest::hex;
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId};
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::event::Event;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::{AccountName, ResourceId};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{FailPoints, HistoryEntry, SeededBug, View};
 
 use super::batch::{Batch, Recent, ScanError, check_position};

@@ -1,10 +1,10 @@
 //! Decides to which account and resource an event of the history belongs. No other account may see it.
 
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::model::declare::log::Scope;
-use conclave_domain::pki::certificate_command::CertificateEvent;
-use conclave_domain::pki::command::CaEvent;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::pki::certificate_command::CertificateEvent;
+use conclave_domain::model::pki::command::CaEvent;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
 
 /// The account that the event changed; `None` if it concerns the cluster or several accounts.
 pub(super) fn account_of<'a>(

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 
 use super::batch::Batch;
 use super::entry::{VALUE_WRITTEN, written_variable};

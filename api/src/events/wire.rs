@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use conclave_api_core::wire::json;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use conclave_api_types::ldap_sync::SkippedEntry;
-use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
 use conclave_domain::model::annotation;
-use conclave_domain::records::{MembershipKey, NO_ADDRESS};
+use conclave_domain::model::records::{MembershipKey, NO_ADDRESS};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, IdError, ResourceId, ResourceKind};
 use ipnet::IpNet;
 
 use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot, MemberId};

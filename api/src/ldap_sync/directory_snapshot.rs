@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use conclave_outbound::ldap::dn;
 
 use crate::ldap_sync::profile::AttributeMapping;

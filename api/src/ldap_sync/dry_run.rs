@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::{LdapTestLogin, LdapTestResult, LdapTestUser};
 use conclave_authn::test_ldap_password;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 
 use super::directory_snapshot::DirectorySnapshot;
 use super::error::LdapSyncError;

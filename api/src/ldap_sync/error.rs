@@ -1,7 +1,7 @@
 //! Why a run of LDAP Sync failed.
 
 use conclave_api_core::error::ApiError;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use conclave_outbound::ldap::client::DirectoryError;
 
 /// Why a run failed.

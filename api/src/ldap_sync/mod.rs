@@ -27,14 +27,14 @@ use std::time::Duration;
 use conclave_api_types::ldap_sync::{
     LdapSyncDraft, LdapTestRequest, LdapTestResult, SyncOutcome, SyncRun,
 };
-use conclave_domain::budget::Budget;
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::rbac;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::LogIndex;
+use conclave_domain::access::rbac;
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::types::time::LogIndex;
 use conclave_policy::{LoadRequest, Plan};
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ use conclave_api_core::request::consistency::LEADERLESS_TIME_MAX;
 use conclave_api_core::services::Services;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::ldap_sync::SkippedEntry;
-use conclave_domain::digest::{hex, sha256};
+use conclave_domain::types::digest::{hex, sha256};
 use conclave_outbound::ldap::client::DirectoryError;
 
 use crate::ldap_sync::changes::SyncChanges;
@@ -462,7 +462,7 @@ async fn propose(
     body: Command,
     pace: Pace,
     deadline: Instant,
-) -> Result<conclave_domain::outcome::Reply, LdapSyncError> {
+) -> Result<conclave_domain::model::outcome::Reply, LdapSyncError> {
     let mut id = [0_u8; 16];
     fill_random(&mut id).map_err(ApiError::from)?;
     let envelope = Envelope {

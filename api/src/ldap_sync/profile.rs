@@ -9,10 +9,10 @@ use conclave_api_core::ports::{Cipher, View};
 use conclave_api_core::request::secret_value::{open_setting, setting_version};
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::LdapTestRequest;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::model::annotation::{self, short_name};
-use conclave_domain::records::Version;
+use conclave_domain::model::records::Version;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::parse_ca_certs;
 use conclave_outbound::ldap::client::{
     LdapClient, SearchUser, compact_filter, is_valid_filter, servers_from_annotations,
@@ -154,7 +154,8 @@ impl SyncProfile {
             request.settings.iter().map(|(name, value)| (name.clone(), value.trim().to_owned()));
         let annotations: HashMap<_, _> = settings.filter(|(_, value)| !value.is_empty()).collect();
         let variable = |text: &str| {
-            conclave_domain::text::setting(text.as_bytes()).filter(|text| !text.trim().is_empty())
+            conclave_domain::types::text::setting(text.as_bytes())
+                .filter(|text| !text.trim().is_empty())
         };
         let password = request.bind_password.as_ref().and_then(|text| variable(text.0.as_str()));
         if password.is_none() && annotations.contains_key(short_name(annotation::SYNC_BIND_DN)) {
@@ -190,9 +191,10 @@ fn read_variable(
         if let Some(value) =
             open_setting(view, cipher, &id, None).map_err(LdapSyncError::Refused)?
         {
-            let value = conclave_domain::text::setting(value.expose_secret()).ok_or_else(|| {
-                LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
-            })?;
+            let value =
+                conclave_domain::types::text::setting(value.expose_secret()).ok_or_else(|| {
+                    LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
+                })?;
             return Ok((!value.trim().is_empty()).then(|| (value, setting_version(view, &id))));
         }
     }

@@ -11,10 +11,10 @@ use conclave_api_core::ports::Secret;
 use conclave_api_core::request::secret_value::{open_setting, seal_value};
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::SyncRun;
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::ldap_sync::error::LdapSyncError;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_domain::digest::{hex, sha256};
+use conclave_domain::types::digest::{hex, sha256};
 
 /// Limit of keys per user.
 const KEYS_MAX: usize = 64;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::access_change::Preview;
-use conclave_domain::access_request::{Rules, is_rule_annotation};
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceKind};
-use conclave_domain::mfa;
 use conclave_domain::model::annotation;
+use conclave_domain::model::event::Event;
+use conclave_domain::preview::access_change::Preview;
+use conclave_domain::rules::access_request::{Rules, is_rule_annotation};
+use conclave_domain::rules::mfa;
 use conclave_domain::state::State;
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::{AccountName, ResourceKind};
 
 const GROUPS_MAX: usize = 10;
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_domain::event::Event;
-use conclave_domain::id::ResourceId;
+use conclave_domain::model::event::Event;
 use conclave_domain::model::policy_change::PolicyChange;
-use conclave_domain::records::MembershipKey;
+use conclave_domain::model::records::MembershipKey;
+use conclave_domain::types::id::ResourceId;
 
 /// The audit events of a committed load. A load without changes has one, too.
 pub(crate) fn events_for_changes(

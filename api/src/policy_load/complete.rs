@@ -5,9 +5,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, Secret};
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_api_core::services::Services;
-use conclave_domain::event::Event;
-use conclave_domain::id::RoleId;
-use conclave_domain::records::{NewApiKey, Version};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{NewApiKey, Version};
+use conclave_domain::types::id::RoleId;
 use conclave_policy::Plan;
 use zeroize::Zeroizing;
 
@@ -32,8 +32,8 @@ pub(crate) async fn complete_plan(
     let mut in_order = sealed.into_iter();
     let mut short = false;
     let nothing = || NewApiKey {
-        sealed: conclave_domain::records::Sealed(Vec::new()),
-        digest: conclave_domain::records::Digest([0; 32]),
+        sealed: conclave_domain::model::records::Sealed(Vec::new()),
+        digest: conclave_domain::model::records::Digest([0; 32]),
     };
     let mut changes = plan.into_changes(|_role| {
         in_order.next().unwrap_or_else(|| {

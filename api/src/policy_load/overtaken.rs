@@ -6,12 +6,12 @@ use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::id::Id;
 use conclave_domain::journal::{Archive, RowChange};
 use conclave_domain::model::annotation;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::LogIndex;
 use conclave_policy::Plan;
 use http::StatusCode;
 

@@ -6,18 +6,18 @@ use conclave_api_core::commit::CommitError;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::COMMAND_BYTES_MAX;
 use conclave_api_core::settings::Settings;
-use conclave_domain::access_change::Preview;
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::ca_policy::review;
-use conclave_domain::event::{self, Event};
-use conclave_domain::feature_level;
-use conclave_domain::id::AccountName;
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::journal::{RowChange, undo};
-use conclave_domain::nesting::deepest_new_membership;
-use conclave_domain::pki::records::CaId;
-use conclave_domain::rbac::Subject;
+use conclave_domain::model::event::{self, Event};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::preview::access_change::Preview;
+use conclave_domain::preview::nesting::deepest_new_membership;
+use conclave_domain::rules::pki::policy::review;
 use conclave_domain::stage::CHANGE_BYTES_MAX;
 use conclave_domain::state::State;
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::AccountName;
 use conclave_policy::{
     self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError,
     PreparedPolicy, Review,

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::access_change::Preview;
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::event::Event;
-use conclave_domain::folder;
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
-use conclave_domain::kv::{self, convention};
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::records::SecretVersion;
+use conclave_domain::access::folder;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::model::records::SecretVersion;
+use conclave_domain::preview::access_change::Preview;
+use conclave_domain::rules::kv::{self, convention};
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 
 /// Most groups or mounts that get a warning of each kind.
 const GROUPS_MAX: usize = 20;

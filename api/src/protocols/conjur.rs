@@ -6,7 +6,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::route_info::{Auth, RouteInfo, V2_MEDIA_TYPE};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use futures::future::{BoxFuture, ready};
 use http::Response;
 use http::header::ACCEPT;

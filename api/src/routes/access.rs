@@ -10,11 +10,11 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::access::{GrantStep, RoleAccess, TemporaryGrant};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::access::{Access, Grant, GrantKind};
-use conclave_domain::id::{ResourceId, RoleId};
-use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{ResourceId, RoleId};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::past::{describe, for_auditor, moment};
 use crate::footprint;

@@ -12,9 +12,9 @@ use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::console::Changes;
-use conclave_domain::id::AccountName;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
 use conclave_domain::state::State;
+use conclave_domain::types::id::AccountName;
 use tokio::time::{Instant, sleep};
 
 const WAIT_SECONDS_MAX: u32 = 25;

@@ -6,9 +6,9 @@ use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::journal::NewVersions;
-use conclave_domain::id::{AccountName, ResourceId};
 use conclave_domain::journal::RowChange;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::id::{AccountName, ResourceId};
+use conclave_domain::types::time::LogIndex;
 
 use super::journal::row_document;
 use super::past::{describe, for_auditor, moment};

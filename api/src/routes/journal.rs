@@ -3,11 +3,11 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::journal::{RowAttributes, RowDifference};
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::feature_level;
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::rows::declaring_policy;
-use conclave_domain::journal_types::Retention;
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::journal::Retention;
 use conclave_domain::state::State;
 use conclave_storage::StorageError;
 

@@ -6,12 +6,12 @@ use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::leases::{Lease, LeaseList, RevokedLeases};
-use conclave_domain::id::AccountName;
-use conclave_domain::issuer::issuer_policy;
-use conclave_domain::lease::DatabaseIssuer;
-use conclave_domain::lease_types::LeaseId;
-use conclave_domain::rbac::is_allowed;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::access::rbac::is_allowed;
+use conclave_domain::model::issuer::issuer_policy;
+use conclave_domain::model::lease::LeaseId;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::lease::DatabaseIssuer;
+use conclave_domain::types::id::AccountName;
 use http::StatusCode;
 
 use crate::dynamic::leases;

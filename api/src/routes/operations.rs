@@ -11,7 +11,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::settings::Settings;
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_operations::socket::Bytes;
 use conclave_operations::{Entry, Privilege, Route};

@@ -4,10 +4,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time;
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::id::AccountName;
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::time::LogIndex;
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::LogIndex;
 use http::StatusCode;
 use serde_json::json;
 

@@ -10,15 +10,15 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::secret_ids::{RegisteredSecretId, SecretIdRegistration};
 use conclave_authn::Registry;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::RoleId;
-use conclave_domain::rbac::is_allowed;
-use conclave_domain::secret_id::authorize_change;
-use conclave_domain::secret_id_types::{
+use conclave_domain::access::rbac::is_allowed;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::secret_id::{
     Accessor, NewSecretIds, SECRET_ID_CHARS_MAX, SECRET_ID_CHARS_MIN, SECRET_IDS_MAX, SecretId,
     SecretIdDigest, SecretIdKey,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::rules::secret_id::authorize_change;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 
 use super::authn::confirm_caller_could_log_in;

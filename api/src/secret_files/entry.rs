@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::kv::KEYS_MAX;
+use conclave_domain::rules::kv::KEYS_MAX;
 use zeroize::Zeroizing;
 
 pub(super) const COMMENT: &str = "The text after # is treated as a comment.";

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use conclave_api_types::folders::FileFormat;
-use conclave_domain::text;
+use conclave_domain::types::text;
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::entry::{Entries, FileError};

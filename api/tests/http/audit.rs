@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_api_core::wire::time::parse_iso8601;
-use conclave_domain::audit::{AuditCheckpoint, gap_text};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::records::Digest;
+use conclave_domain::model::audit::{AuditCheckpoint, gap_text};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::Digest;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -26,7 +26,7 @@ async fn start() -> (TestServer, MockSts) {
     let server = TestServer::with_outbound_calls(|settings| {
         settings.clouds.sts_uri = Some(sts.url.clone());
         settings.clouds.authorities = Some(sts.ca_pem.clone());
-        settings.vault_account = conclave_domain::id::AccountName::new("demo").ok();
+        settings.vault_account = conclave_domain::types::id::AccountName::new("demo").ok();
         settings.outbound_time_max = Duration::from_secs(20);
     });
     server.load_policy("demo", "- !variable key-id").await;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use conclave_domain::audit::AuditTexts;
-use conclave_domain::command::{Actor, Command};
+use conclave_domain::model::audit::AuditTexts;
+use conclave_domain::model::command::{Actor, Command};
 use http::{Method, StatusCode};
 use serde_json::json;
 

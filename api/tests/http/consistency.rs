@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::command::{Actor, Command};
+use conclave_domain::model::command::{Actor, Command};
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;

@@ -1,10 +1,10 @@
 //! Issuers of dynamic secrets, beyond the scenarios: data of earlier versions, and issuers whose
 //! policy is deleted.
 
-use conclave_domain::command::{Actor, Command, RequiredPrivilege};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::{ISSUERS_DELETED_WITH_POLICIES, NEWEST};
-use conclave_domain::id::{AccountName, Id};
+use conclave_domain::model::command::{Actor, Command, RequiredPrivilege};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{ISSUERS_DELETED_WITH_POLICIES, NEWEST};
+use conclave_domain::types::id::{AccountName, Id};
 use http::{Method, StatusCode};
 
 use super::harness::TestServer;

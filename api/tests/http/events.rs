@@ -5,9 +5,9 @@ use std::time::Duration;
 use axum::body::Body;
 use conclave_api_core::capacity::{Client, Lane, Share};
 use conclave_api_core::outage::Outage;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::JOURNAL;
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::JOURNAL;
+use conclave_domain::model::site::SiteCommand;
 use futures::FutureExt as _;
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
@@ -535,7 +535,7 @@ async fn promotion_ends_streams_and_invalidates_the_cursors_of_the_old_timeline(
 async fn site_events_require_access_to_the_cluster() {
     let server = start().await;
     let mut settings = conclave_api::Settings::clone(&server.app.settings());
-    settings.cluster_accounts = vec![conclave_domain::id::AccountName::new("demo").unwrap()];
+    settings.cluster_accounts = vec![conclave_domain::types::id::AccountName::new("demo").unwrap()];
     server.app.change_settings(settings).unwrap();
     server.load_policy("demo", "- !webservice conjur/cluster").await;
     let before = server.state.applied_index();

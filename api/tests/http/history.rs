@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::time::Clock as _;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::types::time::Clock as _;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::{api_key_digest, seal_api_key};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
-use conclave_domain::id::Id;
-use conclave_domain::outcome::{self, Rejection};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::types::id::Id;
 use http::{Method, StatusCode};
 
 use super::harness::TestServer;

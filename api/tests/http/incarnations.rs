@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_domain::command::{self};
-use conclave_domain::feature_level::{NEWEST, REVOCATION};
-use conclave_domain::time::Clock;
+use conclave_domain::model::command;
+use conclave_domain::model::feature_level::{NEWEST, REVOCATION};
+use conclave_domain::types::time::Clock;
 use http::Method;
 
 use crate::harness::TestServer;
@@ -39,8 +39,8 @@ async fn log_refuses_the_write_of_a_predecessor_that_a_lagging_node_has_accepted
     server.clock.advance(Duration::from_millis(1));
     replace_host(&server).await;
     let reply = server.consensus.commit(server.envelope(proposal.actor, proposal.body)).reply;
-    let reply = conclave_domain::outcome::codec::decode(&reply).unwrap();
-    assert_eq!(reply, Err(conclave_domain::outcome::Rejection::Unauthenticated));
+    let reply = conclave_domain::model::outcome::codec::decode(&reply).unwrap();
+    assert_eq!(reply, Err(conclave_domain::model::outcome::Rejection::Unauthenticated));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

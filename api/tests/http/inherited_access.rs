@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::model::feature_level::FOLDERS;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_api_core::credentials::signing_keys::new_signing_key;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::RoleId;
-use conclave_domain::keys::KeyCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::keys::KeyCommand;
+use conclave_domain::types::id::RoleId;
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;

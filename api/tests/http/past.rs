@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::time::{Clock, LogIndex};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::time::{Clock, LogIndex};
 use http::Method;
 use serde_json::{Value, json};
 

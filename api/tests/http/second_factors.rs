@@ -7,11 +7,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_types::mfa::{
     CODE_INVALID, CODE_REQUIRED, CODE_USED, CODES_BLOCKED, ENROLLMENT_REQUIRED, TOTP_HEADER,
 };
-use conclave_domain::command::{self, Command};
-use conclave_domain::id::AccountName;
-use conclave_domain::outcome::{self, Rejection};
-use conclave_domain::user::login_digest;
-use conclave_domain::user_types::UserAction;
+use conclave_domain::model::command::{self, Command};
+use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::model::user::UserAction;
+use conclave_domain::rules::user::login_digest;
+use conclave_domain::types::id::AccountName;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_domain::effect::Row;
-use conclave_domain::secret_id_types::SECRET_IDS_MAX;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::secret_id::SECRET_IDS_MAX;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 //! settings name.
 
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level;
-use conclave_domain::id::AccountName;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level;
+use conclave_domain::types::id::AccountName;
 use http::{Method, StatusCode};
 
 use super::harness::TestServer;

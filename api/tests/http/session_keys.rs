@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 use http::Method;
 use serde_json::{Value, json};
 

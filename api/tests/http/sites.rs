@@ -9,9 +9,9 @@ use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::route_info::Access;
 use conclave_api_core::settings::ConnectSettings;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::AccountName;
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::site::SiteCommand;
+use conclave_domain::types::id::AccountName;
 use http::Method;
 use serde_json::json;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use conclave_api_core::credentials::signing_keys::new_signing_key;
-use conclave_domain::command::{self, Actor, Command};
-use conclave_domain::id::Id;
-use conclave_domain::keys::KeyCommand;
+use conclave_domain::model::command::{self, Actor, Command};
+use conclave_domain::model::keys::KeyCommand;
+use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage;
-use conclave_domain::stage_types::StageCommand;
+use conclave_domain::types::id::Id;
 use http::{Method, StatusCode};
 use tokio::sync::oneshot;
 

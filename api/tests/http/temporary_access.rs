@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use conclave_api_core::ports::Clock as _;
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::access_request::due;
-use conclave_domain::access_request_types::AccessCommand;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::{NEWEST, TEMPORARY_ACCESS};
+use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::{NEWEST, TEMPORARY_ACCESS};
+use conclave_domain::rules::access_request::due;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::time::LogIndex;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::feature_level::{DISABLED_USERS, NEWEST};
+use conclave_domain::model::feature_level::{DISABLED_USERS, NEWEST};
 use http::Method;
 use serde_json::{Value, json};
 

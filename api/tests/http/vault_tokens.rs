@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use conclave_domain::cluster_types::ClusterCommand;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level;
-use conclave_domain::id::AccountName;
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step, TokenId};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::records::{ClusterMember, Digest, JoinToken, MemberRole};
-use conclave_domain::time::Clock;
+use conclave_domain::model::cluster::ClusterCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, LeaseState, Step, TokenId};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::records::{ClusterMember, Digest, JoinToken, MemberRole};
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Clock;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 

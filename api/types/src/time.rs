@@ -1,6 +1,6 @@
 //! Formats and parses timestamps, all in UTC.
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use time::format_description::well_known::Iso8601;
 use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 

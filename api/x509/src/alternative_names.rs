@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
 use x509_parser::extensions::GeneralName;
 
 use crate::name::Name;

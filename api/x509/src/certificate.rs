@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::pki::records::Serial;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::Serial;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
+use conclave_domain::types::time::Timestamp;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::oid_registry::OID_X509_EXT_CRL_DISTRIBUTION_POINTS;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use conclave_domain::pki::names::{SubjectName, stands_for};
+use conclave_domain::model::pki::names::{SubjectName, stands_for};
 use x509_parser::extensions::{self, GeneralName, GeneralSubtree};
 
 use crate::alternative_names::opaque_type;

@@ -1,7 +1,7 @@
 //! Reads certificate signing requests (PKCS #10), and verifies that the requester has the private key.
 
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::pki::names::NAMES_MAX;
+use conclave_domain::model::pki::names::NAMES_MAX;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
 use x509_parser::prelude::FromDer as _;

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
 use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag, construct_der};
 

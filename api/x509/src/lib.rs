@@ -5,7 +5,7 @@
 //! protocols. A certificate is issued through an [`Issuer`], which validates it against the issuer's
 //! [`Path`] before returning it. The certificates of other servers and of clients are validated by a
 //! [`TrustStore`], with the same search and checks. The rules for DNS names and SPIFFE IDs are in
-//! [`conclave_domain::pki::names`], because the log applies them too.
+//! [`conclave_domain::model::pki::names`], because the log applies them too.
 
 mod alternative_names;
 mod certificate;

@@ -5,9 +5,9 @@
 //! towards the path length here as they do in Go. Certificate policies and CRLs apply only to the
 //! certificates of peers; see [`crate::TrustStore`].
 
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

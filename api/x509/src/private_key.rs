@@ -9,7 +9,7 @@ use aws_lc_rs::signature::{
     EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256,
     RsaKeyPair,
 };
-use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use rustls_pki_types::{AlgorithmIdentifier, PrivateKeyDer, alg_id};
 use x509_parser::asn1_rs::{Any, FromDer as _};
 use zeroize::Zeroizing;

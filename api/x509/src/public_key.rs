@@ -1,7 +1,7 @@
 //! Public keys, as they appear in certificates and CSRs.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use rustls_pki_types::alg_id;
 use x509_parser::asn1_rs::{Any, BitString, FromDer as _};
 use x509_parser::public_key::RSAPublicKey;

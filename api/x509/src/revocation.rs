@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use x509_parser::asn1_rs::{Any, FromDer as _};
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::num_bigint::BigUint;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::types::time::Timestamp;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, verify_server_name};
 use rustls::crypto::aws_lc_rs::default_provider;

@@ -4,7 +4,7 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA1_ASN1, RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey,
     VerificationAlgorithm,
 };
-use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use x509_parser::asn1_rs::{Any, BitString, FromDer as _, Oid};
 use x509_parser::objects::{oid_registry, oid2sn};
 

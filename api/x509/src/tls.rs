@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use crate::certificate::Certificate;
 use crate::path::{PathError, Start, Trust, check_certificate, check_chain, check_usage};

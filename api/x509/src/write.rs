@@ -2,10 +2,10 @@
 //! byte, because clients compare them that way.
 
 use aws_lc_rs::error::Unspecified;
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::Serial;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::Serial;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::types::time::Timestamp;
 use time::OffsetDateTime;
 use yasna::models::{GeneralizedTime, ObjectIdentifier, UTCTime};
 use yasna::{DERWriter, Tag, construct_der};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::value_parser;
 use conclave::dev::DevCluster;
 use conclave_common::clock::{SystemClock, format_time};
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use rustix::process::Signal;
 use serde::Serialize;
 use serde_json::Value;

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{AccountName, Id, IdError, ResourceKind};
-use conclave_domain::lease::{BATCH_MAX, UserName};
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, Step, TokenId};
-use conclave_domain::records::IssuerKey;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step, TokenId};
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::lease::{BATCH_MAX, UserName};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{AccountName, Id, IdError, ResourceKind};
+use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_storage::{Datadir, FailPoints, LogRecord, LogStore, StorageError};
 
 use crate::BenchError;

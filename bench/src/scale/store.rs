@@ -4,11 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_domain::command::{Actor, Command, codec};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, Id};
-use conclave_domain::records::Version;
-use conclave_domain::{outcome, rbac};
+use conclave_domain::access::rbac;
+use conclave_domain::model::command::{Actor, Command, codec};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome;
+use conclave_domain::model::records::Version;
+use conclave_domain::types::id::{AccountName, Id};
 use conclave_policy::Plan;
 use conclave_storage::seal::Cipher;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints, StateStore};

@@ -8,7 +8,7 @@ use aws_lc_rs::signature::{KeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_common::clock::SystemClock;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use serde_json::json;
 
 use crate::BenchError;

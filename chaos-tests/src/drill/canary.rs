@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_operations::TakeSnapshot;
 use conclave_server::admin::client as admin;
 use futures::{StreamExt as _, stream};

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use conclave_common::clock::SystemClock;
-use conclave_domain::time::Clock as _;
+use conclave_domain::types::time::Clock as _;
 use http::Method;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api_types::leases::{Lease, LeaseList};
-use conclave_domain::lease::UserName;
+use conclave_domain::rules::lease::UserName;
 use http::Method;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

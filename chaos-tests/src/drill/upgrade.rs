@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use conclave_operations::{Drain, TransferLeader};
 use conclave_server::admin::client::send;
 use conclave_server::admin::protocol::AdminStatus;

@@ -1,7 +1,7 @@
 //! The data that must survive an upgrade: policy, API keys, access tokens, secret versions and the audit chain.
 
 use bytes::Bytes;
-use conclave_domain::audit::AuditRecord;
+use conclave_domain::model::audit::AuditRecord;
 use conclave_operations::ReadAudit;
 use conclave_server::admin::client::send;
 use conclave_server::audit::page::AuditPage;

@@ -602,7 +602,7 @@ impl Cluster {
     async fn current_node_states(&self) -> Result<Vec<NodeState>, HarnessError> {
         let states = self.nodes.iter().map(|node| async move {
             let hash = admin::send(&node.spec.data(), &HashState {}).await?;
-            let state_hash = conclave_domain::digest::unhex(&hash.state_hash)
+            let state_hash = conclave_domain::types::digest::unhex(&hash.state_hash)
                 .ok_or_else(|| HarnessError(format!("invalid state hash: {}", hash.state_hash)))?;
             Ok(NodeState { node: hash.node_id, applied: hash.applied, state_hash })
         });

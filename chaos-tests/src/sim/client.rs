@@ -9,12 +9,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command, Envelope, codec as command_codec};
-use conclave_domain::id::{Id, ResourceId, RoleId};
-use conclave_domain::outcome::{self, Outcome as Done};
-use conclave_domain::records::{Fingerprint, RequestId, Sealed, Version};
-use conclave_domain::stage_types::StageCommand;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Envelope, codec as command_codec};
+use conclave_domain::model::outcome::{self, Outcome as Done};
+use conclave_domain::model::records::{Fingerprint, RequestId, Sealed, Version};
+use conclave_domain::model::stage::StageCommand;
+use conclave_domain::types::id::{Id, ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_generator::command_name;
 use conclave_raft::timeline::TimelineId;
 use conclave_raft::{CommittedCommand, NodeRole, ProposeError};
@@ -361,7 +361,7 @@ pub(super) fn completes_request(command: &Command) -> bool {
 /// The full id of a variable in the admin's account.
 pub fn variable_id(admin: &RoleId, name: &str) -> ResourceId {
     let account = admin.account().clone();
-    Id::new(account, conclave_domain::id::ResourceKind::Variable, name)
+    Id::new(account, conclave_domain::types::id::ResourceKind::Variable, name)
         .unwrap_or_else(|_| admin.clone())
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
 const START: Timestamp = Timestamp(1_800_000_000_000);

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::feature_level::NEWEST;
 use conclave_generator::RELEASED_LEVELS;
 
 use super::workload::Workload;

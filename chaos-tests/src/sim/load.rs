@@ -1,10 +1,10 @@
 //! Turns a policy document into a command, as the HTTP API does.
 
-use conclave_domain::command::{Command, LoadMode};
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::id::{Id, ResourceKind, RoleId};
-use conclave_domain::records::NewApiKey;
+use conclave_domain::model::command::{Command, LoadMode};
+use conclave_domain::model::records::NewApiKey;
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
 
 /// A request to load a policy.

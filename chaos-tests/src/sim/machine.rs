@@ -216,7 +216,7 @@ impl Machine {
                     first_fault.get_or_insert_with(|| text.to_owned());
                 }
             }),
-            check_command: Arc::new(conclave_domain::command::codec::validate),
+            check_command: Arc::new(conclave_domain::model::command::codec::validate),
         };
         let handle =
             raft_sim::start(parts, self.tweaks.clone()).await.map_err(|error| failure(&error))?;

@@ -9,7 +9,7 @@ use arc_swap::ArcSwapOption;
 use conclave_api_core::audit::Record;
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Host, SERVICE_TIME, Supervisor};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::{NodeRole, PeerIdentity, PeerKind, RaftHandle, Service, ServiceError};
 use conclave_server::cluster::certificates::{SERVICE_CERTIFICATES, receive_report};
 use conclave_server::cluster::divergence::{Divergence, SERVICE_DIVERGENCE};

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::Envelope;
+use conclave_domain::model::command::Envelope;
 use conclave_raft::{CommittedCommand, RaftHandle};
 use conclave_storage::{LogRecord, LogStore, StateStore};
 

@@ -8,10 +8,10 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-use conclave_domain::command::{Envelope, codec};
-use conclave_domain::effect::Row;
-use conclave_domain::outcome;
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Envelope, codec};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::outcome;
+use conclave_domain::model::records::RequestId;
 use conclave_raft::apply_committed;
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{

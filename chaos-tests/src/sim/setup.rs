@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode, codec as command_codec};
-use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
-use conclave_domain::outcome;
-use conclave_domain::records::{
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode, codec as command_codec};
+use conclave_domain::model::outcome;
+use conclave_domain::model::records::{
     ClusterMember, Digest, JoinToken, MemberRole, NewApiKey, RequestId, Sealed, SigningKey,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::{ChangeError, NodeRole, RaftHandle};
 use tokio::time::{Instant, sleep};
 

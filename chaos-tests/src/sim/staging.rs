@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{Command, Envelope};
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage::{self, Stage};
-use conclave_domain::stage_types::StageCommand;
 use conclave_storage::Readiness;
 use tokio::time::timeout;
 

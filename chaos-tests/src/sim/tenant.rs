@@ -6,8 +6,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::id::AccountName;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::types::id::AccountName;
 use conclave_generator::{Feature, Generator};
 use conclave_storage::Readiness;
 use tokio::task::JoinSet;

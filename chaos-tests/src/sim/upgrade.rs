@@ -5,10 +5,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::Timestamp;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use serde::Serialize;
 
 /// What the clients of a simulation do.

@@ -6,10 +6,10 @@ use conclave_chaos::rng::Rng;
 use conclave_chaos::sim::machine::{Machine, RunningNode};
 use conclave_chaos::sim::network::SimNetwork;
 use conclave_chaos::sim::trace::Trace;
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::NodeRole;
 use tokio::time::sleep;
 

@@ -7,7 +7,7 @@ use conclave_chaos::drill::report::Verdict;
 use conclave_chaos::sim::bug::{Bug, NAMES};
 use conclave_chaos::sim::workload::Workload::{self, Jobs, Journal, Secrets, Sites, Staged};
 use conclave_chaos::sim::{self, SimulationReport};
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::feature_level::NEWEST;
 use serde_json::json;
 
 /// A bug or a situation must be found within this many seeds.

@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_api_types::access::{Access, GrantStep, RoleAccess, TemporaryGrant};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::Method;
 
 use super::api::ClientRequest;

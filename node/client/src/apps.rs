@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use conclave_api_types::field::SecretText;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Privileges};
 use serde::{Deserialize, Serialize};
 

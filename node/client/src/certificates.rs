@@ -8,7 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use conclave_api_types::certificates::{AcmeBinding, CertificateEntry};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

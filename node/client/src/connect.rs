@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::text::EncodingError;
+use conclave_domain::types::text::EncodingError;
 use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
@@ -339,7 +339,7 @@ fn read_config(file: &Path, force: bool) -> Result<Zeroizing<Vec<u8>>, Failure> 
 fn read_text(file: &Path) -> Result<Zeroizing<String>, Failure> {
     let refuse = |reason: String| failed(format!("cannot read {}: {reason}", file.display()));
     let bytes = std::fs::read(file).map(Zeroizing::new).map_err(|e| refuse(e.to_string()))?;
-    let text = conclave_domain::text::decode(&bytes);
+    let text = conclave_domain::types::text::decode(&bytes);
     text.map(|text| Zeroizing::new(text.into_owned()))
         .map_err(|_| refuse(EncodingError::GENERIC_MESSAGE.to_owned()))
 }

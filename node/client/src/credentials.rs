@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use conclave_api_types::authn::WhoAmI;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::derived::{Kind, Source};
+use conclave_domain::model::derived::{Kind, Source};
 use reqwest::Method;
 use serde_json::json;
 use zeroize::Zeroizing;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_common::text::Text;
-use conclave_domain::access_change::ALL_PRIVILEGES;
+use conclave_domain::preview::access_change::ALL_PRIVILEGES;
 use serde_json::Value;
 
 use crate::ids::{label, without_account};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use serde_json::{Map, Value};
 use tokio::process::Command;
 use tokio::sync::Notify;

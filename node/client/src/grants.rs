@@ -2,8 +2,8 @@
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::folder;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::access::folder;
+use conclave_domain::types::id::ResourceKind;
 use conclave_policy::edit::{Edit, Privileges, denials};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use conclave_policy::edit::Edit;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use reqwest::Method;
 use serde_json::json;
 use time::OffsetDateTime;

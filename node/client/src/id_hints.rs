@@ -1,8 +1,8 @@
 //! Hints for arguments that were probably meant to be a folder, and for folders that may be misspelled.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::folder;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use crate::output::{print_note, with_hint};
 use crate::session::Session;

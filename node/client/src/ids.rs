@@ -3,8 +3,8 @@
 
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::folder;
-use conclave_domain::id::{AccountName, Id, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
 
 use super::api::escape_segment;
 use super::output::shell_word;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_x509::Certificate;
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Read};
 use std::path::Path;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::text::{self, EncodingError};
+use conclave_domain::types::text::{self, EncodingError};
 use zeroize::Zeroizing;
 
 use crate::prompt::{self, Echo, LINE_BYTES_MAX};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use conclave_api_types::issuer_status::{IssuerStatus, SweepResult};
 use conclave_api_types::leases::{Lease, LeaseList, RevokedLeases};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::issuer::DYNAMIC_PREFIX;
+use conclave_domain::model::issuer::DYNAMIC_PREFIX;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! Looks up the metadata that commands need to plan a change, verify it, or explain a failure.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

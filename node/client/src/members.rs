@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Member};
 use reqwest::Method;
 use serde::Deserialize;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use conclave_api_types::console::Changes;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use reqwest::{Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::folder;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::LoadMode;
 use conclave_policy::edit::{self, Edit};
 use reqwest::{Method, StatusCode};

@@ -3,8 +3,8 @@
 use conclave_api_types::access::RoleAccess;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_domain::folder::covers;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::folder::covers;
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::Privileges;
 
 use crate::ids::{argument, label, short};

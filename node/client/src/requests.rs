@@ -8,9 +8,9 @@ use conclave_api_types::requests::{
 };
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::access_request_types::RequestNumber;
-use conclave_domain::duration::describe;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::model::access_request::RequestNumber;
+use conclave_domain::types::duration::describe;
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 

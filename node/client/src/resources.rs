@@ -4,7 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use tokio::time::{Instant, sleep};

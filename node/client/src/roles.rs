@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use reqwest::Method;
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_types::authn::{IssuedSessionKey, LoginCode, SESSION_KEY_PREFIX};
 use conclave_api_types::field::SecretText;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::{hex, sha256};
+use conclave_domain::types::digest::{hex, sha256};
 use reqwest::{Method, StatusCode};
 use tokio::net::TcpListener;
 use zeroize::Zeroizing;

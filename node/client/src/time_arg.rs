@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
-use conclave_domain::duration::{parse as parse_iso, parse_go};
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::types::duration::{parse as parse_iso, parse_go};
+use conclave_domain::types::time::{Clock, Timestamp};
 use time::format_description::well_known::{Iso8601, Rfc3339};
 use time::{OffsetDateTime, PrimitiveDateTime};
 

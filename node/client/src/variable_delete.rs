@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::Edit;
 use serde_json::json;
 

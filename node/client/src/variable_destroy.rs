@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use conclave_api_types::destroy::{Destroyed, ScrubStatus};
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

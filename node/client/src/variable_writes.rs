@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_api_types::folders::KeyAction;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::{Id, ResourceKind};
 use serde_json::json;
 use zeroize::Zeroizing;
 

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{IDENTIFIER_BYTES_MAX, ResourceKind};
+use conclave_domain::types::id::{IDENTIFIER_BYTES_MAX, ResourceKind};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 

@@ -12,8 +12,8 @@ use conclave_admin::audit::page::AuditPage;
 use conclave_client::output::{OutputFormat, check_write, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
-use conclave_domain::digest::unhex;
+use conclave_domain::model::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
+use conclave_domain::types::digest::unhex;
 use conclave_operations::ReadAudit;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use conclave_client::settings::PrivateFile;
 use conclave_client::x509_files::X509File;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
+use conclave_domain::model::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
 use conclave_operations::results::{BalancerCertificate, ClusterCertificates, Imported, Renewal};
 use conclave_operations::results::{CertificateInfo, ClockOffset};
 use conclave_operations::{

@@ -9,7 +9,7 @@ use conclave_admin::seed::SeedRole;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::cluster_ca::FOLLOWER_PREFIX;
+use conclave_domain::model::cluster_ca::FOLLOWER_PREFIX;
 use conclave_operations::ListCertificates;
 use conclave_operations::results::{CertificateInfo, MemberStatus};
 use serde_json::json;

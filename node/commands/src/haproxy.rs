@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_ca::{CLUSTER_CERT, PEER_DOMAIN, ROOT_CA};
+use conclave_domain::model::cluster_ca::{CLUSTER_CERT, PEER_DOMAIN, ROOT_CA};
 use conclave_operations::results::{CertificateInfo, MemberStatus};
 use conclave_x509::{file, to_pem};
 use http::Uri;

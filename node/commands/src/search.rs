@@ -7,8 +7,8 @@ use clap::Args;
 use conclave_api_types::time::milliseconds;
 use conclave_client::time_arg::past_time;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::Timestamp;
 
 /// The options `--since` and `--until`.
 #[derive(Debug, Args)]

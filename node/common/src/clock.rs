@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::types::time::{Clock, Timestamp};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use conclave_api_core::audit::Record;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::ProposalGroup;
 
 /// The argument of [`crate::Control::commit`]. A plain [`Command`] converts to one.

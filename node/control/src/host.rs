@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_api_core::audit::Record;
 use conclave_common::exit::Failure;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use futures::future::BoxFuture;
 
 /// A real or simulated process.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_api_core::timeline::promotion;
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::site::Promotion;
 use conclave_raft::timeline::Phase;
 use conclave_raft::{Cadence, Leadership, RaftHandle};
 use conclave_storage::StateStore;

@@ -1,6 +1,6 @@
 //! The steps that leases and rotation take in a database, and their inputs.
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 

@@ -12,7 +12,7 @@ mod tls;
 
 use std::sync::Arc;
 
-use conclave_domain::lease::Engine;
+use conclave_domain::rules::lease::Engine;
 use conclave_outbound::lockout::{AccountKind, LoginGuard};
 use conclave_outbound::rehearsal;
 

@@ -7,9 +7,9 @@ use conclave_api_core::pki::chain::revoked_generations;
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::timeline;
 use conclave_common::clock::format_time;
-use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, SigningMaterial};
-use conclave_domain::site_types::Promotion;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::pki::records::{CaGeneration, CaId, GenerationId, SigningMaterial};
+use conclave_domain::model::site::Promotion;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, Issuer, Path, Signer};
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use conclave_api_core::pki::port::CaError;
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::outcome::Rejection;
 
 /// The CA cannot do what was asked.
 pub(crate) fn failed(error: impl Display) -> CaError {

@@ -1,8 +1,8 @@
 //! Finds the CAs whose certificates only their owners can renew.
 
-use conclave_domain::ca_policy::profile::CaSettings;
-use conclave_domain::pki::records::{CaId, SigningMaterial};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::{CaId, SigningMaterial};
+use conclave_domain::rules::pki::policy::profile::CaSettings;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::file;
 
 use crate::port::Node;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::pki::port::{CaCaller, CaError};
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::records::{CaId, CrossCertificate, GenerationId, SigningMaterial};
-use conclave_domain::records::Sealed;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::records::{CaId, CrossCertificate, GenerationId, SigningMaterial};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, Path, PathError, PrivateKey, Trust};
 use tokio::sync::Semaphore;

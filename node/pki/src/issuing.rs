@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use conclave_api_core::pki::crls;
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::outcome::reason::Reason;
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::command::{CaCommand, KeptKey};
-use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CertificateId, LeafId};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::outcome::reason::Reason;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::command::{CaCommand, KeptKey};
+use conclave_domain::model::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CertificateId, LeafId};
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PathError, PrivateKey, PublicKey, Purpose, Template,
     WriteError, new_serial, write_csr,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use conclave_api_core::services::Services;
 use conclave_control::Control;
-use conclave_domain::id::AccountName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::StateStore;
 use conclave_storage::seal::Cipher;
 use futures::future::BoxFuture;

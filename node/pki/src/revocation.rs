@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use conclave_api_core::pki::port::{CaCaller, CaError};
-use conclave_domain::feature_level;
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::issuance::Protocol;
-use conclave_domain::pki::records::{
+use conclave_domain::model::feature_level;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::issuance::Protocol;
+use conclave_domain::model::pki::records::{
     CertificateId, GenerationId, RevocationList, Serial, SigningMaterial,
 };
 use conclave_domain::state::State;

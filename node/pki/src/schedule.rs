@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use conclave_domain::ca_policy::trust::{is_unused_root, retention, retention_state, root_of};
-use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
+use conclave_domain::model::pki::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
+use conclave_domain::rules::pki::policy::trust::{
+    is_unused_root, retention, retention_state, root_of,
+};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use super::declared::material::{BY_CLUSTER, BY_OUTSIDE, ca_expiry};
 use super::declared::spec::CaSpec;

@@ -7,9 +7,9 @@ use conclave_api_core::pki::port::{
     CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult, KeySource,
     TokenOrder,
 };
-use conclave_domain::id::ResourceId;
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::records::{CaId, CertificateId};
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::records::{CaId, CertificateId};
+use conclave_domain::types::id::ResourceId;
 use conclave_x509::{Certificate, PrivateKey};
 use futures::future::BoxFuture;
 use metrics::counter;

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::types::digest::{hex, unhex};
+use conclave_domain::types::time::Timestamp;
 use conclave_operations::socket::{encode_refusal, encode_response};
 use conclave_operations::{Operation, StreamBackup};
 use conclave_storage::StorageError;

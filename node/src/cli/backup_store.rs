@@ -8,7 +8,7 @@ use conclave_client::time_arg::past_time;
 use conclave_commands::backup::show_list;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_operations::ListBackups;
 use conclave_operations::results::BackupList;
 use conclave_server::backup::{BackupKey, OpenBackup};

@@ -10,7 +10,7 @@ use conclave_commands::config_settings::{ChangeArgs, change};
 use conclave_commands::connection::{Connection, OPERATE_HELP};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use conclave_operations::ListSettings;
 use conclave_operations::settings::{SettingChanges, Source};
 use conclave_server::admin::client;

@@ -5,7 +5,7 @@ use conclave_client::output::{OutputFormat, print_note};
 use conclave_commands::keys::wait;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::derived::{Kind, Recovery};
+use conclave_domain::model::derived::{Kind, Recovery};
 use conclave_operations::{GetKeys, RemoveMember, RotateAllKeys};
 use conclave_server::admin::client;
 use conclave_server::admin::protocol::{KeysStatus, MemberStatus};

@@ -18,7 +18,7 @@ use conclave_client::output::{OutputFormat, print_bytes, print_note};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure, exit_code};
 use conclave_common::text::Text;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use conclave_operations::{PrivateText, Unseal};
 use conclave_server::admin::client as admin;
 use conclave_server::audit::export::VerifiedChain;

@@ -8,7 +8,7 @@ use clap::Args;
 use conclave_client::input;
 use conclave_client::output::print_note;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::model::recovery_set::RecoverySet;
 use conclave_server::unseal::{RecoveryKey, ShareCollection};
 use zeroize::Zeroizing;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use conclave_client::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use conclave_operations::{HashState, IssueSeed, NameSite};
 use conclave_server::admin::client as admin;
 use conclave_server::admin::protocol::{AdminStatus, StateHash};

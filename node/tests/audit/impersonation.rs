@@ -74,7 +74,7 @@ impl Fixture {
             roots: certificates(&self.seed.root_pem),
             names: vec![peer_name(&self.seed.cluster_id)],
         };
-        let cluster = conclave_domain::digest::unhex(&self.seed.cluster_id).unwrap();
+        let cluster = conclave_domain::types::digest::unhex(&self.seed.cluster_id).unwrap();
         let node_id = self.joined.node_id;
         let identity = Identity { cluster, node_id, key, disk_state: Bytes::new() };
         let settings = QuicSettings::new(self.config.peer.listen, [7; 32]);
@@ -91,7 +91,7 @@ impl Fixture {
             state: StateStore::open(&datadir).unwrap(),
             transport: Arc::new(quic.clone()),
             on_fatal_error: Arc::new(|text| panic!("{text}")),
-            check_command: Arc::new(conclave_domain::command::codec::validate),
+            check_command: Arc::new(conclave_domain::model::command::codec::validate),
         };
         (quic, RaftHandle::start(parts).await.unwrap())
     }

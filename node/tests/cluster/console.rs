@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

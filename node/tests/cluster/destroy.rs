@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use conclave_common::exit::Exit;
-use conclave_domain::records::Version;
+use conclave_domain::model::records::Version;
 use conclave_storage::{Datadir, FailPoints, StateStore};
 use reqwest::{Method, StatusCode};
 

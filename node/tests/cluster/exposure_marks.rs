@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::Id;
-use conclave_domain::keys::{Compromise, Mark};
-use conclave_domain::records::{Credential, Digest, HostFactoryToken, Resource, Sealed};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::keys::{Compromise, Mark};
+use conclave_domain::model::records::{Credential, Digest, HostFactoryToken, Resource, Sealed};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_raft::NodeKey;
 use conclave_server::keys::{KeySet, exposure};
 use conclave_storage::seal::{Keyring, RootKey};

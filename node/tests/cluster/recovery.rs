@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::Duration;
 
-use conclave_domain::digest::unhex;
+use conclave_domain::types::digest::unhex;
 use conclave_raft::transport::{is_listening, retire_call};
 use conclave_raft::{CallError, Identity, NodeKey, Peer, Tls};
 use conclave_server::cluster_ca::CertificateWithKey;

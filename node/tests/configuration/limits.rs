@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use conclave_api_core::settings::Settings;
-use conclave_domain::site_types::SITE_LEASE_S;
+use conclave_domain::model::site::SITE_LEASE_S;
 
 const PAGE: &str = include_str!("../../docs/reference/limits.md");
 

@@ -1,6 +1,6 @@
 //! Tests of the feature level that a cluster begins with, and of how it rises.
 
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::feature_level::NEWEST;
 
 use crate::node::{MASTER_KEY_SETTING, SingleNode};
 

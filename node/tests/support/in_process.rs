@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_control::Supervisor;
-use conclave_domain::command::Actor;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::Actor;
+use conclave_domain::types::time::Timestamp;
 use conclave_pki::CaService;
 use conclave_server::cluster::join::join;
 use conclave_server::config::Config;

@@ -259,7 +259,7 @@ fn request(
 pub(crate) fn random_hex_key() -> String {
     let mut bytes = [0; 32];
     aws_lc_rs::rand::fill(&mut bytes).unwrap();
-    conclave_domain::digest::hex(&bytes)
+    conclave_domain::types::digest::hex(&bytes)
 }
 
 /// Creates a cluster, then starts and kills its node twice without any input.

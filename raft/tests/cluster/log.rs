@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use conclave_domain::feature_level::LEADER_VALIDATES_COMMANDS;
-use conclave_domain::outcome;
+use conclave_domain::model::feature_level::LEADER_VALIDATES_COMMANDS;
+use conclave_domain::model::outcome;
 use conclave_raft::{Config, NodeRole, ProposeError, apply_committed};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 

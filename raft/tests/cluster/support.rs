@@ -6,11 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_domain::command::{self, Actor, Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::Id;
-use conclave_domain::records::{Digest, Fingerprint, JoinToken, MemberRole, RequestId, Sealed};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{self, Actor, Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{
+    Digest, Fingerprint, JoinToken, MemberRole, RequestId, Sealed,
+};
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::{
     CommittedCommand, Config, Identity, KnownMember, NodeInfo, NodeKey, NodeParts, NodeRole,
     ProposeError, Quic, QuicError, QuicSettings, RaftHandle, Tls, TlsMaterial, Versions,

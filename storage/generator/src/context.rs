@@ -2,15 +2,17 @@
 
 use std::ops::Deref;
 
-use conclave_domain::command::{Actor, Command, LoadMode, RequiredPrivilege};
-use conclave_domain::digest::sha256;
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, Id, ResourceKind};
-use conclave_domain::journal_types::Attachment;
-use conclave_domain::rbac::root_policy;
-use conclave_domain::records::{Digest, Fingerprint, NewApiKey, NewValue, Sealed, SigningKey};
+use conclave_domain::access::rbac::root_policy;
+use conclave_domain::model::command::{Actor, Command, LoadMode, RequiredPrivilege};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::journal::Attachment;
+use conclave_domain::model::records::{
+    Digest, Fingerprint, NewApiKey, NewValue, Sealed, SigningKey,
+};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules};
 
 use crate::random::Random;

@@ -3,14 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::iter::repeat_n;
 
-use conclave_domain::audit::AuditTexts;
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::feature_level::{AUDITED_JOBS, TOKEN_GROUPS};
-use conclave_domain::id::{AccountName, ResourceKind};
 use conclave_domain::journal::{Archive, Summary, rows};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::audit::AuditTexts;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::feature_level::{AUDITED_JOBS, TOKEN_GROUPS};
+use conclave_domain::model::records::RequestId;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{AccountName, ResourceKind};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::context::{Change, Context, Proposal};
 use crate::features::{Feature, accounts, policy, stages};

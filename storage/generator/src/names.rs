@@ -1,19 +1,19 @@
 //! The names of all commands. The compiler checks that the lists are complete, and a test that each command is generated.
 
-use conclave_domain::access_request_types::AccessCommand;
-use conclave_domain::cluster_types::ClusterCommand;
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::keys::KeyCommand;
-use conclave_domain::kv_types::KvCommand;
-use conclave_domain::lease_types::LeaseCommand;
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::retention_time::Cause;
-use conclave_domain::site_types::SiteCommand;
-use conclave_domain::stage_types::StageCommand;
-use conclave_domain::user_types::UserAction;
+use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::cluster::ClusterCommand;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::keys::KeyCommand;
+use conclave_domain::model::kv::KvCommand;
+use conclave_domain::model::lease::LeaseCommand;
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::retention_time::Cause;
+use conclave_domain::model::site::SiteCommand;
+use conclave_domain::model::stage::StageCommand;
+use conclave_domain::model::user::UserAction;
 
 /// The name of the command inside any wrapper, such as `SetSecret` or `ServiceCa.Acme.Order`.
 pub fn command_name(envelope: &Envelope) -> String {

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 
 /// SplitMix64. Its methods take `&self`, so that calls can be nested.
 pub struct Random(Cell<u64>);

@@ -1,13 +1,13 @@
 //! The rules for declaring a dynamic variable.
 
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::issuer::issuer_policy;
-pub use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
-use conclave_domain::lease::{DatabaseIssuer, Terms, is_dynamic};
+use conclave_domain::access::rbac::{Subject, is_allowed};
 use conclave_domain::model::annotation;
-use conclave_domain::rbac::{Subject, is_allowed};
-use conclave_domain::records::{Issuer, IssuerKey};
+use conclave_domain::model::issuer::issuer_policy;
+pub use conclave_domain::model::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
+use conclave_domain::model::records::{Issuer, IssuerKey};
+use conclave_domain::rules::lease::{DatabaseIssuer, Terms, is_dynamic};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 
 use super::error::InvalidRecord;
 use super::parse::TTL_ANNOTATION;

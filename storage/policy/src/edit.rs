@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::command::LoadMode;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::model::annotation;
-use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 pub use super::effective::relative_path;
 use super::effective::write_scalar;

@@ -10,10 +10,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
 
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::access::rbac::{admin_role, root_policy};
 use conclave_domain::model::annotation;
-use conclave_domain::rbac::{admin_role, root_policy};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 use super::scalar::{ScalarType, infer_type};
 

@@ -1,8 +1,8 @@
 //! Errors in policy texts, with message, location and error code.
 
-use conclave_domain::id::{Id, IdError};
-use conclave_domain::lease::InvalidAnnotation;
-use conclave_domain::text::SourceLocation;
+use conclave_domain::rules::lease::InvalidAnnotation;
+use conclave_domain::types::id::{Id, IdError};
+use conclave_domain::types::text::SourceLocation;
 
 use crate::limits;
 

@@ -31,9 +31,9 @@ mod yaml;
 
 pub use cidr::parse as parse_range;
 
-pub use conclave_domain::command::LoadMode;
-use conclave_domain::id::ResourceKind;
-pub use conclave_domain::text::SourceLocation;
+pub use conclave_domain::model::command::LoadMode;
+use conclave_domain::types::id::ResourceKind;
+pub use conclave_domain::types::text::SourceLocation;
 pub use error::{InvalidRecord, ParseRejection, PolicyError, PolicyErrorCode, ResolveRejection};
 pub use load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 pub use plan::{Comparison, ComparisonStep, PreparedPolicy, owner_of_target, plan, prepare};

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use conclave_domain::command::LoadMode;
-use conclave_domain::event::Event;
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation;
-use conclave_domain::rbac::Subject;
-use conclave_domain::records::{Fingerprint, NewApiKey, Revision, Sealed, Version};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{Fingerprint, NewApiKey, Revision, Sealed, Version};
+use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use ipnet::IpNet;
 
 use super::error::InvalidRecord;

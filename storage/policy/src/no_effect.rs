@@ -1,7 +1,7 @@
 //! Warnings about the parts of a valid policy text that have no effect.
 
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::id::ResourceId;
 use conclave_domain::types::text::excerpt;
 
 use super::resolve::Deletion;

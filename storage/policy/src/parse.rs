@@ -4,9 +4,9 @@
 use std::cell::Cell;
 use std::collections::HashSet;
 
-use conclave_domain::id::ResourceKind;
 use conclave_domain::model::annotation;
-use conclave_domain::text::SourceLocation;
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::text::SourceLocation;
 use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError};

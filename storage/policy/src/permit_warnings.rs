@@ -6,18 +6,18 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use conclave_domain::access_change::Preview;
-use conclave_domain::budget::Budget;
-use conclave_domain::event::Event;
-use conclave_domain::folder;
-use conclave_domain::folder_scope::Scope;
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
-use conclave_domain::kv;
-use conclave_domain::kv::convention::word;
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::PermissionKey;
+use conclave_domain::access::folder;
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::model::records::PermissionKey;
+use conclave_domain::preview::access_change::Preview;
+use conclave_domain::rules::kv;
+use conclave_domain::rules::kv::convention::word;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::folder_scope::Scope;
+use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 
 use super::resolve::{Deletion, DesiredState};
 use super::warning_list::WarningList;

@@ -4,11 +4,11 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
-use conclave_domain::folder;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::{MembershipKey, PermissionKey};
-use conclave_domain::text::SourceLocation;
+use conclave_domain::access::folder;
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::text::SourceLocation;
 use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError, ResolveRejection};

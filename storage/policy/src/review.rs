@@ -6,21 +6,21 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::access_change::Preview;
-use conclave_domain::budget::Budget;
-use conclave_domain::event::Event;
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
-use conclave_domain::kv::{RESERVED_MOUNTS, VAULT_DELETION};
-use conclave_domain::lease::{
+use conclave_domain::access::rbac::{Subject, may_restrict};
+use conclave_domain::model::annotation::{self, Mistake};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
+use conclave_domain::model::outcome::reason::Reason;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::model::secret_id::AUTH_PATH_ANNOTATION;
+use conclave_domain::preview::access_change::Preview;
+use conclave_domain::rules::kv::{RESERVED_MOUNTS, VAULT_DELETION};
+use conclave_domain::rules::lease::{
     DatabaseIssuer, InvalidAnnotation, PERIOD_ANNOTATION, check_deletions,
 };
-use conclave_domain::model::annotation::{self, Mistake};
-use conclave_domain::outcome::reason::Reason;
-use conclave_domain::rbac::{Subject, may_restrict};
-use conclave_domain::records::IssuerKey;
-use conclave_domain::secret_id_types::AUTH_PATH_ANNOTATION;
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 
 use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_such_issuer};
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};

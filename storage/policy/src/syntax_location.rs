@@ -1,6 +1,6 @@
 //! Finds the actual location of some YAML syntax errors, which the parser reports only lines later.
 
-use conclave_domain::text::SourceLocation;
+use conclave_domain::types::text::SourceLocation;
 
 /// The location of the first token at or after the character index `index`, skipping comments. Used
 /// for a key without a colon, which the parser notices only after the key.

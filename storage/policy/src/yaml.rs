@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use conclave_domain::text::SourceLocation;
+use conclave_domain::types::text::SourceLocation;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use crate::error::{ParseRejection, PolicyError};

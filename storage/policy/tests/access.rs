@@ -7,20 +7,22 @@ mod founding;
 
 use std::collections::BTreeSet;
 
+use conclave_domain::access::folder;
+use conclave_domain::access::rbac;
 use conclave_domain::access::{Access, GrantKind};
-use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, AccessChanges, Preview};
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::command::LoadMode;
-use conclave_domain::event::Event;
-use conclave_domain::evolve::evolve;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::folder;
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::nesting::deepest_new_membership;
-use conclave_domain::rbac;
-use conclave_domain::records::{Digest, MembershipKey, NewApiKey, Sealed, SigningKey};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{Digest, MembershipKey, NewApiKey, Sealed, SigningKey};
+use conclave_domain::preview::access_change::{
+    ALL_PRIVILEGES, AccessChange, AccessChanges, Preview,
+};
+use conclave_domain::preview::nesting::deepest_new_membership;
+use conclave_domain::rules::evolve;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules};
 use proptest::prelude::*;
 

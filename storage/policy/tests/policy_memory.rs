@@ -10,13 +10,13 @@ mod founding;
 use std::fmt::Write as _;
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, Id};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{AccountName, Id};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
 
 use founding::state_at_level;

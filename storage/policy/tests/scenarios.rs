@@ -52,20 +52,20 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use conclave_domain::access::rbac::{self, Denial};
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier};
-use conclave_domain::command::{Actor, Command, LoadMode, Proof};
-use conclave_domain::effect::{Effect, Row};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::Id;
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection, Reply};
-use conclave_domain::rbac::{self, Denial};
-use conclave_domain::records::{
+use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier};
+use conclave_domain::model::command::{Actor, Command, LoadMode, Proof};
+use conclave_domain::model::effect::{Effect, Row};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{Outcome, Rejection, Reply};
+use conclave_domain::model::records::{
     Digest, Fingerprint, MemberRole, RequestId, Revision, Sealed, Version,
 };
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
 
 use founding::state_at_level;

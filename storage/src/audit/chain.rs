@@ -2,8 +2,8 @@
 
 use std::ops::{ControlFlow, Range};
 
-use conclave_domain::audit::{AuditBlock, AuditHead, AuditRecord};
-use conclave_domain::effect::Row;
+use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditRecord};
+use conclave_domain::model::effect::Row;
 
 use super::page::Page;
 use crate::engine::{EngineSnapshot, RowVisitor};

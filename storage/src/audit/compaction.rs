@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use conclave_domain::audit::BATCH_RECORDS_MAX;
+use conclave_domain::model::audit::BATCH_RECORDS_MAX;
 
 use super::chain::{AuditChain, decode_block};
 use super::index::{IndexWriter, OFFSETS};

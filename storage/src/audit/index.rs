@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::audit::AuditRecord;
+use conclave_domain::model::audit::AuditRecord;
 
 use super::fields::Fields;
 use crate::engine::{Batch, EngineSnapshot};

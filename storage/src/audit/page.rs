@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use conclave_domain::audit::{AuditRecord, BATCH_BYTES_MAX, chain_hash};
-use conclave_domain::digest::Digest;
+use conclave_domain::model::audit::{AuditRecord, BATCH_BYTES_MAX, chain_hash};
+use conclave_domain::types::digest::Digest;
 use zstd::bulk::{Compressor, decompress};
 
 use crate::encoding::len_u32;

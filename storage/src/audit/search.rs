@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
-use conclave_domain::audit::AuditRecord;
+use conclave_domain::model::audit::AuditRecord;
 
 use super::chain::AuditChain;
 use super::index::{IdField, Term};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use conclave_domain::effect::{Effect, RowKey};
-use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Delta, RowChange, Scope, Summary, Write};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::effect::{Effect, RowKey};
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use serde::Deserialize;
 
 use super::layout::{Table, put_key};

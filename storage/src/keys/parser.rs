@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use bincode::config::{Configuration, Limit, standard};
-use conclave_domain::id::Id;
 use conclave_domain::model::declare::key::{self, KeyPart};
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::records::MemberRole;
+use conclave_domain::types::id::Id;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Table;

@@ -5,19 +5,19 @@
 
 use std::borrow::Cow;
 
-use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditTexts};
+use conclave_domain::model::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
-use conclave_domain::effect::{CaRow, Row};
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::{
+use conclave_domain::model::effect::{CaRow, Row};
+use conclave_domain::model::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, JoinToken, MemberRole, Membership, Permission, PolicyVersion,
     Resource, Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version,
     WrappedKeyring,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Table;

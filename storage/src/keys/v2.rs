@@ -5,13 +5,13 @@
 
 use std::str::FromStr;
 
-use conclave_domain::audit::{AuditBlock, AuditTexts};
-use conclave_domain::effect::Row;
-use conclave_domain::factor::Factor;
-use conclave_domain::records::{
+use conclave_domain::model::audit::{AuditBlock, AuditTexts};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::factor::Factor;
+use conclave_domain::model::records::{
     Credential, Digest, Fingerprint, HostFactoryToken, JoinToken, Sealed, SecretVersion, Version,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{SecretPart, Table, secret_slot};

@@ -3,9 +3,9 @@
 //! cluster.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use conclave_domain::audit::AuditCheckpoint;
-use conclave_domain::records::Digest;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::AuditCheckpoint;
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::time::Timestamp;
 
 use super::keyring::RootKey;
 use crate::error::StorageError;
@@ -44,7 +44,7 @@ impl AuditKey {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::audit::is_checkpoint_signed;
+    use conclave_domain::model::audit::is_checkpoint_signed;
 
     use super::*;
 

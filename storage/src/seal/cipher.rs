@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aws_lc_rs::hmac;
-use conclave_domain::feature_level::PARTNERS;
-use conclave_domain::id::ResourceId;
-use conclave_domain::lease_types::{Lease, LeaseId};
-use conclave_domain::records::{Fingerprint, Sealed, Version};
+use conclave_domain::model::feature_level::PARTNERS;
+use conclave_domain::model::lease::{Lease, LeaseId};
+use conclave_domain::model::records::{Fingerprint, Sealed, Version};
+use conclave_domain::types::id::ResourceId;
 use zeroize::Zeroizing;
 
 use super::aead::{SealingKey, label_aad};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::records::{Sealed, WrappedKeyring};
+use conclave_domain::model::records::{Sealed, WrappedKeyring};
 use zeroize::Zeroizing;
 
 use super::aead::{SealingKey, label_aad, subkey};

@@ -26,7 +26,7 @@ mod stream;
 
 pub use audit_key::AuditKey;
 pub use cipher::{Cipher, KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX};
-pub use conclave_domain::audit::is_checkpoint_signed;
+pub use conclave_domain::model::audit::is_checkpoint_signed;
 pub use keyring::{Keyring, RootKey};
 pub use master::MasterKey;
 pub use passphrase::{PASSPHRASE_CHARS_MIN, PassphraseParams};

@@ -4,16 +4,16 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use conclave_domain::apply::{Execution, apply};
-use conclave_domain::codec::DecodeError;
-use conclave_domain::command::{self, Command, Envelope};
-use conclave_domain::effect::{Effect, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level;
-use conclave_domain::id::AccountName;
 use conclave_domain::journal::Write;
-use conclave_domain::outcome::{self, Rejection};
+use conclave_domain::model::command::{self, Command, Envelope};
+use conclave_domain::model::effect::{Effect, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Rejection};
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::codec::DecodeError;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::LogIndex;
 
 use super::history::encode_history;
 use super::journal::Journal;

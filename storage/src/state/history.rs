@@ -2,11 +2,11 @@
 //!
 //! Otherwise the history would keep values longer than the state, which has only their last twenty versions.
 
-use conclave_domain::command::{Actor, Envelope};
-use conclave_domain::event::{self, Event};
-use conclave_domain::id::RoleId;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Envelope};
+use conclave_domain::model::event::{self, Event};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::Timestamp;
 
 use crate::encoding::{Reader, len_u32, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
@@ -103,8 +103,8 @@ pub(super) fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryEntry, S
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::command::Command;
-    use conclave_domain::id::AccountName;
+    use conclave_domain::model::command::Command;
+    use conclave_domain::types::id::AccountName;
 
     use super::*;
     use crate::encoding::hex;

@@ -7,12 +7,12 @@
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::folder;
-use conclave_domain::id::ResourceId;
+use conclave_domain::access::folder;
 use conclave_domain::journal::{Archive, Delta, Excerpt, Summary};
-use conclave_domain::records::{Sealed, Version};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::records::{Sealed, Version};
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::history::{HistoryEntry, decode_history, decode_history_head};
 use crate::engine::EngineSnapshot;

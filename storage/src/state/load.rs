@@ -6,7 +6,7 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 
-use conclave_domain::effect::Row;
+use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
 
 use super::digest::RunningDigest;

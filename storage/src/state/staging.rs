@@ -7,15 +7,15 @@
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use conclave_domain::command::Envelope;
-use conclave_domain::effect::Effect;
-use conclave_domain::evolve::Execution;
+use conclave_domain::apply::Execution;
 use conclave_domain::journal::Write;
-use conclave_domain::outcome::{self, Rejection, reason};
+use conclave_domain::model::command::Envelope;
+use conclave_domain::model::effect::Effect;
+use conclave_domain::model::outcome::{self, Rejection, reason};
+use conclave_domain::model::stage::StageId;
 use conclave_domain::stage::{self, Bulk, Prepared, Staged};
-use conclave_domain::stage_types::StageId;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::apply::{empty_trash, put_changes, put_history};
 use super::digest::checksum;

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_domain::effect::{CaRow, Row};
-use conclave_domain::id::ResourceId;
 use conclave_domain::journal::Archive;
-use conclave_domain::pki::records::CertificateId;
-use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
+use conclave_domain::model::effect::{CaRow, Row};
+use conclave_domain::model::pki::records::CertificateId;
+use conclave_domain::model::records::{Availability, Sealed, SecretVersion, Version};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::generation::Generation;
 use super::journal::Journal;

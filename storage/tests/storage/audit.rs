@@ -3,12 +3,14 @@
 use std::fmt::Write;
 use std::ops::ControlFlow;
 
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::hex;
-use conclave_domain::effect::Row;
-use conclave_domain::time::Timestamp;
-use conclave_domain::{feature_level, outcome};
+use conclave_domain::model::audit::{
+    AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap,
+};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::{feature_level, outcome};
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::IdField::{Actor as ByActor, Subject};
 use conclave_storage::audit::{AuditQuery, Order};
 use conclave_storage::engine::{Batch, Durability, Engine, Profile};

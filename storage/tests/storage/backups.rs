@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::StateStore;
 use conclave_storage::backup::{
     BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,

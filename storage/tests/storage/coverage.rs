@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::outcome;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome;
 use conclave_generator::{Feature, Generator, command_name, command_names, wrapper_name};
 use conclave_storage::keys::Table;
 

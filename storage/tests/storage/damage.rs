@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
 use crate::crash::copy_snapshot;

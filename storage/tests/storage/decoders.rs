@@ -1,6 +1,6 @@
 //! Property tests of the decoders: no input makes them panic, and encoded values are decoded again.
 
-use conclave_domain::records::{Sealed, Version};
+use conclave_domain::model::records::{Sealed, Version};
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, keys};

@@ -1,9 +1,9 @@
 //! The running digest depends on what the entries write, and on nothing else. `staging` tests it for staged changes.
 
-use conclave_domain::audit::{AuditTexts, BATCH_RECORDS_MAX};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::STATE_DIGEST;
-use conclave_domain::records::Revision;
+use conclave_domain::model::audit::{AuditTexts, BATCH_RECORDS_MAX};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::STATE_DIGEST;
+use conclave_domain::model::records::Revision;
 use conclave_storage::integrity::verify_after_damage;
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{AppliedMark, CommittedEntry, SeededBug, StateStore, StorageError};

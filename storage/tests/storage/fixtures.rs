@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use conclave_domain::audit::AuditTexts;
-use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, Id, ResourceKind};
-use conclave_domain::records::{
+use conclave_domain::model::audit::AuditTexts;
+use conclave_domain::model::command::{self, Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, MemberRole, NewApiKey, RequestId, Revision,
     Sealed, SigningKey,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, StateStore};
 

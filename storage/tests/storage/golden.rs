@@ -5,40 +5,40 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use conclave_domain::access_request_types::{
-    self, AccessRequest, Approval, Closure, RequestKey, RequestNumber, TemporaryKey,
-    TemporaryMembership, Terms,
+use conclave_domain::model::access_request::{
+    self as access_request_types, AccessRequest, Approval, Closure, RequestKey, RequestNumber,
+    TemporaryKey, TemporaryMembership, Terms,
 };
-use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditTexts};
+use conclave_domain::model::cluster::ClusterSettings;
+use conclave_domain::model::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
-use conclave_domain::cluster_types::ClusterSettings;
-use conclave_domain::effect::{Effect, Row, RowKey};
-use conclave_domain::factor::{Factor, FactorKind, Totp};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::journal_types::Retention;
-use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
-use conclave_domain::kv_types::{
+use conclave_domain::model::declare::rows::Memory;
+use conclave_domain::model::effect::{Effect, Row, RowKey};
+use conclave_domain::model::factor::{Factor, FactorKind, Totp};
+use conclave_domain::model::journal::Retention;
+use conclave_domain::model::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
+use conclave_domain::model::kv::{
     KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash, KvTrashedValue, KvVersion,
 };
-use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
-use conclave_domain::model::declare::rows::Memory;
-use conclave_domain::records::{
+use conclave_domain::model::lease::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
+use conclave_domain::model::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
     MembershipKey, Permission, PermissionKey, PolicyVersion, RejectedRotation, RequestId, Resource,
     Revision, Role, Sealed, SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
-use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
-use conclave_domain::retention_time::{
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::model::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
 };
-use conclave_domain::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
-use conclave_domain::site_types::{Promotion, Sites};
-use conclave_domain::stage_types::{Part, StageId, StagedPart};
+use conclave_domain::model::secret_id::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
+use conclave_domain::model::site::{Promotion, Sites};
+use conclave_domain::model::stage::{Part, StageId, StagedPart};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, StorageError, keys};
 
@@ -396,8 +396,10 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
 fn temporary_access_rows() -> [(Row, RowKey); 2] {
     let role = |text: &str| format!("demo:{text}").parse().unwrap();
     let number = RequestNumber([0, 2, 3, 4, 5, 6]);
-    let key =
-        RequestKey { account: conclave_domain::id::AccountName::new("demo").unwrap(), number };
+    let key = RequestKey {
+        account: conclave_domain::types::id::AccountName::new("demo").unwrap(),
+        number,
+    };
     let membership = TemporaryKey { group: role("group:ops"), member: role("user:bob") };
     let approval = Approval {
         approver: role("user:alice"),

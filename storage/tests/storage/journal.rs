@@ -3,15 +3,15 @@
 use std::fmt::Write as _;
 use std::ops::ControlFlow;
 
-use conclave_domain::command::{Actor, Command, LoadMode};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::{JOURNAL, NEWEST, REVOCATION};
-use conclave_domain::id::Id;
 use conclave_domain::journal::{Archive, TRASH_BYTES_MAX, check_trash_size};
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::outcome::{self, Rejection};
-use conclave_domain::records::{Fingerprint, PermissionKey, Sealed, Version};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::{Actor, Command, LoadMode};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{JOURNAL, NEWEST, REVOCATION};
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::model::records::{Fingerprint, PermissionKey, Sealed, Version};
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::engine::Profile;
 use conclave_storage::keys::Table;
 use conclave_storage::sim_disk::SimDisk;

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::effect::RowKey;
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::SECRET_DELIVERY;
 use conclave_domain::journal::Archive as _;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange, VersionAction};
-use conclave_domain::records::{
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::SECRET_DELIVERY;
+use conclave_domain::model::kv::{KvCommand, KvPath, SettingsChange, VersionAction};
+use conclave_domain::model::records::{
     Annotation, Fingerprint, NewValue, ResealedValue, SECRET_VERSIONS_KEPT, Sealed, SealedLocation,
     Version,
 };
+use conclave_domain::rules::kv;
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
+use conclave_domain::types::digest::sha256;
 use conclave_storage::StateStore;
 use conclave_storage::sim_disk::SimDisk;
 

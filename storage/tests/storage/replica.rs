@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_domain::command::{self, Actor, Command, Envelope};
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{self, Actor, Command, Envelope};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::Timestamp;
 use conclave_generator::{Generator, Random};
 use conclave_storage::engine::{Engine, Profile};
 use conclave_storage::keys::Table;

@@ -3,11 +3,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use conclave_domain::feature_level::{NEWEST, PARTNERS};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::lease_types::{Lease, LeaseId, LeaseState};
-use conclave_domain::records::{Sealed, Version, WrappedKeyring};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::feature_level::{NEWEST, PARTNERS};
+use conclave_domain::model::lease::{Lease, LeaseId, LeaseState};
+use conclave_domain::model::records::{Sealed, Version, WrappedKeyring};
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::StorageError;
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret, password_with_symbols};
 

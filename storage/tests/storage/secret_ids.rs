@@ -1,10 +1,10 @@
 //! A secret ID does not outlive its host, because it would log in as the next host of that name.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::{NEWEST, SECRET_IDS_END_WITH_HOST};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::{NEWEST, SECRET_IDS_END_WITH_HOST};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::secret_id::{Accessor, NewSecretIds, SecretIdDigest};
+use conclave_domain::types::time::LogIndex;
 
 use crate::journal::{Node, id};
 

@@ -1,23 +1,23 @@
 //! A row of every table of service CAs.
 
-use conclave_domain::ca_policy::profile::ChallengeType;
-use conclave_domain::effect::CaRow;
-use conclave_domain::id::ResourceKind;
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::effect::CaRow;
+use conclave_domain::model::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
     AuthorizationStatus, ChallengeError, SpentId,
 };
-use conclave_domain::pki::issuance::{
+use conclave_domain::model::pki::issuance::{
     Declaration, DeclaredCertificate, Issuance, JwtKey, JwtKeyId, KeyDigest, Protocol,
     SigningRequest,
 };
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::records::{
     CaConfig, CaFailure, CaGeneration, CaId, CertificateId, CrossCertificate, GenerationId,
     GenerationStatus, Intention, IntentionId, IssuedCertificate, Leaf, LeafId, Revocation,
     RevocationList, Serial, ServiceCa, SigningMaterial,
 };
-use conclave_domain::records::Sealed;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::pki::policy::profile::ChallengeType;
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::fixtures::{account, id};
 

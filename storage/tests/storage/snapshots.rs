@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_domain::records::{Sealed, Version};
+use conclave_domain::model::records::{Sealed, Version};
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, LogStore, SnapshotImport, StateStore, StorageError};
 

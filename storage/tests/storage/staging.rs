@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use conclave_domain::access_request_types::{
+use conclave_domain::journal::Archive as _;
+use conclave_domain::model::access_request::{
     AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
-use conclave_domain::audit::AuditTexts;
-use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode, Proof};
-use conclave_domain::digest::sha256;
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::journal::Archive as _;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::kv_types::{KvCommand, KvPath, VersionAction};
-use conclave_domain::lease_types::{LeaseCommand, LeaseId};
-use conclave_domain::outcome::{self, Rejection, Reply, reason};
-use conclave_domain::records::{
+use conclave_domain::model::audit::AuditTexts;
+use conclave_domain::model::command::{self, Actor, Command, Envelope, LoadMode, Proof};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::kv::{KvCommand, KvPath, VersionAction};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId};
+use conclave_domain::model::outcome::{self, Rejection, Reply, reason};
+use conclave_domain::model::records::{
     Annotation, Fingerprint, NewValue, PermissionKey, RequestId, Sealed, WrappedKeyring,
 };
+use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::stage::{self, Stage};
-use conclave_domain::stage_types::{StageCommand, StageId};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, Readiness, SeededBug, StateStore};
 

@@ -1,11 +1,11 @@
 //! Tests of the state store.
 
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level;
-use conclave_domain::outcome::{self, Outcome};
-use conclave_domain::records::{RequestId, Sealed, Version};
-use conclave_domain::retention_time::Cutoff;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Outcome};
+use conclave_domain::model::records::{RequestId, Sealed, Version};
+use conclave_domain::model::retention_time::Cutoff;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::engine::{Batch, Durability, Profile};
 use conclave_storage::keys;
 use conclave_storage::sim_disk::SimDisk;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Clouds;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::client::{OutboundClient, OutboundError, Target};
 use futures::future::BoxFuture;
 use http::HeaderMap;

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};

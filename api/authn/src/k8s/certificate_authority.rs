@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use conclave_api_core::error::ApiError;
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, PathError, Purpose, Template, Trust, file, new_serial,
 };

@@ -1,9 +1,9 @@
 //! Parses the certificate request that a client in a pod sends to `authn-k8s`. Pure.
 
 use conclave_api_core::error::ApiError;
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::pki::names::{SpiffeId, SubjectName};
+use conclave_domain::model::pki::names::{SpiffeId, SubjectName};
+use conclave_domain::rules::pki::policy::profile::KeyType;
+use conclave_domain::types::id::{AccountName, RoleId};
 use conclave_x509::{AlternativeNames, Csr, Name, PublicKey};
 
 use super::names::{is_dns_label, is_object_name};

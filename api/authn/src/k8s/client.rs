@@ -9,7 +9,7 @@ use std::path::Path;
 use bytes::Bytes;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Kubernetes;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use conclave_outbound::client::{Outage, OutboundClient, OutboundError, Target, parse_ca_certs};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode};

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_outbound::client::{BoxedStream, Outage, OutboundClient, OutboundError, Target};
 use futures::{SinkExt, StreamExt};
 use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_PROTOCOL, UPGRADE};

@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use conclave_api_core::authenticator_names::webservice;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
 use conclave_outbound::client::OutboundClient;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -1,7 +1,7 @@
 //! What a host's annotations or id require of the pod that logs in as it. Pure.
 
-use conclave_domain::id::RoleId;
 use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::types::id::RoleId;
 
 use super::names::{is_dns_label, is_object_name, parse_selector};
 use crate::attempt::Denied;

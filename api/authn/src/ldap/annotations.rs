@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use conclave_domain::duration;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::model::annotation::{self, short_name};
 use conclave_domain::state::State;
+use conclave_domain::types::duration;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 /// The annotation that says how long it counts that the directory had a user: an ISO 8601 duration.
 pub(super) const RECHECK_ANNOTATION: &str = annotation::LDAP_API_KEY_RECHECK;

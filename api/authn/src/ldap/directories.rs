@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::setting_version;
 use conclave_api_core::settings::LdapDefaults;
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
 use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
 use conclave_outbound::ldap::client::{
     DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, SearchUser, compact_filter,

@@ -17,11 +17,11 @@ mod recheck;
 
 use std::sync::Arc;
 
-use conclave_domain::id::{ResourceId, RoleId};
-use conclave_domain::mfa::required_group;
-use conclave_domain::rbac;
-use conclave_domain::records::Digest;
+use conclave_domain::access::rbac;
+use conclave_domain::model::records::Digest;
+use conclave_domain::rules::mfa::required_group;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{ResourceId, RoleId};
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use conclave_api_core::authenticator_names::{LDAP, enabled_services};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac;
-use conclave_domain::records::LoginKey;
+use conclave_domain::access::rbac;
+use conclave_domain::model::records::LoginKey;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use conclave_outbound::ldap::client::{DirectoryQuery, QueryOutcome};
 
 use super::annotations::{

@@ -13,7 +13,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_types::mfa::{
     CODE_REQUIRED, ENROLLMENT_REQUIRED, PASSKEY_REQUIRED, RESET_REQUIRED, TOTP_HEADER,
 };
-use conclave_domain::records::Credential;
+use conclave_domain::model::records::Credential;
 use zeroize::Zeroizing;
 
 /// The header of `vault login -mfa`, whose value is `METHOD:CODE`.

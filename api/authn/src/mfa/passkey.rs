@@ -8,8 +8,8 @@ use aws_lc_rs::signature::{
 use conclave_api_core::settings::ConsoleSettings;
 use conclave_api_core::wire::base64;
 use conclave_api_types::mfa::{PasskeyAssertion, PasskeyRegistration};
-use conclave_domain::digest::sha256;
-use conclave_domain::factor::FactorKind;
+use conclave_domain::model::factor::FactorKind;
+use conclave_domain::types::digest::sha256;
 use coset::cbor::de::from_reader;
 use coset::cbor::value::Value;
 use coset::iana::{Algorithm, Ec2KeyParameter, OkpKeyParameter, RsaKeyParameter};

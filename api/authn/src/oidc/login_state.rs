@@ -14,9 +14,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Cipher;
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::id::ResourceId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::{hex, unhex};
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use zeroize::Zeroizing;
 
 use crate::attempt::Denied;

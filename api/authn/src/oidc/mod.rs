@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::secret_form_value;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::types::id::{ResourceId, RoleId};
 use futures::future::BoxFuture;
 use http::Method;
 use zeroize::Zeroizing;

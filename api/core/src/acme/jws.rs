@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::hmac;
-use conclave_domain::digest::sha256;
-use conclave_domain::pki::acme::command::AccountKey;
-use conclave_domain::pki::issuance::KeyDigest;
+use conclave_domain::model::pki::acme::command::AccountKey;
+use conclave_domain::model::pki::issuance::KeyDigest;
+use conclave_domain::types::digest::sha256;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;

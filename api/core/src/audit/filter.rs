@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 
 pub use conclave_api_types::audit::{ChainPage, ChainRecord};
 pub use conclave_api_types::filters::{AuditFilter, HistoryFilter, RESULTS, is_within};
-use conclave_domain::audit::AuditRecord;
-use conclave_domain::budget::Budget;
-use conclave_domain::digest::hex;
-use conclave_domain::id::AccountName;
+use conclave_domain::model::audit::AuditRecord;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::AccountName;
 use conclave_storage::StorageError;
 use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
 

@@ -1,10 +1,12 @@
 //! Commits the change of a background job together with its audit records.
 
-use conclave_domain::audit::{AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_BYTES_MAX};
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::feature_level;
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::{
+    AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_BYTES_MAX,
+};
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::StateStore;
 
 use super::record::Record;
@@ -67,7 +69,7 @@ fn encode(records: &[Record]) -> Option<Vec<AuditTexts>> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::digest::sha256;
+    use conclave_domain::types::digest::sha256;
 
     use super::*;
     use crate::audit::{Outcome, Severity};
@@ -104,7 +106,7 @@ mod tests {
     fn large_records_are_split_by_size_and_refused_beyond_the_limit() {
         let large = |count: u32| -> Vec<_> {
             // Digits of hashes compress to about half.
-            let part = |n: u32| conclave_domain::digest::hex(&sha256(&n.to_be_bytes()));
+            let part = |n: u32| conclave_domain::types::digest::hex(&sha256(&n.to_be_bytes()));
             let text = |n: u32| (0..3000).map(|at| part(n * 3000 + at)).collect();
             (0..count).map(|n| record(text(n))).collect()
         };

@@ -2,7 +2,7 @@
 //!
 //! A [`Record`] has two texts: an RFC 5424 line with Conjur's structured data, for collectors, and
 //! JSON, which is what the [`Spool`] keeps until it is in the cluster's audit chain
-//! (`conclave_domain::audit`). Audit is not logging: see `tracing` for that.
+//! (`conclave_domain::model::audit`). Audit is not logging: see `tracing` for that.
 
 pub mod filter;
 mod job;

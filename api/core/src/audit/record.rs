@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use conclave_domain::id::AccountName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::syslog::{SyslogFields, truncate_middle};

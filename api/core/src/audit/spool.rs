@@ -26,8 +26,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use conclave_domain::audit::RECORD_BYTES_MAX;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::RECORD_BYTES_MAX;
+use conclave_domain::types::time::Timestamp;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
-use conclave_domain::id::AccountName;
+use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord};
+use conclave_domain::types::id::AccountName;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 
@@ -162,9 +162,9 @@ fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<(String, Stri
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::audit::gap_text;
-    use conclave_domain::records::Digest;
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::audit::gap_text;
+    use conclave_domain::model::records::Digest;
+    use conclave_domain::types::time::Timestamp;
 
     use super::super::{Outcome, Record, Severity};
     use super::*;

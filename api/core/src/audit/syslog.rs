@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use conclave_domain::digest::{hex, sha256};
+use conclave_domain::types::digest::{hex, sha256};
 
 /// The private enterprise number in structured data element names.
 const ENTERPRISE_NUMBER: &str = "43868";

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::{self, Envelope};
-use conclave_domain::outcome::{self, Reply};
+use conclave_domain::model::command::{self, Envelope};
+use conclave_domain::model::outcome::{self, Reply};
 use conclave_domain::stage::TooLarge;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -3,8 +3,8 @@
 mod entry;
 mod staged;
 
-use conclave_domain::command::Envelope;
-use conclave_domain::outcome::Reply;
+use conclave_domain::model::command::Envelope;
+use conclave_domain::model::outcome::Reply;
 use conclave_storage::StateStore;
 use tokio::time::Instant;
 

@@ -3,15 +3,15 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use conclave_domain::command::{self, Command, Envelope};
-use conclave_domain::feature_level;
 use conclave_domain::journal::Origin;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::outcome::{self, Rejection, Reply, reason};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{self, Command, Envelope};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::outcome::{self, Rejection, Reply, reason};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::stage::{self, PART_BYTES, Stage};
-use conclave_domain::stage_types::{StageCommand, StageId};
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{Readiness, StateStore, View};
 use tokio::time::{Instant, timeout_at};
 

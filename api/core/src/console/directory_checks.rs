@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use conclave_domain::id::RoleId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::Timestamp;
 
 use super::session::CHECK_SECONDS;
 

@@ -1,17 +1,17 @@
 //! The commands that change how roles log in. A session needs reauthentication for them, because a stolen
 //! cookie could otherwise make the server trust the thief's identity provider.
 
-use conclave_domain::command::Command;
-use conclave_domain::effect::RowKey;
-use conclave_domain::event::Event;
-use conclave_domain::folder_write;
-use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
-use conclave_domain::journal_types::Attachment;
-use conclave_domain::mfa::REQUIRED_GROUP;
 use conclave_domain::model::annotation::{self, Bearing};
+use conclave_domain::model::command::Command;
 use conclave_domain::model::declare::log::Reauthentication;
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::journal::Attachment;
+use conclave_domain::rules::folder_write;
+use conclave_domain::rules::mfa::REQUIRED_GROUP;
+use conclave_domain::types::id::{Id, ResourceKind};
 
 /// Whether a command changes how roles log in.
 pub(crate) fn changes_login(command: &Command) -> bool {

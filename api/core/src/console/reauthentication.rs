@@ -1,7 +1,7 @@
 //! Proof that the user of a session has just authenticated again. It is returned in a response body and sent
 //! in a header, never in a cookie, so that no copy of the cookie includes it.
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 

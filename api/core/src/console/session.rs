@@ -2,12 +2,12 @@
 //! have: so each node accepts it, followers also without a leader. Scripts cannot read it, and it gives
 //! no access to the API itself.
 
-use conclave_domain::digest::hex;
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::pki::acme::records::SpentId;
-use conclave_domain::records::Credential;
+use conclave_domain::model::pki::acme::records::SpentId;
+use conclave_domain::model::records::Credential;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::{AccountName, RoleId};
+use conclave_domain::types::time::Timestamp;
 use http::HeaderMap;
 use http::header::{COOKIE, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};

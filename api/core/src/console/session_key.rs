@@ -7,8 +7,8 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_api_types::authn::SESSION_KEY_PREFIX;
-use conclave_domain::digest::sha256;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -1,9 +1,9 @@
 //! Tickets, which prove the password of a login that continues with a second factor. Nothing is stored, so any member
 //! can finish the login.
 
-use conclave_domain::digest::sha256;
-use conclave_domain::factor::FactorId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::factor::FactorId;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::Timestamp;
 use http::{HeaderMap, HeaderValue};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;

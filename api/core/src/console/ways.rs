@@ -1,7 +1,7 @@
 //! How people may log in to the console.
 
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 
 use crate::authenticator_names::LDAP;
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_domain::records::Credential;
+use conclave_domain::model::records::Credential;
 
 /// Error text when a role may not authenticate from the client's address.
 pub const ORIGIN_NOT_ALLOWED: &str =

@@ -1,9 +1,9 @@
 //! Creates and checks API keys.
 
-use conclave_domain::command::Command;
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::records::{Digest, NewApiKey, Sealed};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::{Digest, NewApiKey, Sealed};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{AccountName, RoleId};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::credentials::error::CredentialError;
@@ -105,7 +105,7 @@ pub fn new_account(
     account: &AccountName,
 ) -> Result<(Command, Zeroizing<String>), CredentialError> {
     let key = new_api_key()?;
-    let admin = conclave_domain::rbac::admin_role(account);
+    let admin = conclave_domain::access::rbac::admin_role(account);
     let command = Command::CreateAccount {
         account: account.clone(),
         signing_key: new_signing_key(cipher, account)?,

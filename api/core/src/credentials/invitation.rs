@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use conclave_domain::id::RoleId;
-use conclave_domain::records::Credential;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::records::Credential;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use conclave_domain::digest::{hex, sha256, unhex};
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::{hex, sha256, unhex};
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 
 const KEY: &str = "key";
 const PASSWORD: &str = "password";

@@ -1,8 +1,8 @@
 //! Seals stored values again under the newest data key.
 #![expect(clippy::disallowed_methods, reason = "what is opened here is sealed again at once")]
 
-use conclave_domain::effect::Row;
-use conclave_domain::records::{Credential, ResealedValue, Sealed, SealedLocation};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::records::{Credential, ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_storage::StorageError;
 

@@ -1,7 +1,7 @@
 //! Labels that bind sealed values to what they belong to, for values without a resource of their own.
 
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
 
 /// The label of an account's private token-signing key.
 pub(crate) fn signing_key_label(account: &AccountName) -> String {

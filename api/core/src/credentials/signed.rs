@@ -3,8 +3,8 @@
 //! Sessions, session keys and invitations are such values, so a follower can issue session keys without a leader. Each
 //! contains a digest of its user's API key and password, and the log records only a logout.
 
-use conclave_domain::digest::hex;
-use conclave_domain::records::Credential;
+use conclave_domain::model::records::Credential;
+use conclave_domain::types::digest::hex;
 use conclave_outbound::rehearsal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

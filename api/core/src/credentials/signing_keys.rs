@@ -3,9 +3,9 @@
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use aws_lc_rs::signature::KeyPair as _;
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::id::AccountName;
-use conclave_domain::records::SigningKey;
+use conclave_domain::model::records::SigningKey;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::AccountName;
 
 use crate::credentials::error::CredentialError;
 use crate::credentials::seal_labels::signing_key_label;

@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use arc_swap::ArcSwap;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::{ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::records::SigningKey;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::records::SigningKey;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{AccountName, RoleId};
+use conclave_domain::types::time::Timestamp;
 use tokio::sync::{OnceCell, oneshot};
 
 use crate::credentials::access_token::{

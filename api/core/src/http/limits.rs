@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use http::HeaderMap;
 use http::header::EXPECT;
 use http_body_util::BodyExt;

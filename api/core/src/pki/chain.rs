@@ -1,10 +1,10 @@
 //! The certificates above one that a CA has issued, in the order in which each is signed by the next.
 
 use conclave_api_types::certificates::ChainCertificate;
-use conclave_domain::digest::hex;
-use conclave_domain::pki::records::{CaId, Serial, SigningMaterial};
+use conclave_domain::model::pki::records::{CaId, Serial, SigningMaterial};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, to_pem};
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::ca_policy::profile::CaSettings;
-use conclave_domain::ca_policy::trust::{declared_cas, root_of};
-use conclave_domain::digest::hex;
-use conclave_domain::pki::records::{CaId, GenerationId, GenerationStatus};
+use conclave_domain::model::pki::records::{CaId, GenerationId, GenerationStatus};
+use conclave_domain::rules::pki::policy::profile::CaSettings;
+use conclave_domain::rules::pki::policy::trust::{declared_cas, root_of};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::pem;
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::site::Promotion;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::{StateStore, StorageError};
 
 use crate::audit::StoredRecord;

@@ -3,15 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use conclave_api_types::certificates::{self, CertificateEntry};
-use conclave_domain::ca_policy::profile::CaSettings;
-use conclave_domain::ca_policy::review;
-use conclave_domain::id::{AccountName, ResourceId};
-use conclave_domain::pki::issuance::Declaration;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
-use conclave_domain::rbac::{Subject, is_visible};
+use conclave_domain::access::rbac::{Subject, is_visible};
+use conclave_domain::model::pki::issuance::Declaration;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
+use conclave_domain::rules::pki::policy::profile::CaSettings;
+use conclave_domain::rules::pki::policy::review;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{AccountName, ResourceId};
+use conclave_domain::types::time::Timestamp;
 
 use super::chain::revoked_generations;
 use super::fetches::{Consumer, Fetches, key_variable};

@@ -1,6 +1,6 @@
 //! The names of the settings of the service mesh's CA, and how the settings are shown.
 
-use conclave_domain::spelling;
+use conclave_domain::types::spelling;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::to_pem;
 use serde_json::{Map, Value};

@@ -13,5 +13,5 @@ use crate::wire::base64;
 
 /// The id of a key for tokens of workloads, in their header and in the bundle.
 pub fn token_key_id(public_key: &[u8]) -> String {
-    base64::encode_url(&conclave_domain::digest::sha256(public_key)[..16])
+    base64::encode_url(&conclave_domain::types::digest::sha256(public_key)[..16])
 }

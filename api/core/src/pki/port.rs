@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::id::{ResourceId, RoleId};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::pki::acme::command::Nonce;
-use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::pki::issuance::Protocol;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CaId, CertificateId, Serial, SigningMaterial};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::pki::acme::command::Nonce;
+use conclave_domain::model::pki::acme::records::AcmeId;
+use conclave_domain::model::pki::issuance::Protocol;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CaId, CertificateId, Serial, SigningMaterial};
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::types::id::{ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Csr, PrivateKey};
 use futures::future::BoxFuture;
 use http::StatusCode;

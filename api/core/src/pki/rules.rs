@@ -3,16 +3,18 @@
 
 use std::time::Duration;
 
-use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
-use conclave_domain::ca_policy::reserved::is_reserved;
-use conclave_domain::ca_policy::trust::guardian_of_removed;
-use conclave_domain::feature_level;
-use conclave_domain::id::{ResourceKind, RoleId};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CaId, CertificateId};
-use conclave_domain::rbac::{Subject, is_allowed};
+use conclave_domain::access::rbac::{Subject, is_allowed};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CaId, CertificateId};
+use conclave_domain::rules::pki::policy::profile::{
+    COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile,
+};
+use conclave_domain::rules::pki::policy::reserved::is_reserved;
+use conclave_domain::rules::pki::policy::trust::guardian_of_removed;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 
 use super::port::{CaCaller, Lifetime};
 use crate::error::ApiError;

@@ -1,8 +1,8 @@
 //! Permission checks: applies the domain's rules to this request's view and maps denials to errors.
 
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::rbac::{self, Denial, Permit, Subject};
+use conclave_domain::access::rbac::{self, Denial, Permit, Subject};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
 use http::StatusCode;
 
 use crate::error::ApiError;

@@ -1,7 +1,7 @@
 //! Reads parameters from a request body: a form, or a JSON object treated like a form. They
 //! override those in the query.
 
-use conclave_domain::text;
+use conclave_domain::types::text;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Limits the work, the waiting and the output of one request.
 
-use conclave_domain::budget::Budget;
+use conclave_domain::types::budget::Budget;
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use axum::body::Body;
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 use http::header::{AUTHORIZATION, HeaderValue};
 use http::{Extensions, HeaderMap, Method};
 use rustls::pki_types::CertificateDer;

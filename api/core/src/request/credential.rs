@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use conclave_domain::derived::{Kind, Source};
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::records::{self, Digest};
-use conclave_domain::secret_id_types::SecretIdKey;
+use conclave_domain::model::derived::{Kind, Source};
+use conclave_domain::model::pki::acme::records::AcmeId;
+use conclave_domain::model::records::{self, Digest};
+use conclave_domain::model::secret_id::SecretIdKey;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, RoleId};
 use zeroize::Zeroizing;
 
 use crate::acme::jws::Jws;

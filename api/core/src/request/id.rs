@@ -1,6 +1,6 @@
 //! The id of a request in responses, logs and audit records.
 
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use http::HeaderValue;
 
 use crate::credentials::random::unique_id;

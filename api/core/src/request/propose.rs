@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::digest::sha256;
-use conclave_domain::feature_level;
-use conclave_domain::outcome::{self, Rejection, Reply};
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Rejection, Reply};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::commit::{CommitError, Pace, Sender, commit, is_staged};

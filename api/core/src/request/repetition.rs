@@ -5,11 +5,11 @@
 
 use std::ops::ControlFlow;
 
-use conclave_domain::event::Event;
-use conclave_domain::id::RoleId;
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::{Digest, RequestId};
-use conclave_domain::time::LogIndex;
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{Digest, RequestId};
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::LogIndex;
 use zeroize::Zeroizing;
 
 use crate::blocking::off_runtime;

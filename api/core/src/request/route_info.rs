@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 use http::Method;
 
 use crate::settings::Settings;

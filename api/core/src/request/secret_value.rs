@@ -4,11 +4,11 @@
 //! confined to the branch that holds them. Clippy forbids other modules of this crate to open anything.
 #![expect(clippy::disallowed_methods, reason = "this is the module that opens values")]
 
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::pki::records::LeafId;
-use conclave_domain::rbac::Permit;
-use conclave_domain::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
-use conclave_domain::time::Timestamp;
+use conclave_domain::access::rbac::Permit;
+use conclave_domain::model::pki::records::LeafId;
+use conclave_domain::model::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
+use conclave_domain::types::id::{ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_policy::dynamic::ISSUER_ANNOTATION;
 
 use crate::credentials::api_keys::matches_digest;

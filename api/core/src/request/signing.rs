@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::pki::records::CaId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Csr};
 use http::StatusCode;
 

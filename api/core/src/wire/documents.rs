@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_domain::access_request_types::{TemporaryKey, TemporaryMembership};
-use conclave_domain::host_factory;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::{
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::access_request::{TemporaryKey, TemporaryMembership};
+use conclave_domain::model::records::{
     Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey, PolicyVersion,
 };
+use conclave_domain::rules::host_factory;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::ser::Serializer;

@@ -6,8 +6,8 @@
 
 use std::borrow::Cow;
 
-use conclave_domain::folder;
-use conclave_domain::id::{Id, IdError, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{Id, IdError, ResourceKind};
 
 /// The raw segments of a path, for matching.
 pub fn split(path: &str) -> Vec<&str> {

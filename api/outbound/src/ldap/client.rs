@@ -9,7 +9,7 @@ pub use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
 pub use crate::ldap::search_user::SearchUser;
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use ldap3::adapters::PagedResults;
 use ldap3::{
     DerefAliases, Ldap, LdapError, LdapResult, Scope, SearchEntry, SearchOptions, ldap_escape,

@@ -1,6 +1,6 @@
 //! The account with which Conclave searches a directory, and its login.
 
-use conclave_domain::records::Version;
+use conclave_domain::model::records::Version;
 use ldap3::{LdapError, LdapResult};
 use zeroize::Zeroizing;
 

@@ -9,10 +9,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::authn::Account;
-use conclave_domain::command::Actor;
-use conclave_domain::digest::sha256;
-use conclave_domain::id::AccountName;
-use conclave_domain::rbac::admin_role;
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::command::Actor;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::AccountName;
 use http::StatusCode;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

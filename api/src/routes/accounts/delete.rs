@@ -3,8 +3,8 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
 use http::StatusCode;
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -3,7 +3,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     super::add_audit_event(call, "list", None);

@@ -3,7 +3,7 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::state::State;
 
 pub(crate) mod create;

@@ -5,12 +5,12 @@ use conclave_api_core::acme::problem::malformed;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::ca_policy::profile::{ChallengeType, Profile};
-use conclave_domain::feature_level;
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::feature_level;
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::{
     AcmeAuthorization, AcmeId, AcmeOrder, AuthorizationStatus, ChallengeError, OrderStatus,
 };
+use conclave_domain::rules::pki::policy::profile::{ChallengeType, Profile};
 use serde::Deserialize;
 
 use super::documents::{

@@ -2,11 +2,11 @@
 
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::ca_policy::profile::ChallengeType;
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::pki::acme::records::{
     AcmeAuthorization, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
 };
-use conclave_domain::time::Timestamp;
+use conclave_domain::rules::pki::policy::profile::ChallengeType;
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LINK, LOCATION};
 use serde_json::{Value, json};

@@ -4,8 +4,8 @@ use conclave_api_core::acme::problem::{problem, unauthorized};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::rules::{self, Grant, Refusal};
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::ca_policy::profile::ChallengeType;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::ChallengeType;
 
 use super::signed::caller_of;
 use crate::acme::urls::Directory;
@@ -32,7 +32,7 @@ fn refused(refusal: Refusal) -> ApiError {
 pub(super) fn check(
     call: &mut RequestContext,
     directory: &Directory,
-    host: &conclave_domain::id::RoleId,
+    host: &conclave_domain::types::id::RoleId,
     names: &[SubjectName],
 ) -> Result<Grant, ApiError> {
     let caller = caller_of(call, host);

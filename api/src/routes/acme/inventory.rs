@@ -8,13 +8,13 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::certificates::{
     AcmeAccountEntry, AcmeAccounts, AcmeBindingEntry, AcmeBindings,
 };
-use conclave_domain::budget::Budget;
-use conclave_domain::derived::Source;
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::rbac::{Subject, is_allowed};
+use conclave_domain::access::rbac::{Subject, is_allowed};
+use conclave_domain::model::derived::Source;
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::AcmeId;
 use conclave_domain::state::State;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{AccountName, RoleId};
 use http::StatusCode;
 
 use super::bindings::{host, require_right, submit};

@@ -8,13 +8,13 @@ use conclave_api_core::pki::rules::Grant;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::{parse_iso8601, whole_seconds};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::{
     AcmeAuthorization, AcmeId, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
 };
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CertificateId, Serial};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CertificateId, Serial};
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
@@ -125,7 +125,7 @@ fn check_limits(call: &mut RequestContext, order: &AcmeOrder) -> Result<(), ApiE
 fn find_replaced(
     call: &mut RequestContext,
     directory: &Directory,
-    host: &conclave_domain::id::RoleId,
+    host: &conclave_domain::types::id::RoleId,
     names: &[SubjectName],
     text: &str,
 ) -> Result<Option<(Serial, bool)>, ApiError> {

@@ -11,12 +11,14 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::route_info::Auth;
 use conclave_api_core::wire::base64;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::RoleId;
-use conclave_domain::outcome::Rejection;
-use conclave_domain::pki::acme::command::{ACCOUNT_KEY, AcmeCommand, NONCE, Nonce, REPLACEMENT};
-use conclave_domain::pki::acme::records::{AcmeAccount, AcmeId};
-use conclave_domain::pki::command::CaCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::pki::acme::command::{
+    ACCOUNT_KEY, AcmeCommand, NONCE, Nonce, REPLACEMENT,
+};
+use conclave_domain::model::pki::acme::records::{AcmeAccount, AcmeId};
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::types::id::RoleId;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 
@@ -154,7 +156,7 @@ pub(super) async fn propose(
     let mut id = [0; 16];
     fill_random(&mut id)?;
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
-    let request_id = conclave_domain::records::RequestId(id);
+    let request_id = conclave_domain::model::records::RequestId(id);
     let reply = call.propose(request_id, Actor::Role(host.clone()), command).await?;
     reply.map(drop).map_err(rejected)
 }

@@ -16,12 +16,12 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601, whole_seconds};
 use conclave_api_types::users::{KnownSecret, KnownSecretKind as Kind, OffboardingPage};
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
-use conclave_domain::budget::Budget;
-use conclave_domain::id::{Id, ResourceKind, RoleId};
 use conclave_domain::model::annotation;
-use conclave_domain::records::Credential;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord};
+use conclave_domain::model::records::Credential;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 

@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::error::ApiError;
-use conclave_domain::audit::AuditRecord;
-use conclave_domain::budget::Budget;
-use conclave_domain::id::AccountName;
+use conclave_domain::model::audit::AuditRecord;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::AccountName;
 use conclave_storage::View;
 use conclave_storage::audit::{AuditQuery, IdField, Order};
 

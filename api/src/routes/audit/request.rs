@@ -13,8 +13,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
-use conclave_domain::budget::Budget;
-use conclave_domain::rbac::{Permit, audit_resource};
+use conclave_domain::access::rbac::{Permit, audit_resource};
+use conclave_domain::types::budget::Budget;
 use conclave_storage::{StateVersion, StorageError, View};
 use http::StatusCode;
 

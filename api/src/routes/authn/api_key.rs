@@ -8,11 +8,11 @@ use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::time;
 use conclave_api_types::authn::KeyAge;
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use conclave_domain::command::{Actor, Command, Proof};
-use conclave_domain::id::{Id, RoleId};
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::Digest;
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::command::{Actor, Command, Proof};
+use conclave_domain::model::records::Digest;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, RoleId};
 use zeroize::Zeroizing;
 
 use super::password::INSUFFICIENT_CREDENTIALS;
@@ -113,7 +113,9 @@ async fn authorize(call: &mut RequestContext, logins: &Registry) -> Result<KeyAc
         None => caller.clone(),
         Some(text) => match Id::parse(text, Some(&account)) {
             Ok(id) => id,
-            Err(error @ conclave_domain::id::IdError::TooFewTokens(_)) => return Err(error.into()),
+            Err(error @ conclave_domain::types::id::IdError::TooFewTokens(_)) => {
+                return Err(error.into());
+            }
             Err(_names_nothing) => return Err(ApiError::credential_missing(text, &caller)),
         },
     };

@@ -13,7 +13,7 @@ use conclave_api_types::mfa;
 use conclave_authn::{
     AcceptsSessionKeys, Attempt, Denied, Registry, SessionKeyLogin, UNKNOWN_ROLE,
 };
-use conclave_domain::id::{Id, ResourceKind, RoleId};
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
 

@@ -9,7 +9,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_authn::{Attempt, Registry, basic_credentials};
-use conclave_domain::id::RoleId;
+use conclave_domain::types::id::RoleId;
 use zeroize::Zeroizing;
 
 use super::authenticate::record_refusal;

@@ -22,8 +22,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{Basis, Credential};
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::records::Digest;
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::id::{AccountName, RoleId};
 use zeroize::Zeroizing;
 
 /// The role of verified Basic credentials.

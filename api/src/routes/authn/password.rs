@@ -8,9 +8,9 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Basis;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use conclave_domain::command::{Actor, Command, Proof};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::model::command::{Actor, Command, Proof};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{Id, ResourceKind};
 use http::StatusCode;
 
 use super::{VerifiedCredentials, attempted_role, verify_basic_auth};

@@ -6,7 +6,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
-use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use futures::future::join_all;
 
 /// Limit of providers that are listed for one account.

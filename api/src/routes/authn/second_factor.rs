@@ -15,14 +15,14 @@ use conclave_api_types::mfa::{
 use conclave_authn::Registry;
 use conclave_authn::mfa::passkey::Ceremony;
 use conclave_authn::mfa::{AwaitsSecondFactor, PasswordChecked, totp};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::factor::{Factor, FactorId, FactorKind, Totp};
-use conclave_domain::feature_level::SECOND_FACTORS;
-use conclave_domain::id::RoleId;
-use conclave_domain::records;
-use conclave_domain::user::login_digest;
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::factor::{Factor, FactorId, FactorKind, Totp};
+use conclave_domain::model::feature_level::SECOND_FACTORS;
+use conclave_domain::model::records;
+use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::rules::user::login_digest;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::RoleId;
 use http::HeaderValue;
 
 use super::new_session;

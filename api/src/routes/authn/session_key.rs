@@ -11,11 +11,11 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::authn::{IssuedSessionKey, LoginCode};
 use conclave_api_types::field::SecretText;
 use conclave_authn::{Registry, basic_credentials};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::RoleId;
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::command::CaCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::RoleId;
 use http::StatusCode;
 
 const BODY_BYTES_MAX: usize = 16 << 10;

@@ -14,8 +14,8 @@ use conclave_api_types::authn::Status;
 use conclave_authn::{
     Attempt, Authenticator, LoginDryRun, Registry, StatusError, TOKEN_BYTES_MAX, UNKNOWN_ROLE,
 };
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
 use http::StatusCode;
 
 use super::authn_event;

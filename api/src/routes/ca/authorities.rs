@@ -11,14 +11,14 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::certificates::{Authorities, Authority, CertificateProfile, Generation};
-use conclave_domain::ca_policy::profile::{CaSettings, Profile};
-use conclave_domain::ca_policy::review;
-use conclave_domain::ca_policy::trust::{declared_cas, deletion_time, trusted_roots};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::pki::records::{CaId, GenerationStatus};
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::pki::records::{CaId, GenerationStatus};
+use conclave_domain::rules::pki::policy::profile::{CaSettings, Profile};
+use conclave_domain::rules::pki::policy::review;
+use conclave_domain::rules::pki::policy::trust::{declared_cas, deletion_time, trusted_roots};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::Timestamp;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, now, user) = (call.account()?.clone(), call.now, call.user());

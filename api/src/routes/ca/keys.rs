@@ -6,7 +6,7 @@ use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
 use conclave_x509::{Certificate, file};
 use http::StatusCode;
 

@@ -6,7 +6,7 @@ use conclave_api_core::pki::chain::Chain;
 use conclave_api_core::pki::{crls, rules};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::{CaId, GenerationId, SigningMaterial};
+use conclave_domain::model::pki::records::{CaId, GenerationId, SigningMaterial};
 use http::header::HeaderValue;
 
 use super::ca_in_path;

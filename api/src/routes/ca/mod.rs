@@ -8,7 +8,7 @@ pub(crate) mod sign;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
 
 /// The CA in the path.
 pub(super) fn ca_in_path(call: &RequestContext) -> Result<CaId, ApiError> {

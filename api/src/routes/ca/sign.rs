@@ -6,13 +6,15 @@ use conclave_api_core::pki::rules::{self, Refusal};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::certificates::Certificate;
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType, TTL_MAX, conjur_names};
-use conclave_domain::ca_policy::reserved::is_reserved;
-use conclave_domain::duration;
-use conclave_domain::id::ResourceKind;
-use conclave_domain::pki::issuance::Protocol;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::rbac::is_allowed;
+use conclave_domain::access::rbac::is_allowed;
+use conclave_domain::model::pki::issuance::Protocol;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::{
+    CertificateUsage, KeyType, TTL_MAX, conjur_names,
+};
+use conclave_domain::rules::pki::policy::reserved::is_reserved;
+use conclave_domain::types::duration;
+use conclave_domain::types::id::ResourceKind;
 use conclave_x509::{Csr, CsrError};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};

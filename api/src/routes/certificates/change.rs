@@ -7,8 +7,8 @@ use conclave_api_core::pki::port::CaError;
 use conclave_api_core::pki::rules::{check_revocation, has_privilege};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::rbac::is_visible;
+use conclave_domain::access::rbac::is_visible;
+use conclave_domain::types::id::{Id, ResourceKind};
 use http::StatusCode;
 
 use super::show::find;

@@ -9,9 +9,9 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::parse_iso8601;
 use conclave_api_types::certificates::{CertificateEntry, Certificates};
-use conclave_domain::duration;
-use conclave_domain::pki::records::Serial;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::Serial;
+use conclave_domain::types::duration;
+use conclave_domain::types::time::Timestamp;
 
 use super::{update_fetches, usage};
 use crate::routes::vault::revoke::parse_serial;

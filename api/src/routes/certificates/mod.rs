@@ -10,7 +10,7 @@ use std::sync::Arc;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::fetches::Fetches;
 use conclave_api_core::services::Services;
-use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
 use conclave_x509::Certificate;
 
 /// Reads what is new in the audit trail, for who has fetched what.

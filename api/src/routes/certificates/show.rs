@@ -9,10 +9,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::services::Services;
 use conclave_api_types::certificates::FollowerProgress;
-use conclave_domain::id::AccountName;
-use conclave_domain::pki::records::{CertificateId, GenerationId};
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::pki::records::{CertificateId, GenerationId};
+use conclave_domain::model::records::MemberRole;
 use conclave_domain::state::State;
+use conclave_domain::types::id::AccountName;
 use serde_json::Value;
 
 use super::{update_fetches, usage};

@@ -4,7 +4,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::mesh_settings::find_name;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::CertificateId;
+use conclave_domain::model::pki::records::CertificateId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

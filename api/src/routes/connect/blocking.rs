@@ -9,7 +9,7 @@ use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::json;
-use conclave_domain::duration;
+use conclave_domain::types::duration;
 use http::header::{HeaderName, HeaderValue};
 use serde::Serialize;
 use serde_json::ser::PrettyFormatter;

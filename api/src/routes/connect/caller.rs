@@ -5,8 +5,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::port::CaCaller;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::ConnectSettings;
-use conclave_domain::pki::records::CaId;
-use conclave_domain::rbac::{self, Permit};
+use conclave_domain::access::rbac::{self, Permit};
+use conclave_domain::model::pki::records::CaId;
 use conclave_domain::state::State;
 use http::StatusCode;
 

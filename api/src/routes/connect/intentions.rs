@@ -3,9 +3,9 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::pki::command::{CaCommand, IntentionChange};
-use conclave_domain::pki::records::IntentionId;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::pki::command::{CaCommand, IntentionChange};
+use conclave_domain::model::pki::records::IntentionId;
 use http::{Method, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::rules;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
+use conclave_domain::model::pki::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;
 use schemars::JsonSchema;

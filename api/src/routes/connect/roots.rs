@@ -4,7 +4,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
 use http::header::{HeaderName, HeaderValue};
 use tokio::time::timeout_at;
 

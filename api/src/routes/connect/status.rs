@@ -6,8 +6,8 @@ use conclave_api_core::pki::mesh_settings::{known_name, unknown_setting};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::pki::records::{GenerationId, GenerationStatus};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::{GenerationId, GenerationStatus};
+use conclave_domain::types::time::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -90,7 +90,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             }
         });
         let services = cas.leaves(&ca).map(|(service, leaf)| {
-            let id = conclave_domain::pki::records::CertificateId {
+            let id = conclave_domain::model::pki::records::CertificateId {
                 ca: ca.clone(),
                 serial: leaf.serial,
             };

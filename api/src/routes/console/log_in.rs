@@ -23,7 +23,7 @@ use conclave_api_types::mfa::FactorAnswer;
 use conclave_authn::mfa::ContinuesWithTicket;
 use conclave_authn::oidc::code_flow::{ConsoleRedirectUri, EarliestAuthTime, OidcCodeConfig};
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::types::id::{ResourceId, RoleId};
 use http::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;

@@ -18,12 +18,13 @@ use conclave_api_types::console::{
 };
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
-use conclave_domain::access_request::{MAX_TTL_ANNOTATION, may_see};
-use conclave_domain::cluster_ca::ROOT_CA;
-use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
-use conclave_domain::issuer::ISSUERS_POLICY;
+use conclave_domain::access::{folder, rbac};
+use conclave_domain::model::cluster_ca::ROOT_CA;
+use conclave_domain::model::issuer::ISSUERS_POLICY;
+use conclave_domain::rules::access_request::{MAX_TTL_ANNOTATION, may_see};
+use conclave_domain::rules::folder_write;
 use conclave_domain::state::State;
-use conclave_domain::{folder, folder_write, rbac};
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 
 const FOLDERS_MAX: usize = 100;

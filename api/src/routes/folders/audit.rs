@@ -4,7 +4,7 @@
 use conclave_api_core::audit::shortened;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 
 /// Most variables that get a record because they were refused. Any role can cause these records.
 pub(super) const REFUSED_MAX: usize = 16;

@@ -6,11 +6,11 @@ use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::folders::{FolderChangeResult, KeyAction};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level;
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity};
 use super::names::folder_in_url;

@@ -8,7 +8,7 @@ use conclave_api_core::ports::Secret;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::folders::{FolderDiff, KeyCell, KeyDiff};
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity};
 use super::names::{display, folder_in_url, parse_folder};

@@ -6,7 +6,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::folders::FolderExport;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity};
 use super::names::{folder_in_url, listed, quoted};

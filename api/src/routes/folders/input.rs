@@ -9,10 +9,10 @@ use conclave_api_core::ports::Secret;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::folders::{FolderChange, ImportedFile, KeyAction, KeyChange};
-use conclave_domain::folder::covers;
-use conclave_domain::folder_write;
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
-use conclave_domain::kv::KEYS_MAX;
+use conclave_domain::access::folder::covers;
+use conclave_domain::rules::folder_write;
+use conclave_domain::rules::kv::KEYS_MAX;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
 use zeroize::Zeroizing;
 
 use super::names::{display, parse_folder, quoted};

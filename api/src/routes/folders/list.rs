@@ -8,8 +8,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::folders::{Folder, FolderKey};
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::{feature_level, folder, folder_write, rbac};
+use conclave_domain::access::{folder, rbac};
+use conclave_domain::model::feature_level;
+use conclave_domain::rules::folder_write;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 use super::audit::{self, Activity};
 use super::names::{folder_in_url, relative};
@@ -118,7 +120,7 @@ impl<'a> Contents<'a> {
         for inner in reader.state.folders_in(folder) {
             reader.budget.check()?;
             let mut privileges =
-                folder::PRIVILEGES.iter().chain(&conclave_domain::kv::NARROW_PRIVILEGES);
+                folder::PRIVILEGES.iter().chain(&conclave_domain::rules::kv::NARROW_PRIVILEGES);
             if privileges.any(|privilege| reader.is_allowed(privilege, inner)) {
                 contents.subfolders.extend(subfolder_of(folder, inner).map(str::to_owned));
             }

@@ -2,8 +2,8 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::folder;
-use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 
 const SHOWN_CHARS_MAX: usize = 128;
 

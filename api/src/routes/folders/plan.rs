@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_api_types::folders::{KeyAction, KeyChange};
-use conclave_domain::folder_write::{self, FolderWrite};
-use conclave_domain::id::ResourceId;
-use conclave_domain::outcome::Rejection;
-use conclave_domain::records::{NewValue, SecretVersion, Version};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::records::{NewValue, SecretVersion, Version};
+use conclave_domain::rules::folder_write::{self, FolderWrite};
+use conclave_domain::types::id::ResourceId;
 
 use super::audit::{Activity, REFUSED_MAX};
 use super::input::{Existing, Input, Notes, Request};

@@ -8,12 +8,12 @@ use conclave_api_core::ports::{Cipher, Secret, View};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::settings::Settings;
-use conclave_domain::budget::Budget;
-use conclave_domain::id::ResourceId;
-use conclave_domain::kv::KEYS_MAX;
-use conclave_domain::rbac::{self, Permit, Subject};
-use conclave_domain::records::{SecretVersion, Version};
+use conclave_domain::access::rbac::{self, Permit, Subject};
+use conclave_domain::model::records::{SecretVersion, Version};
+use conclave_domain::rules::kv::KEYS_MAX;
 use conclave_domain::state::State;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity, REFUSED_MAX};
 use super::names::{display, listed, relative};

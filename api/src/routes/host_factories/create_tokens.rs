@@ -11,12 +11,12 @@ use conclave_api_core::request::secret_value::open_host_factory_token;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time;
 use conclave_api_types::authn::HostFactoryToken;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
-use conclave_domain::outcome::Outcome;
-use conclave_domain::records::NewApiKey;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Outcome;
+use conclave_domain::model::records::NewApiKey;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{Id, IdError, ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_policy::parse_range;
 use ipnet::IpNet;
 

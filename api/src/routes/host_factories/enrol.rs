@@ -11,12 +11,12 @@ use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::{documents, json};
 use conclave_authn::UNKNOWN_ROLE;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::host_factory::{self, EnrolmentKind};
-use conclave_domain::id::{Id, ResourceKind, RoleId};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::records::Digest;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::records::Digest;
+use conclave_domain::rules::host_factory::{self, EnrolmentKind};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 use http::StatusCode;
 use zeroize::Zeroizing;
 

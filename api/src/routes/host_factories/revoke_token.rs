@@ -4,9 +4,9 @@ use conclave_api_core::credentials::api_keys::api_key_digest;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
 use http::StatusCode;
 
 /// Audit reason. It must not contain the token, not even a mistyped one.

@@ -27,7 +27,7 @@ pub(super) async fn read_issuer_request(
     known: &[&str],
 ) -> Result<(IssuerRequest, [u8; 32]), ApiError> {
     let body = call.take_body(call.services.settings().body_bytes_max).await?;
-    let digest = conclave_domain::digest::sha256(&body);
+    let digest = conclave_domain::types::digest::sha256(&body);
     let Ok(Value::Object(mut object)) = serde_json::from_slice(&body) else {
         return Err(ApiError::Empty(http::StatusCode::BAD_REQUEST));
     };

@@ -3,11 +3,11 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::{self, Subject, admin_role, root_policy};
-use conclave_domain::records::{IssuerKey, PermissionKey};
+use conclave_domain::access::rbac::{self, Subject, admin_role, root_policy};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{IssuerKey, PermissionKey};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use http::StatusCode;
 
 use super::body::{read_issuer_request, require_field};

@@ -5,8 +5,8 @@ use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::json::SecretJson;
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::types::id::{Id, ResourceKind};
 use serde_json::{Map, Value, json};
 
 /// Shortest secret access key.

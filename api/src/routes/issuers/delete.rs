@@ -4,9 +4,9 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::event::Event;
-use conclave_domain::lease::is_dynamic;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::model::event::Event;
+use conclave_domain::rules::lease::is_dynamic;
 use http::StatusCode;
 
 use super::{

@@ -4,8 +4,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::issuers::Issuers;
-use conclave_domain::rbac;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::access::rbac;
+use conclave_domain::model::records::IssuerKey;
 
 use super::{FORBIDDEN, add_audit_event, aws_issuer, bad_request, document, issuer_policy};
 

@@ -17,10 +17,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_api_core::wire::time;
 use conclave_api_types::issuers;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
-use conclave_domain::issuer::ISSUERS_POLICY;
-use conclave_domain::records::{Issuer, IssuerKey};
+use conclave_domain::model::issuer::ISSUERS_POLICY;
+use conclave_domain::model::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_policy::dynamic::{self, aws_issuer};
 use http::StatusCode;
 use serde_json::Value;
@@ -33,7 +33,7 @@ fn seal_credentials(
     cipher: &Cipher,
     key: &IssuerKey,
     data: &SecretJson,
-) -> Result<conclave_domain::records::Sealed, ApiError> {
+) -> Result<conclave_domain::model::records::Sealed, ApiError> {
     cipher
         .seal_labelled(
             &issuer_label(key),

@@ -4,7 +4,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::issuers::MaxTtl;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
 
 use super::{add_audit_event, aws_issuer, document, issuer_key_in_path, issuer_policy, not_found};
 

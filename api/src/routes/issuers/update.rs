@@ -3,8 +3,8 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::event::Event;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::model::event::Event;
 
 use super::body::read_issuer_request;
 use super::{

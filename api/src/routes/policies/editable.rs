@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, View};
 use conclave_api_core::request::secret_value::open_public_key;
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::rbac::Subject;
+use conclave_domain::access::rbac::Subject;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_policy::effective::{RenderLimits, RenderedNode, render_body, to_yaml};
 use conclave_policy::{LoadMode, LoadRequest, PolicyRules, plan};
 

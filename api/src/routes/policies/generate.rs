@@ -10,11 +10,11 @@ use conclave_api_core::wire::path::canonical;
 use conclave_api_types::policy_edits::{
     GeneratedLoad, MemberEdit, PolicyEdit, PolicyEdits, PrivilegesEdit,
 };
-use conclave_domain::command::LoadMode;
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
 use conclave_policy::edit::{self, Declaration, Edit, Member, Privileges};
 
 const BODY_BYTES_MAX: usize = 256 << 10;

@@ -6,7 +6,7 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
 use conclave_policy::effective::{RenderLimits, RenderedNode, render_policy, to_yaml};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};

@@ -2,9 +2,9 @@
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::event::Event;
 use conclave_domain::journal::{Archive, Summary};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::RequestId;
 use http::HeaderName;
 
 const UNDO_HEADER: HeaderName = HeaderName::from_static("x-conclave-undo");

@@ -5,9 +5,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::open_public_key;
-use conclave_domain::id::{Id, ResourceId, ResourceKind};
-use conclave_domain::records::Credential;
+use conclave_domain::model::records::Credential;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let target = call.id()?;

@@ -5,13 +5,13 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::requests::{AccessRequestDocument, NewAccessRequest};
-use conclave_domain::access_request::authorize;
-use conclave_domain::access_request_types::{
+use conclave_domain::model::access_request::{
     AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::rules::access_request::authorize;
+use conclave_domain::types::id::{Id, ResourceKind};
 use http::StatusCode;
 
 use super::document::{describe, find, named};

@@ -8,18 +8,18 @@ use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::{milliseconds, whole_seconds};
-use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, Preview};
-use conclave_domain::access_request::reviewed;
-use conclave_domain::access_request_types::{
+use conclave_domain::access::rbac::{Subject, audit_resource, is_allowed, is_visible};
+use conclave_domain::model::access_request::{
     AccessRequest, RequestNumber, TemporaryKey, TemporaryMembership,
 };
-use conclave_domain::audit::AuditRecord;
-use conclave_domain::budget::Budget;
-use conclave_domain::effect::{Effect, Row, RowKey};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::rbac::{Subject, audit_resource, is_allowed, is_visible};
+use conclave_domain::model::audit::AuditRecord;
+use conclave_domain::model::effect::{Effect, Row, RowKey};
+use conclave_domain::preview::access_change::{ALL_PRIVILEGES, AccessChange, Preview};
+use conclave_domain::rules::access_request::reviewed;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 use serde_json::Value;

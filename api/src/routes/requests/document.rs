@@ -5,12 +5,12 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::requests::AccessRequestDocument;
-use conclave_domain::access_request::{may_decide, may_end, may_see};
-use conclave_domain::access_request_types::{AccessRequest, RequestKey, RequestNumber};
-use conclave_domain::id::RoleId;
-use conclave_domain::rbac::Subject;
+use conclave_domain::access::rbac::Subject;
+use conclave_domain::model::access_request::{AccessRequest, RequestKey, RequestNumber};
+use conclave_domain::rules::access_request::{may_decide, may_end, may_see};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::Timestamp;
 
 /// The key in the path. It also adds the audit event.
 pub(super) fn named(

@@ -6,9 +6,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::requests::{AccessRequestList, RequestableGroup};
-use conclave_domain::access_request::{Rules, may_see};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
+use conclave_domain::rules::access_request::{Rules, may_see};
+use conclave_domain::types::id::ResourceKind;
 
 use super::document::describe;
 

@@ -13,11 +13,11 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::{documents, json};
 use conclave_api_types::resources::{BranchCount, BranchCounts, Count};
-use conclave_domain::budget::Budget;
-use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
 
 use super::order::Order;
 use super::show::privileges;
@@ -211,7 +211,7 @@ fn count_by_branch<'a>(found: impl Iterator<Item = &'a ResourceId>, prefix: &str
 fn owner_roles(
     state: &State,
     text: &str,
-    account: &conclave_domain::id::AccountName,
+    account: &conclave_domain::types::id::AccountName,
 ) -> Result<Vec<RoleId>, ApiError> {
     let owner = match Id::parse(text, Some(account)) {
         Ok(owner) => owner,

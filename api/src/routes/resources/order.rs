@@ -2,9 +2,9 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::query::Query;
-use conclave_domain::id::ResourceId;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 
 /// An order other than ascending by id, which needs no sorting.
 #[derive(Clone, Copy)]

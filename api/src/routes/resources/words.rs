@@ -1,8 +1,8 @@
 //! Search by beginnings of words, for results while somebody types: `db pass` finds `app/db/password`.
 
 use conclave_api_core::error::ApiError;
-use conclave_domain::id::ResourceId;
 use conclave_domain::state::State;
+use conclave_domain::types::id::ResourceId;
 
 /// Most different words in a search.
 const WORDS_MAX: usize = 64;

@@ -4,10 +4,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::event::Event;
-use conclave_domain::rbac;
-use conclave_domain::records::MembershipKey;
+use conclave_domain::access::rbac;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::MembershipKey;
 use http::StatusCode;
 
 use super::{add_change_event, parse_member};

@@ -9,9 +9,9 @@ use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::resources::Edge;
-use conclave_domain::id::RoleId;
-use conclave_domain::rbac;
+use conclave_domain::access::rbac;
 use conclave_domain::state::State;
+use conclave_domain::types::id::RoleId;
 
 use super::add_audit_event;
 

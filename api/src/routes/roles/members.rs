@@ -6,7 +6,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::documents;
 use conclave_api_types::resources::Count;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 
 use super::add_audit_event;
 

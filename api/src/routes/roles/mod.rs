@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{Id, RoleId};
+use conclave_domain::types::id::{Id, RoleId};
 
 use crate::routes::resources::list::{format_parameters, recorded_parameters};
 
@@ -64,7 +64,7 @@ pub(super) fn parse_member(call: &RequestContext, role: &RoleId) -> Result<RoleI
         .ok_or_else(|| ApiError::InvalidArgument("member".to_owned()))?;
     match Id::parse(text, Some(role.account())) {
         Ok(member) => Ok(member),
-        Err(error @ conclave_domain::id::IdError::TooFewTokens(_)) => Err(error.into()),
+        Err(error @ conclave_domain::types::id::IdError::TooFewTokens(_)) => Err(error.into()),
         Err(_names_nothing) => Err(ApiError::not_found_text(text)),
     }
 }

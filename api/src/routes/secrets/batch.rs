@@ -19,10 +19,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::{base64, json};
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::rbac::{self, Permit, Subject};
+use conclave_domain::access::rbac::{self, Permit, Subject};
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use http::StatusCode;
 use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH,

@@ -4,8 +4,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::types::id::ResourceKind;
 use http::StatusCode;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -5,10 +5,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, secret_into_bytes};
 use conclave_api_core::request::secret_value::open_value;
-use conclave_domain::id::ResourceId;
+use conclave_domain::access::rbac;
 use conclave_domain::model::annotation;
-use conclave_domain::rbac;
-use conclave_domain::records::Version;
+use conclave_domain::model::records::Version;
+use conclave_domain::types::id::ResourceId;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 
 use super::require_execute;

@@ -9,8 +9,8 @@ pub(crate) mod set;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
-use conclave_domain::id::ResourceId;
-use conclave_domain::rbac::{self, Denial, Permit, Subject};
+use conclave_domain::access::rbac::{self, Denial, Permit, Subject};
+use conclave_domain::types::id::ResourceId;
 
 /// Requires permission to fetch a value. An invisible variable gets the same error as one without a
 /// value.

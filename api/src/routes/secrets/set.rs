@@ -7,12 +7,12 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::seal_value;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::outcome::{Rejection, reason};
-use conclave_domain::records::{Availability, Fingerprint, Version};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::{Rejection, reason};
+use conclave_domain::model::records::{Availability, Fingerprint, Version};
 use conclave_domain::state::State;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use http::StatusCode;
 use zeroize::Zeroizing;
 

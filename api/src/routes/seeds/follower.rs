@@ -10,7 +10,7 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::query::Query;
-use conclave_domain::rbac::seed_service_resource;
+use conclave_domain::access::rbac::seed_service_resource;
 use conclave_policy::parse_range;
 use ipnet::IpNet;
 

@@ -10,10 +10,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::certificates::WorkloadToken;
-use conclave_domain::ca_policy::profile::OWN_NAMES;
-use conclave_domain::duration;
-use conclave_domain::pki::records::CaId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::rules::pki::policy::profile::OWN_NAMES;
+use conclave_domain::types::duration;
+use conclave_domain::types::time::Timestamp;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
 

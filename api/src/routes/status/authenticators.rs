@@ -9,7 +9,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::authn::Authenticators;
 use conclave_authn::Registry;
-use conclave_domain::id::ResourceKind;
+use conclave_domain::types::id::ResourceKind;
 
 pub(crate) async fn list(
     call: &mut RequestContext,

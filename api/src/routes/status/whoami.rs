@@ -5,7 +5,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::authn::WhoAmI;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use http::header::USER_AGENT;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -2,12 +2,12 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_types::undo::UndoConflict;
-use conclave_domain::effect::RowKey;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::rbac;
 use conclave_domain::journal::undo::{Conflict, Plan};
-use conclave_domain::journal_types::Attachment;
-use conclave_domain::rbac;
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::model::journal::Attachment;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use super::viewer::Viewer;
 

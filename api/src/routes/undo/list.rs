@@ -6,7 +6,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::undo::{UndoDetails, UndoEntry, UndoList};
 use conclave_domain::journal::{Archive, Origin, Summary};
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 use serde_json::json;
 
 use super::viewer::{

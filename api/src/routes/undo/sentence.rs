@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::effect::Row;
-use conclave_domain::id::{AccountName, Id, ResourceKind};
 use conclave_domain::journal::rows::{declaring_policy, grantee, subject};
 use conclave_domain::journal::{Origin, RowChange, Summary};
-use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
 
 /// A larger change gets no sentence.
 const ROWS_MAX: usize = 10_000;

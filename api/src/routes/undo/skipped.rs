@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use conclave_api_types::undo::SkippedRow;
-use conclave_domain::id::Id;
+use conclave_domain::access::rbac;
 use conclave_domain::journal::rows::{declaring_policy, subject};
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal::{RowChange, SkipReason};
-use conclave_domain::rbac;
+use conclave_domain::types::id::Id;
 
 use super::viewer::Viewer;
 use crate::routes::journal::row_document;

@@ -6,10 +6,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
 use conclave_api_types::undo::{DeletedSecret, Trash};
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::id::ResourceKind;
 use conclave_domain::journal::{Archive, Delta, RowChange, Summary};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::LogIndex;
 
 use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, requested_account};
 use crate::footprint;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::page_cache::Cacheable;
-use conclave_domain::effect::RowKey;
-use conclave_domain::id::RoleId;
 use conclave_domain::journal::rows::subject;
 use conclave_domain::journal::{Archive, Basis, RowChange, Summary};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::LogIndex;
 
 use super::sentence;
 use super::viewer::Viewer;

@@ -9,8 +9,8 @@ use conclave_api_core::request::credential::{Basis, Credential};
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::users::{InvitationAcceptance, InvitedUser};
 use conclave_authn::Registry;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::user::{UserAction, UserCommand};
 use zeroize::Zeroizing;
 
 use crate::routes::authn::password::weak_password;

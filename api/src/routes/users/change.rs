@@ -4,10 +4,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::users::{UserChange, UserStatus};
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::records::allows_no_address;
-use conclave_domain::user::authorize_change;
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::allows_no_address;
+use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::rules::user::authorize_change;
 
 use super::{add_audit_event, named_user};
 

@@ -9,10 +9,10 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::users::IssuedInvitation;
 use conclave_authn::Registry;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::records::Credential;
-use conclave_domain::user::{authorize_change, check_invitable};
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::Credential;
+use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::rules::user::{authorize_change, check_invitable};
 
 use super::{add_audit_event, named_user};
 use crate::routes::authn::confirm_caller_could_log_in;

@@ -7,7 +7,7 @@ pub(crate) mod invite;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{ResourceKind, RoleId};
+use conclave_domain::types::id::{ResourceKind, RoleId};
 
 /// The user that the path names.
 pub(super) fn named_user(call: &mut RequestContext) -> Result<RoleId, ApiError> {

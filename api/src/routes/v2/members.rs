@@ -4,10 +4,10 @@ use conclave_api_core::error::{ApiError, record_missing};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::v2::Member;
-use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::{self, root_policy};
-use conclave_domain::records::MembershipKey;
+use conclave_domain::access::rbac::{self, root_policy};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::MembershipKey;
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use http::StatusCode;
 
 use super::branches::branch_not_found;

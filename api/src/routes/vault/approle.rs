@@ -9,8 +9,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_authn::{Attempt, Registry, find_secret_id};
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::secret_id_types::SecretIdKey;
+use conclave_domain::model::secret_id::SecretIdKey;
+use conclave_domain::types::id::{AccountName, RoleId};
 use zeroize::Zeroizing;
 
 use super::body::{Fields, refused};

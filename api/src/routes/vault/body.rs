@@ -8,7 +8,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::unread::UnreadFields;
-use conclave_domain::duration;
+use conclave_domain::types::duration;
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -38,7 +38,7 @@ impl Fields {
         let values: Map<String, Value> = if has_no_fields(&body) {
             Map::new()
         } else {
-            let text = conclave_domain::text::decode(&body).ok();
+            let text = conclave_domain::types::text::decode(&body).ok();
             let is_form =
                 call.header(CONTENT_TYPE.as_str()).is_some_and(|one| one.starts_with(FORM));
             // curl labels JSON as a form unless it is told otherwise.

@@ -3,9 +3,9 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Settings;
-use conclave_domain::id::AccountName;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
 use conclave_domain::state::State;
+use conclave_domain::types::id::AccountName;
 use http::{HeaderMap, StatusCode};
 
 /// The account: that of the header, of the settings, or the only one.

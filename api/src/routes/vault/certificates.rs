@@ -10,11 +10,11 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::parse_iso8601;
-use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, KeyType};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::pki::issuance::Protocol;
-use conclave_domain::pki::names::{NAMES_MAX, SubjectName};
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::pki::issuance::Protocol;
+use conclave_domain::model::pki::names::{NAMES_MAX, SubjectName};
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::rules::pki::policy::profile::{COMMON_NAME_CHARS_MAX, KeyType};
 use conclave_x509::Csr;
 
 use super::body::{Fields, answer, refused};

@@ -9,12 +9,12 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::duration;
-use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::access::rbac::{self, Denial};
 use conclave_domain::model::annotation;
-use conclave_domain::rbac::{self, Denial};
 use conclave_domain::state::{ROTATOR_ANNOTATION, State};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::duration;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::port::IssueResult;
-use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_x509::{Certificate, file};
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;

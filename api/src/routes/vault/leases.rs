@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::outcome::Rejection;
 use http::StatusCode;
 use serde_json::json;
 

@@ -11,9 +11,9 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_types::mfa;
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
-use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::model::annotation;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, Id, ResourceKind, RoleId};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::body::{Fields, refused};

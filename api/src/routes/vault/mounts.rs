@@ -3,12 +3,12 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::id::AccountName;
-use conclave_domain::kv::{self, MountVersion};
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::kv::{self, MountVersion};
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::AccountName;
 use conclave_policy::dynamic::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
 use serde_json::{Map, Value, json};
 

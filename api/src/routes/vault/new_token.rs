@@ -5,11 +5,11 @@ use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::feature_level::VAULT_MIGRATION;
-use conclave_domain::id::RoleId;
-use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, token_period};
+use conclave_domain::model::feature_level::VAULT_MIGRATION;
+use conclave_domain::rules::lease::{NO_PERIOD, PERIOD_ANNOTATION, token_period};
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::id::RoleId;
 use serde_json::{Value, json};
 
 use super::body::login_answer;

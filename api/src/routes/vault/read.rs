@@ -4,8 +4,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::chain::Chain;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::pki::records::{CaId, CertificateId};
-use conclave_domain::rbac::{Subject, is_allowed};
+use conclave_domain::access::rbac::{Subject, is_allowed};
+use conclave_domain::model::pki::records::{CaId, CertificateId};
 use conclave_x509::{pem, to_pem};
 use serde_json::json;
 

@@ -1,9 +1,9 @@
 //! Decides which secrets engine a path below `/v1` belongs to.
 
-use conclave_domain::id::AccountName;
-use conclave_domain::kv::{self, BUILT_IN_MOUNT, MountVersion, RESERVED_MOUNTS};
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT, MountVersion, RESERVED_MOUNTS};
 use conclave_domain::state::State;
+use conclave_domain::types::id::AccountName;
 
 /// The segments between a mount and the name of a credential.
 pub(crate) const CREDENTIAL_ACTIONS: [&str; 3] = ["creds", "sts", "static-creds"];

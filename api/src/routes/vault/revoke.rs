@@ -7,8 +7,8 @@ use conclave_api_core::pki::rules::check_revocation;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_domain::outcome::Rejection;
-use conclave_domain::pki::records::{CertificateId, Serial};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::pki::records::{CertificateId, Serial};
 use conclave_x509::file;
 use serde_json::json;
 

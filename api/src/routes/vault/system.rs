@@ -6,8 +6,8 @@ use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
-use conclave_domain::feature_level;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::feature_level;
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use serde_json::{Value, json};
 

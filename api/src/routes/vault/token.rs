@@ -9,13 +9,15 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_authn::Registry;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::digest::sha256;
-use conclave_domain::lease::{EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, has_room_for_extension};
-use conclave_domain::lease_types::{LeaseCommand, TokenId};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::lease::{LeaseCommand, TokenId};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::rules::lease::{
+    EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, has_room_for_extension,
+};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use serde_json::json;
 

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use conclave_api_core::settings::Settings;
-use conclave_domain::budget::{Budget, Exhausted};
-use conclave_domain::id::ResourceKind;
-use conclave_domain::issuer::DYNAMIC_PREFIX;
-use conclave_domain::kv::{self, BUILT_IN_MOUNT};
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::rbac::{Subject, is_allowed, is_visible, root_policy, sample_of_reach};
+use conclave_domain::access::rbac::{
+    Subject, is_allowed, is_visible, root_policy, sample_of_reach,
+};
+use conclave_domain::model::issuer::DYNAMIC_PREFIX;
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT};
 use conclave_domain::state::State;
+use conclave_domain::types::budget::{Budget, Exhausted};
+use conclave_domain::types::id::ResourceKind;
 
 use super::resolve::is_system_path;
 use crate::dynamic::variable::is_dynamic;

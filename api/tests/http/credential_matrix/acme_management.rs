@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::seal_api_key;
-use conclave_domain::command::{Actor, Command, Proof};
-use conclave_domain::feature_level;
-use conclave_domain::id::Id;
-use conclave_domain::outcome::{self, Rejection};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::{AcmeBinding, AcmeId};
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::records::Sealed;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Proof};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::{AcmeBinding, AcmeId};
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::records::Sealed;
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::Timestamp;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api::router::{Auth, Route, is_offered_to_console};
-use conclave_domain::derived::{self, Source};
+use conclave_domain::model::derived::{self, Source};
 use http::{Method, StatusCode};
 use serde_json::json;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use axum::body::Body;
 use conclave_api_core::credentials::api_keys::seal_api_key;
 use conclave_api_core::settings::ConnectSettings;
-use conclave_domain::command::{Actor, Command, Proof};
-use conclave_domain::id::{AccountName, Id};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{Actor, Command, Proof};
+use conclave_domain::types::id::{AccountName, Id};
+use conclave_domain::types::time::Timestamp;
 use http::Method;
 use serde_json::json;
 

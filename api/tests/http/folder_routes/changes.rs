@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use conclave_api_core::ports::{RaftRole, Secret};
 use conclave_api_core::request::secret_value::seal_value;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
-use conclave_domain::folder_write::FolderWrite;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level;
+use conclave_domain::rules::folder_write::FolderWrite;
 use http::Method;
 use serde_json::{Map, Value, json};
 

@@ -10,10 +10,10 @@ use conclave_api_core::ports::{
     NodeHealth, ProposeError, Proposer, RaftRole, ReadError, Readiness, SeedError, SeedIssuer,
     StateStore,
 };
-use conclave_domain::command::{self, Actor, Command, Envelope};
-use conclave_domain::records::{JoinToken, MemberRole, RequestId};
-use conclave_domain::stage_types::StageId;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::{self, Actor, Command, Envelope};
+use conclave_domain::model::records::{JoinToken, MemberRole, RequestId};
+use conclave_domain::model::stage::StageId;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::state::{CommittedEntry, EntryKind};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -269,7 +269,7 @@ impl SeedIssuer for TestSeedService {
                 body: Command::IssueJoinToken { digest: id, token },
             });
             let reply = self.consensus.commit(envelope).reply;
-            let reply = conclave_domain::outcome::codec::decode(&reply).unwrap();
+            let reply = conclave_domain::model::outcome::codec::decode(&reply).unwrap();
             reply.map_err(SeedError::Rejected)?;
             let seed = serde_json::json!({
                 "name": order.name, "group": order.group, "names": order.names, "life_ms": life,

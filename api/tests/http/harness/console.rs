@@ -3,7 +3,7 @@
 use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use http::{Method, Request};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};

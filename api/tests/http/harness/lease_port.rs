@@ -5,9 +5,9 @@ use std::sync::Arc;
 use conclave_api_core::leases::{LeaseJobError, LeasePort};
 use conclave_api_core::ports::{Clock, StateStore};
 use conclave_api_types::issuer_status::{IssuerStatus, SweepResult};
-use conclave_domain::id::AccountName;
-use conclave_domain::lease::DatabaseIssuer;
-use conclave_domain::time::Timestamp;
+use conclave_domain::rules::lease::DatabaseIssuer;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 use futures::future::{BoxFuture, ok};
 
 pub(super) struct IdleLeaseJob {

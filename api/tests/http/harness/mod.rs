@@ -28,11 +28,11 @@ use conclave_api::{
 };
 use conclave_api_core::credentials::api_keys::new_account;
 use conclave_api_core::ports::{Cipher, Clock, StateStore};
-use conclave_domain::audit::AuditTexts;
-use conclave_domain::command::{self, Actor, Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::AccountName;
-use conclave_domain::records::{ClusterMember, MemberRole, RequestId};
+use conclave_domain::model::audit::AuditTexts;
+use conclave_domain::model::command::{self, Actor, Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{ClusterMember, MemberRole, RequestId};
+use conclave_domain::types::id::AccountName;
 use conclave_storage::Datadir;
 use conclave_storage::seal::{Keyring, RootKey};
 use conclave_storage::sim_disk::SimDisk;
@@ -207,7 +207,7 @@ impl TestServer {
 
     pub(crate) fn propose(&self, actor: Actor, body: Command) {
         let reply = self.consensus.commit(self.envelope(actor, body)).reply;
-        conclave_domain::outcome::codec::decode(&reply).unwrap().unwrap();
+        conclave_domain::model::outcome::codec::decode(&reply).unwrap().unwrap();
     }
 
     /// Puts records into the audit chain, as if this cluster's only node had shipped them.

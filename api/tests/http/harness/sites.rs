@@ -2,8 +2,8 @@
 
 use conclave_api_core::outage::Outage;
 use conclave_api_core::timeline::INDEX_GAP;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::site::SiteCommand;
 
 use super::TestServer;
 

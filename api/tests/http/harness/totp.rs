@@ -1,7 +1,7 @@
 //! A user's authenticator app.
 
 use conclave_authn::mfa::totp::code_at;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -172,7 +172,8 @@ async fn repeated_failures_get_429_and_an_ambiguous_account_is_refused() {
     let reply = fixture.inject_certificate_for_host("web", "web-1").await;
     fixture.server.assert_refused("two accounts", &reply, 401, "CONJ00008E");
     let fixture = K8sFixture::with(|settings, _| {
-        settings.kubernetes.account = Some(conclave_domain::id::AccountName::new("demo").unwrap());
+        settings.kubernetes.account =
+            Some(conclave_domain::types::id::AccountName::new("demo").unwrap());
     })
     .await;
     fixture.server.load_policy("other", twin).await;

@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::secret_value::seal_value;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level;
-use conclave_domain::folder_write::{self, FolderWrite};
-use conclave_domain::id::{AccountName, Id};
-use conclave_domain::records::NewValue;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::NewValue;
+use conclave_domain::rules::folder_write::{self, FolderWrite};
+use conclave_domain::types::id::{AccountName, Id};
 use serde_json::{Value, json};
 
 use crate::harness::{Reply, TestServer};

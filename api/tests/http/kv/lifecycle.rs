@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level;
-use conclave_domain::id::Id;
-use conclave_domain::records::Version;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::Version;
+use conclave_domain::types::id::Id;
 use http::Method;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! What each caller can read and list.
 
-use conclave_domain::feature_level::REVOCATION;
+use conclave_domain::model::feature_level::REVOCATION;
 use serde_json::json;
 
 use super::fixture::{Kv, Status as _};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use serde_json::json;
 
 use super::fixture::{Kv, Status as _};

@@ -1,6 +1,6 @@
 //! Permits on only the keys, or only the subfolders, of a folder.
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use serde_json::json;
 
 use super::fixture::{Kv, Status as _, permit};

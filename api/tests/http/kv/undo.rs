@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::effect::Row;
+use conclave_domain::model::effect::Row;
 use serde_json::{Value, json};
 
 use super::fixture::{Kv, Status as _};

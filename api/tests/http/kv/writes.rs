@@ -2,7 +2,7 @@
 
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::secret_value::seal_value;
-use conclave_domain::command::{Actor, Command};
+use conclave_domain::model::command::{Actor, Command};
 use serde_json::json;
 
 use super::fixture::{Kv, MOUNT, Status as _};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use conclave_api_core::ports::Clock;
 use conclave_api_core::wire::base64;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, Phase, Step};
-use conclave_domain::outcome;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, Phase, Step};
+use conclave_domain::model::outcome;
 use serde_json::{Value, json};
 
 use crate::harness::{Reply, TestServer};
@@ -46,7 +46,7 @@ impl Shop {
     pub(super) async fn new() -> Self {
         let server = TestServer::with_settings(|settings| {
             settings.request_time_max = Duration::from_secs(30);
-            settings.vault_account = conclave_domain::id::AccountName::new("demo").ok();
+            settings.vault_account = conclave_domain::types::id::AccountName::new("demo").ok();
         });
         server.load_policy("demo", ISSUER).await;
         server.load_policy("demo", VARIABLES).await;

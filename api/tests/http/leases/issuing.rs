@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::lease::UserName;
-use conclave_domain::lease_types::{Failure, Phase, Step};
+use conclave_domain::model::lease::{Failure, Phase, Step};
+use conclave_domain::rules::lease::UserName;
 use serde_json::{Value, json};
 
 use super::fixture::{BATCH, CREDS, DENY, FETCH, Shop, assert_error};

@@ -1,6 +1,6 @@
 //! Renewing, finding and revoking leases.
 
-use conclave_domain::lease_types::{Phase, Step};
+use conclave_domain::model::lease::{Phase, Step};
 use serde_json::{Value, json};
 
 use super::fixture::{BATCH, Shop, assert_error};

@@ -1,6 +1,6 @@
 //! What changes of policy mean for existing leases.
 
-use conclave_domain::lease_types::{Phase, Step};
+use conclave_domain::model::lease::{Phase, Step};
 use http::Method;
 use serde_json::Value;
 

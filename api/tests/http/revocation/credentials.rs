@@ -2,11 +2,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::derived::{Kind, Source};
-use conclave_domain::id::Id;
-use conclave_domain::lease_types::{LeaseCommand, LeaseState, Phase, Step};
-use conclave_domain::time::Clock;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::derived::{Kind, Source};
+use conclave_domain::model::lease::{LeaseCommand, LeaseState, Phase, Step};
+use conclave_domain::types::id::Id;
+use conclave_domain::types::time::Clock;
 use http::Method;
 use serde_json::json;
 

@@ -14,8 +14,8 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use conclave_domain::derived::Kind;
-use conclave_domain::feature_level::{
+use conclave_domain::model::derived::Kind;
+use conclave_domain::model::feature_level::{
     DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, TEMPORARY_ACCESS, VAULT_MIGRATION,
 };
 use proptest::prelude::*;

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::folder::covers;
-use conclave_domain::id::{AccountName, Id};
+use conclave_domain::access::folder::covers;
+use conclave_domain::access::rbac::{admin_role, is_allowed, root_policy};
 use conclave_domain::journal::rows::{declaring_policy, grantee, is_grant, subject};
-use conclave_domain::rbac::{admin_role, is_allowed, root_policy};
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::types::id::{AccountName, Id};
 
 use super::snapshot::{Incarnation, Snapshot, Value};
 

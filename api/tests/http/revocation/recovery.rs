@@ -1,6 +1,6 @@
 //! The end of every sequence: attempts to undo what others have deleted, and the way back to each deleted value.
 
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 
 use super::model::{Deletion, Fault};
 use super::snapshot::Value;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::rbac::{holds, is_allowed, root_policy};
 use conclave_domain::journal::rows::{grantee, is_grant, subject};
-use conclave_domain::rbac::{holds, is_allowed, root_policy};
+use conclave_domain::model::effect::{Row, RowKey};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 
 /// A name with the creation time of its resource.
 pub(super) type Incarnation = (Id, Timestamp);

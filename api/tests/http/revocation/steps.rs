@@ -1,6 +1,6 @@
 //! The operations of a sequence. There are few names, so that they collide often, and any step may be refused.
 
-use conclave_domain::derived::Kind;
+use conclave_domain::model::derived::Kind;
 use proptest::prelude::*;
 use proptest::sample::select;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use conclave_api_core::ports::Clock as _;
-use conclave_domain::access_request::due;
-use conclave_domain::access_request_types::AccessCommand;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::rules::access_request::due;
+use conclave_domain::types::time::Timestamp;
 use serde_json::json;
 
 use super::model::Fault;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::open_api_key;
-use conclave_domain::derived::Kind;
-use conclave_domain::id::{AccountName, Id};
+use conclave_domain::model::derived::Kind;
+use conclave_domain::types::id::{AccountName, Id};
 use http::Method;
 use serde_json::{Value, json};
 

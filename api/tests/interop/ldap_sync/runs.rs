@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
 use conclave_api_core::ports::RaftRole;
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use http::{Method, StatusCode};
 use serde_json::Value;
 

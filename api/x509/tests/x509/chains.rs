@@ -1,6 +1,6 @@
 //! Generates chains with rcgen, which shares no code with the writer under test.
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, PathError, Trust};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, CustomExtension, DistinguishedName, DnType,

@@ -1,7 +1,7 @@
 //! CSRs of other tools are understood, and those that cannot be verified are refused with the true reason.
 
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::pki::names::SubjectName;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_x509::{CSR_BYTES_MAX, Csr, CsrError, Name, PrivateKey, write_csr};
 use rustls_pki_types::CertificateSigningRequestDer;
 use rustls_pki_types::pem::PemObject as _;

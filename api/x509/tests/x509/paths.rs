@@ -1,8 +1,8 @@
 //! Path validation accepts what clients accept, and names the reason for the rest.
 
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::KeyType;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{
     Issuer, Name, PathError, PrivateKey, Purpose, Template, Trust, WriteError, file, new_serial,
 };

@@ -1,7 +1,7 @@
 //! Requests at and beyond the limits: some that are costly for one route, and enlargements for any route.
 
 use bytes::Bytes;
-use conclave_domain::id::IDENTIFIER_BYTES_MAX;
+use conclave_domain::types::id::IDENTIFIER_BYTES_MAX;
 use conclave_policy::limits::TEXT_BYTES_MAX;
 
 use super::fixture::{VARIABLES, nested_groups};

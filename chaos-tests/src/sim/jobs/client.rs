@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use conclave_common::clock::format_time;
 use conclave_control::Control;
-use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::command::{Command, LoadMode};
-use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed};
+use conclave_domain::model::audit::{AuditCheckpoint, AuditTexts};
+use conclave_domain::model::command::{Command, LoadMode};
+use conclave_domain::model::records::{Digest, NewApiKey, RequestId, Sealed};
 use tokio::time::sleep;
 
 use super::cluster::Cluster;

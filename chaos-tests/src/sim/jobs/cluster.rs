@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::command::Command;
-use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::{FIRST_NODE_ID, MemberRole};
 use conclave_raft::NodeRole;
 use conclave_server::cluster_ca::issuer::create_authority;
 use conclave_storage::seal::{Cipher, Keyring, RootKey};

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use conclave_control::Advance;
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use conclave_control::Condition;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_server::cluster_ca::check::verify_chain;
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use conclave_domain::effect::Row;
-use conclave_domain::id::AccountName;
-use conclave_domain::records::{Fingerprint, SecretVersion};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::records::{Fingerprint, SecretVersion};
+use conclave_domain::types::id::AccountName;
 use conclave_storage::disk::Disk;
 use conclave_storage::engine::{Batch, Durability, Profile};
 use conclave_storage::keys::Table;

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Command, Proof};
-use conclave_domain::id::{Id, ResourceId};
-use conclave_domain::journal_types::{JournalCommand, UNDO_DAYS_DEFAULT};
-use conclave_domain::records::{Fingerprint, SECRET_VERSIONS_KEPT, Sealed};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::{Command, Proof};
+use conclave_domain::model::journal::{JournalCommand, UNDO_DAYS_DEFAULT};
+use conclave_domain::model::records::{Fingerprint, SECRET_VERSIONS_KEPT, Sealed};
+use conclave_domain::types::id::{Id, ResourceId};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::View;
 use futures::future::join_all;
 use tokio::time::timeout;

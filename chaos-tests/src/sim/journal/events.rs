@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::command::Command;
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::id::AccountName;
-use conclave_domain::journal_types::{JournalCommand, JournalEvent};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::journal::{JournalCommand, JournalEvent};
+use conclave_domain::types::id::AccountName;
 
 use super::rows::Difference;
 use super::step::Step;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::records::Credential;
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::records::Credential;
 
 use super::rows::{Rows, undated};
 

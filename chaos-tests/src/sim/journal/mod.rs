@@ -23,7 +23,7 @@ mod watcher;
 use std::error::Error;
 use std::rc::Rc;
 
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use tokio::task::{JoinHandle, spawn_local};
 
 use self::invariants::UNDO;

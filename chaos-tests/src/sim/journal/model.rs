@@ -7,15 +7,16 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::effect::{Effect, Row, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::id::AccountName;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::outcome::{self, Rejection};
+use conclave_domain::apply;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::effect::{Effect, Row, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::outcome::{self, Rejection};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
-use conclave_domain::{apply, feature_level};
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::View;
 
 use super::invariants::UNDO;

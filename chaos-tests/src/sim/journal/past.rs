@@ -5,12 +5,12 @@ use std::ops::Bound::{Excluded, Included};
 
 use conclave_api::past::{Moment, Past, PastError, Versions};
 use conclave_domain::access::{Grant, GrantKind};
-use conclave_domain::budget::Budget;
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::{MembershipKey, PermissionKey};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::View;
 
 use super::invariants::PAST;

@@ -1,6 +1,6 @@
 //! Generates policy documents over a few names, so that successive changes often affect the same rows.
 
-use conclave_domain::command::LoadMode;
+use conclave_domain::model::command::LoadMode;
 
 use crate::rng::Rng;
 use crate::sim::load::Load;

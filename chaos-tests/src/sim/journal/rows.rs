@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::id::{Id, ResourceId, RoleId};
-use conclave_domain::records::{MembershipKey, Resource};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::records::{MembershipKey, Resource};
+use conclave_domain::types::id::{Id, ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 
 /// A ciphertext. Each one is unique and also serves as its own fingerprint, so the row of a version identifies it.
 pub(super) type Value = [u8; 16];

@@ -5,13 +5,13 @@ use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::journal_types::{JournalCommand, UNDO_DAYS_DEFAULT};
-use conclave_domain::outcome;
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::journal::{JournalCommand, UNDO_DAYS_DEFAULT};
+use conclave_domain::model::outcome;
+use conclave_domain::model::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::View;
 use tokio::time::sleep;
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 use conclave_server::running_node::member::Member as _;
 use conclave_storage::StorageError;
 use conclave_storage::disk::Disk;

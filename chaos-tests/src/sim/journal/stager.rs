@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::command::Envelope;
+use conclave_domain::model::command::Envelope;
 use conclave_storage::Readiness;
 use tokio::time::{sleep, timeout};
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use conclave_domain::command::Command;
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::id::ResourceId;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::LogIndex;
 
 use super::rows::{Difference, Rows, Value};
 use crate::sim::findings::Findings;

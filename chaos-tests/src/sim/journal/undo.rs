@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::effect::{Row, RowKey};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::records::{Credential, Resource, Role};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::effect::{Row, RowKey};
+use conclave_domain::model::records::{Credential, Resource, Role};
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::rows::{Rows, declaring_policy, ids, references, undated};
 use super::step::{Moment, Step};

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use conclave_api::events::{
     Filter, HistoryEvent, Message, Recent, ScanError, Watcher, describe_event, scan,
 };
-use conclave_domain::id::{Id, RoleId};
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::id::{Id, RoleId};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{FailPoints, View};
 
 use super::events;

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conclave_domain::command::Command;
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::{FIRST_NODE_ID, MemberRole};
+use conclave_domain::model::site::SiteCommand;
+use conclave_domain::types::id::ResourceId;
 use conclave_raft::timeline::{Timeline, TimelineId};
 use conclave_raft::{NodeRole, RaftHandle};
 use conclave_storage::StateStore;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::command::{Command, codec};
+use conclave_domain::model::command::{Command, codec};
 use conclave_raft::timeline::{LostEntries, SaveLostEntries};
 use conclave_storage::StateStore;
 use tokio::time::sleep;

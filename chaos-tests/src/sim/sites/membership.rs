@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::NEWEST;
 use conclave_raft::RaftHandle;
 use conclave_raft::timeline::Phase;
 use tokio::time::{Instant, sleep};

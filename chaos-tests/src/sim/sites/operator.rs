@@ -1,7 +1,7 @@
 //! The operator's commands. Any of them may fail because of a fault.
 
-use conclave_domain::command::Command;
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::site::SiteCommand;
 use conclave_raft::sites::PromoteError;
 use conclave_raft::timeline::{Phase, TimelineId};
 use tokio::time::sleep;

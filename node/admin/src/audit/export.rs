@@ -11,11 +11,11 @@
 //! shows. Once the audit key has been replaced, the version is 2 and the header also has `previous_keys`.
 
 use conclave_api_types::audit::ChainRecord;
-use conclave_domain::audit::{
+use conclave_domain::model::audit::{
     AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier, is_checkpoint_signed,
 };
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::records::Digest;
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::digest::{hex, unhex};
 use serde::{Deserialize, Serialize};
 
 use super::keys::{AuditKeys, PreviousAuditKey};
@@ -223,8 +223,8 @@ impl ExportVerifier<'_> {
 mod tests {
     use std::convert::Infallible;
 
-    use conclave_domain::audit::chain_hash;
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::audit::chain_hash;
+    use conclave_domain::types::time::Timestamp;
 
     use super::*;
     use crate::audit::test_key::AuditKey;

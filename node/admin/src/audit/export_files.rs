@@ -8,9 +8,9 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::audit::{AuditChainError, ChainVerifier, RECORD_BYTES_MAX};
-use conclave_domain::digest::hex;
-use conclave_domain::records::Digest;
+use conclave_domain::model::audit::{AuditChainError, ChainVerifier, RECORD_BYTES_MAX};
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::digest::hex;
 
 use super::export::{self, VerifiedChain};
 

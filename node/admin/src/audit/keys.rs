@@ -3,8 +3,8 @@
 //! Trust runs backward: a checkpoint of the current key covers every earlier record through the hash chain. A
 //! previous key never vouches for its successor, because it may have been replaced after a theft.
 
-use conclave_domain::audit::{AuditCheckpoint, is_checkpoint_signed};
-use conclave_domain::digest::hex;
+use conclave_domain::model::audit::{AuditCheckpoint, is_checkpoint_signed};
+use conclave_domain::types::digest::hex;
 pub use conclave_operations::audit::PreviousAuditKey;
 
 /// The current audit key and its predecessors.
@@ -49,8 +49,8 @@ impl AuditKeys {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::records::Digest;
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::records::Digest;
+    use conclave_domain::types::time::Timestamp;
 
     use super::*;
     use crate::audit::test_key::AuditKey;

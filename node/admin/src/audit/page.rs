@@ -1,9 +1,9 @@
 //! A page of the audit chain, with its hashes and keys decoded.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::audit::{AuditHead, AuditRecord};
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::records::Digest;
+use conclave_domain::model::audit::{AuditHead, AuditRecord};
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::digest::{hex, unhex};
 use conclave_operations::audit::{AuditResponse, AuditResponseRecord};
 
 use super::keys::AuditKeys;

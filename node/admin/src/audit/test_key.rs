@@ -1,9 +1,9 @@
 //! Signs checkpoints for tests.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
-use conclave_domain::audit::AuditCheckpoint;
-use conclave_domain::records::Digest;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::AuditCheckpoint;
+use conclave_domain::model::records::Digest;
+use conclave_domain::types::time::Timestamp;
 
 pub(super) struct AuditKey(Ed25519KeyPair);
 

@@ -8,7 +8,7 @@ use std::mem::take;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_api_types::folders::{FolderChange, FolderChangeResult, KeyAction, KeyChange};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use reqwest::StatusCode;
 use serde_json::json;
 

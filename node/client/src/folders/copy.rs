@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_api_types::folders::FolderChange;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use super::change::ChangeArgs;
 use super::key::Key;

@@ -7,8 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_api_types::folders::{Folder, FolderChange, KeyChange};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::Id;
-use conclave_domain::{folder, folder_write};
+use conclave_domain::access::folder;
+use conclave_domain::rules::folder_write;
+use conclave_domain::types::id::Id;
 use serde_json::json;
 
 use super::route;

@@ -2,8 +2,8 @@
 
 use conclave_api_types::folders::{Folder, FolderChange, FolderChangeResult};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::folder;
-use conclave_domain::id::{AccountName, Id};
+use conclave_domain::access::folder;
+use conclave_domain::types::id::{AccountName, Id};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use zeroize::Zeroizing;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use serde_json::{Value, json};

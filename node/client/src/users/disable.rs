@@ -2,7 +2,7 @@
 
 use conclave_api_types::users::{UserChange, UserStatus};
 use conclave_common::exit::Failure;
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use reqwest::Method;
 
 use super::route;

@@ -6,7 +6,7 @@ use clap::Args;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::users::{InvitationAcceptance, InvitedUser, IssuedInvitation};
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use reqwest::{Method, StatusCode};
 use serde::Serialize;
 

@@ -6,7 +6,7 @@ use clap::Args;
 use conclave_api_types::users::{KnownSecret, KnownSecretKind as Kind, OffboardingPage};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 use reqwest::Method;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! The requests about one user.
 
 use conclave_common::exit::Failure;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::id::Id;
+use conclave_domain::types::id::Id;
 
 use crate::events::text::describe;
 use crate::events::{EventStream, Message, Subscription};

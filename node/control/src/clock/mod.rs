@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::{RaftHandle, ServiceError};
 use conclave_storage::StateStore;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::{CallError, RaftHandle};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 /// Certificates become valid a day before they are issued. Half of that is left for the clocks of clients.
 const DISAGREEMENT_MAX: Duration = Duration::from_hours(12);

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::retention_time::{Cutoff, RetentionTime};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::retention_time::{Cutoff, RetentionTime};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 /// The retention time advances at most this many times as fast as the uptime.
 const SPEED_MAX: u32 = 2;
 /// Allows for delays, and for small differences between clocks.
 const BACKDATING_MAX: Duration = Duration::from_mins(1);
 
-/// How the stored retention time advances; see [`conclave_domain::retention_time::Cause`].
+/// How the stored retention time advances; see [`conclave_domain::model::retention_time::Cause`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Advance {
     /// As far as the uptime allows.

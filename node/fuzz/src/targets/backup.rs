@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 use std::sync::LazyLock;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::Manifest;
 use conclave_storage::backup::{BackupHeader, BackupReader};
 use conclave_storage::seal::{MasterKey, Secret};

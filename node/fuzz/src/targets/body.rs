@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_api::parsers::{json_pairs, json_response, query_pairs, secret_form_value};
-use conclave_domain::{duration, text};
+use conclave_domain::types::{duration, text};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 

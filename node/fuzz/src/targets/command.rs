@@ -1,6 +1,6 @@
 //! Commands that a node forwards to the leader, and the replies: those that decode round-trip.
 
-use conclave_domain::{command, outcome};
+use conclave_domain::model::{command, outcome};
 
 use crate::seeds;
 use crate::target::Target;
@@ -11,7 +11,7 @@ pub(super) const TARGET: Target = Target {
     dictionary: include_str!("../../dictionaries/binary.json"),
     check,
     // The decoder allocates the declared length of a value, up to its limit, before it reads the value.
-    memory_bytes_max: conclave_domain::codec::DECODED_BYTES_MAX as u64 + (8 << 20),
+    memory_bytes_max: conclave_domain::types::codec::DECODED_BYTES_MAX as u64 + (8 << 20),
 };
 
 fn seeds() -> Vec<Vec<u8>> {
@@ -24,7 +24,7 @@ fn seeds() -> Vec<Vec<u8>> {
 
 fn check(input: &[u8]) -> bool {
     if let Ok(reply) = outcome::codec::decode(input) {
-        let bytes = outcome::codec::encode(&reply, conclave_domain::feature_level::NEWEST);
+        let bytes = outcome::codec::encode(&reply, conclave_domain::model::feature_level::NEWEST);
         assert_eq!(outcome::codec::decode(&bytes), Ok(reply));
     }
     let Ok(envelope) = command::codec::decode(input) else { return false };

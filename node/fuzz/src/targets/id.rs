@@ -1,6 +1,6 @@
 //! Ids and logins: those that parse are written back unchanged.
 
-use conclave_domain::id::{AccountName, Id};
+use conclave_domain::types::id::{AccountName, Id};
 
 use crate::seeds;
 use crate::target::Target;

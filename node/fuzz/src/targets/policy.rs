@@ -4,14 +4,16 @@ use std::fs;
 use std::sync::LazyLock;
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, Id};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::records::{Digest, Fingerprint, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::model::command::{self, Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::records::{
+    Digest, Fingerprint, NewApiKey, RequestId, Sealed, SigningKey,
+};
 use conclave_domain::state::State;
-use conclave_domain::text;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{AccountName, Id};
+use conclave_domain::types::text;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, Plan, PolicyError, PolicyRules};
 
 use crate::target::Target;

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_api::parsers::Claims;
-use conclave_domain::id::AccountName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::Timestamp;
 
 use crate::seeds;
 use crate::target::Target;

@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
-use conclave_domain::ca_policy::annotations::{Annotations, invalid};
-use conclave_domain::ca_policy::profile::{
-    COMMON_NAME_CHARS_MAX, CertificateUsage, KeyType, Profile,
-};
-use conclave_domain::ca_policy::trust::trusted_roots;
-use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::model::annotation;
-use conclave_domain::outcome::reason::{self, Reason};
-use conclave_domain::pki::certificate_command::{
+use conclave_domain::model::outcome::reason::{self, Reason};
+use conclave_domain::model::pki::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::pki::issuance::{DeclaredCertificate, Issuance, Protocol};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::{CaId, GenerationStatus, Serial};
+use conclave_domain::model::pki::issuance::{DeclaredCertificate, Issuance, Protocol};
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::{CaId, GenerationStatus, Serial};
+use conclave_domain::rules::pki::policy::annotations::{Annotations, invalid};
+use conclave_domain::rules::pki::policy::profile::{
+    COMMON_NAME_CHARS_MAX, CertificateUsage, KeyType, Profile,
+};
+use conclave_domain::rules::pki::policy::trust::trusted_roots;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::View;
 use conclave_storage::seal::{Cipher, Secret};
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use conclave_api_core::pki::chain::revoked_generations;
 use conclave_api_core::pki::port::{CaCaller, CaError};
-use conclave_domain::ca_policy::profile::CaSettings;
-use conclave_domain::ca_policy::trust::retention_state;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::records::{CaConfig, CaId, GenerationId, GenerationStatus};
-use conclave_domain::records::Sealed;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::records::{CaConfig, CaId, GenerationId, GenerationStatus};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::pki::policy::profile::CaSettings;
+use conclave_domain::rules::pki::policy::trust::retention_state;
+use conclave_domain::types::time::LogIndex;
 use conclave_x509::Certificate;
 use tokio::sync::Mutex;
 

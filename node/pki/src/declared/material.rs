@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use conclave_api_core::pki::crls;
 use conclave_api_core::pki::port::CaError;
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::id::ResourceId;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
-use conclave_domain::rbac::is_allowed;
+use conclave_domain::access::rbac::is_allowed;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::records::{CaId, CertificateId, GenerationId};
+use conclave_domain::rules::pki::policy::profile::KeyType;
 use conclave_domain::state::State;
-use conclave_domain::text;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::text;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::seal::Secret;
 use conclave_x509::file::{self, Contents};
 use conclave_x509::{

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use conclave_api_core::pki::port::{CaCaller, CaError};
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::issuance::SigningRequest;
-use conclave_domain::pki::records::{CaId, GenerationId};
-use conclave_domain::pki::rows::CaSecret;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::issuance::SigningRequest;
+use conclave_domain::model::pki::records::{CaId, GenerationId};
+use conclave_domain::model::pki::rows::CaSecret;
 use conclave_x509::{Certificate, Name, write_csr};
 
 use super::material::{BY_OUTSIDE, from_chain};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use conclave_api_core::pki::port::CaError;
-use conclave_domain::ca_policy::profile::{CaSettings, CertificateUsage, Profile};
-use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::model::annotation;
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::rules::pki::policy::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use serde_json::json;
 
 use crate::error::failed;

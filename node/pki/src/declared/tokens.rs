@@ -9,11 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_core::pki::port::{CaError, TokenOrder};
 use conclave_api_core::pki::token_key_id;
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::issuance::{JwtKey, JwtKeyId};
-use conclave_domain::pki::records::CaId;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::issuance::{JwtKey, JwtKeyId};
+use conclave_domain::model::pki::records::CaId;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::seal::Secret;
 use serde_json::json;
 

@@ -8,13 +8,13 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use conclave_api_core::pki::port::{CaCaller, CaError, ConfigurationOrder};
-use conclave_domain::digest::hex;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::names::SpiffeId;
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::names::SpiffeId;
+use conclave_domain::model::pki::records::{
     CaConfig, CaId, CertificateId, CrossCertificate, GenerationId,
 };
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::seal::Secret;
 use conclave_x509::Certificate;
 use conclave_x509::file::stored_certificates;

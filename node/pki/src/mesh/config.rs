@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::timeline;
-use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
+use conclave_domain::model::site::Promotion;
 
 use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};
 use super::vault::VaultProvider;

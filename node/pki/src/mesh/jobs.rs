@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::pki::records::CaId;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::pki::records::CaId;
+use conclave_domain::types::time::LogIndex;
 use metrics::gauge;
 use tokio::sync::watch;
 

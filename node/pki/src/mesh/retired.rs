@@ -1,6 +1,6 @@
 //! Deletes the intermediate CAs that a Vault has signed with, once nothing needs their CRLs.
 
-use conclave_domain::pki::records::{CaId, GenerationStatus};
+use conclave_domain::model::pki::records::{CaId, GenerationStatus};
 use conclave_domain::state::State;
 use conclave_x509::Certificate;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use conclave_api_core::pki::port::CaError;
 use conclave_common::clock::format_time;
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::pki::records::Serial;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::model::pki::records::Serial;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Name, Path, PrivateKey, Purpose, Template, file, to_pem};
 
 use super::settings::{BUILT_IN, CaSettings};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use conclave_api_core::pki::mesh_settings::{HIDDEN, find_name, known_name, unknown_setting};
 use conclave_api_core::pki::port::CaError;
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::duration::{format_go, parse_go};
+use conclave_domain::rules::pki::policy::profile::KeyType;
+use conclave_domain::types::duration::{format_go, parse_go};
 use conclave_x509::file::{self, stored_certificates};
 use conclave_x509::to_pem;
 use serde_json::{Map, Value, json};

@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
-use conclave_domain::records::Digest;
+use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord};
+use conclave_domain::model::records::Digest;
 
 use super::export::{self, header_line, record_line};
 use super::export_files::lines;
@@ -57,9 +57,9 @@ impl ArchiveWriter {
 mod tests {
     use std::ops::RangeInclusive;
 
-    use conclave_domain::audit::{AuditChainError, RECORD_BYTES_MAX, chain_hash};
-    use conclave_domain::digest::hex;
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::audit::{AuditChainError, RECORD_BYTES_MAX, chain_hash};
+    use conclave_domain::types::digest::hex;
+    use conclave_domain::types::time::Timestamp;
     use conclave_storage::seal::{AuditKey, RootKey};
 
     use super::*;

@@ -4,8 +4,8 @@
 use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control};
-use conclave_domain::command::Command;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::Command;
+use conclave_domain::types::time::Timestamp;
 
 /// Something that was done to the cluster, or refused.
 #[derive(Debug, Clone, PartialEq, Eq)]

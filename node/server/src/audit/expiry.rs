@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::audit::{AuditRecord, TRIM_RECORDS_MAX};
-use conclave_domain::records::Digest;
-use conclave_domain::retention_time::Cutoff;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::audit::{AuditRecord, TRIM_RECORDS_MAX};
+use conclave_domain::model::records::Digest;
+use conclave_domain::model::retention_time::Cutoff;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::AuditChain;
 use serde::Deserialize;
 use time::OffsetDateTime;

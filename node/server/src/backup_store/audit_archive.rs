@@ -5,8 +5,8 @@ use std::io::{self, Read};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_common::exit::Failure;
-use conclave_domain::digest::hex;
 use conclave_domain::state::State;
+use conclave_domain::types::digest::hex;
 
 use super::catalog::Catalog;
 use super::directory::ensure_store_space;

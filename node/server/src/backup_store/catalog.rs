@@ -6,7 +6,7 @@ use std::path::Path;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_operations::results::StoredBackup;
 use conclave_storage::backup::{BackupError, BackupReader};
 use conclave_storage::seal::MasterKey;

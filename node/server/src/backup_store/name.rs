@@ -4,9 +4,9 @@ use std::fmt;
 
 use conclave_api::events::timeline_id;
 use conclave_api_core::timeline;
-use conclave_domain::digest::unhex;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::unhex;
+use conclave_domain::types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::Retention;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::catalog::{Catalog, Condition};
 use super::name::{

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use super::name::{BackupName, DATA};
 

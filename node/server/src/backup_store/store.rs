@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 /// A collection of named objects. A name can begin with one subdirectory. All methods block.
 pub(super) trait Store: Send + Sync {

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Retention;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_operations::results::NewBackup;
 use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;

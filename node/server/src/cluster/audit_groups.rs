@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Change, Control};
-use conclave_domain::command::Command;
-use conclave_domain::outcome::Outcome;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::outcome::Outcome;
 use conclave_raft::ProposalGroup;
 use futures::FutureExt as _;
 use metrics::{Counter, counter};

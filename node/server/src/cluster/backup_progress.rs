@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_common::clock::format_time;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use metrics::gauge;
 
 use crate::admin::protocol::BackupStatus;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Control;
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
 use conclave_raft::ServiceError;
 use conclave_storage::seal::Cipher;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use conclave_api_core::audit::{Record, Spool};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Host;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::types::time::{Clock, Timestamp};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 

@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::metrics::RequestCounts;
 use conclave_common::clock::format_time;
-use conclave_domain::site_types::Sites;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::site::Sites;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::status::NodeStatus;
 use serde::{Deserialize, Serialize};
 

@@ -11,8 +11,8 @@ use conclave_api::App;
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_control::{Control, SERVICE_TIME};
-use conclave_domain::cluster_types::SettingValues;
-use conclave_domain::command::{Command, codec};
+use conclave_domain::model::cluster::SettingValues;
+use conclave_domain::model::command::{Command, codec};
 use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::status::NodeState;
 use conclave_raft::{

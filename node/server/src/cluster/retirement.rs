@@ -12,8 +12,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_api_core::ports::SERVICE_HEALTH;
-use conclave_domain::digest::hex;
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::records::MemberRole;
+use conclave_domain::types::digest::hex;
 use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::timeline::Phase;
 use conclave_raft::{CallError, Majority, PeerIdentity, PeerKind, RaftHandle, ServiceError};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::site_types::Sites;
+use conclave_domain::model::site::Sites;
 use conclave_raft::RaftHandle;
 use conclave_raft::sites::Stray;
 use conclave_raft::timeline::Phase;

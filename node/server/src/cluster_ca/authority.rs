@@ -1,9 +1,9 @@
 //! The cluster's certificate authority: creates roots and intermediates, and signs the certificates
 //! of nodes. Private keys are in plaintext here, only while something is being signed.
 
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PrivateKey, Purpose, Signer, Template, WriteError, file,
     new_serial, verify_tls_server, write_csr,

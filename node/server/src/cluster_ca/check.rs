@@ -1,7 +1,7 @@
 //! Validates the certificates of nodes and of the cluster's CA against the trusted roots.
 
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Path, Trust, file};
 
 use super::error::{CertificateError, refused, unreadable};

@@ -1,8 +1,8 @@
 //! Verifies imported certificates: puts the chain in order, and refuses with a reason what is
 //! invalid or what clients would not accept.
 
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::time::Timestamp;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Path, Trust, file, to_pem, verify_tls_server};
 
 use super::authority::CertificateWithKey;

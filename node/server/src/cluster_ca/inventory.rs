@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     BALANCER_PREFIX, CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin,
     CertificateRecord, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
-use conclave_domain::digest::{hex, sha256};
-use conclave_domain::records::ClusterMember;
+use conclave_domain::model::records::ClusterMember;
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, KeyType};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::{hex, sha256};
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::Certificate;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -486,9 +486,9 @@ pub fn fingerprint(chain_pem: &str) -> Result<String, CertificateError> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::effect::{Effect, Row as StateRow};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::records::MemberRole;
+    use conclave_domain::model::effect::{Effect, Row as StateRow};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::records::MemberRole;
 
     use super::*;
 

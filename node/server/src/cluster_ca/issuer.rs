@@ -1,13 +1,13 @@
 //! Issues certificates with the keys in the cluster's state, and opens private keys.
 
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     BALANCER_PREFIX, CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey,
     CertificateOrigin, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
 };
-use conclave_domain::feature_level;
-use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::seal::Cipher;
 use conclave_x509::to_pem;
 use zeroize::Zeroizing;
@@ -676,10 +676,10 @@ fn not_found(what: &str) -> CertificateError {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::cluster_ca::{CertificateRecord, RenewalStatus};
-    use conclave_domain::effect::{Effect, Row, RowKey};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::records::ClusterMember;
+    use conclave_domain::model::cluster_ca::{CertificateRecord, RenewalStatus};
+    use conclave_domain::model::effect::{Effect, Row, RowKey};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::records::ClusterMember;
     use conclave_storage::seal::{Keyring, RootKey};
 
     use super::*;

@@ -1,7 +1,7 @@
 //! A certificate of the cluster between its creation and its installation in the state.
 
-use conclave_domain::cluster_ca::{Certificate, CertificateKey, CertificateOrigin};
-use conclave_domain::digest::sha256;
+use conclave_domain::model::cluster_ca::{Certificate, CertificateKey, CertificateOrigin};
+use conclave_domain::types::digest::sha256;
 use conclave_storage::seal::{Cipher, Secret};
 
 use super::authority::CertificateWithKey;

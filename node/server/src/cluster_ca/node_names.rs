@@ -1,9 +1,9 @@
 //! Keeps the names of nodes within the name constraints of the cluster's CA.
 
-use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT};
-use conclave_domain::records::ClusterMember;
+use conclave_domain::model::cluster_ca::{CLUSTER_CA, CLUSTER_CERT};
+use conclave_domain::model::records::ClusterMember;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::Path;
 
 use super::check::{check_host, parse_chain, path_of_ca};

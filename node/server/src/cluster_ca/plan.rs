@@ -6,14 +6,14 @@ use std::net::IpAddr;
 
 use conclave_admin::names::is_valid_name;
 pub use conclave_admin::names::is_valid_pattern;
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
-use conclave_domain::keys::Mark;
-use conclave_domain::records::{ClusterMember, MemberRole};
+use conclave_domain::model::keys::Mark;
+use conclave_domain::model::records::{ClusterMember, MemberRole};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Csr, file};
 
 use super::retry::is_retry_due;
@@ -470,9 +470,9 @@ fn union(first: &[String], more: &[String]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::effect::{Effect, Row, RowKey};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::records::Sealed;
+    use conclave_domain::model::effect::{Effect, Row, RowKey};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::records::Sealed;
 
     use super::*;
 

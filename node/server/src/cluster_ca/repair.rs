@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use conclave_common::text::Text;
-use conclave_domain::cluster_ca::{CLUSTER_CA, EDGE_PREFIX};
+use conclave_domain::model::cluster_ca::{CLUSTER_CA, EDGE_PREFIX};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use serde::Serialize;
 
 use super::check::path_of_ca;

@@ -1,7 +1,7 @@
 //! When the leader retries a failed renewal.
 
-use conclave_domain::cluster_ca::RenewalStatus;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::cluster_ca::RenewalStatus;
+use conclave_domain::types::time::Timestamp;
 
 /// A failed renewal is tried again after a minute, then after twice that, up to about eight hours.
 const BACKOFF_MS: i64 = 60_000;

@@ -4,9 +4,9 @@
 //! Nodes expect a name that is derived from the cluster's ID in each other's certificates. The names of load
 //! balancers, groups and nodes change, but that ID does not.
 
-pub(super) use conclave_domain::cluster_ca::PEER_DOMAIN;
-use conclave_domain::pki::names::SubjectName;
-use conclave_domain::time::Timestamp;
+pub(super) use conclave_domain::model::cluster_ca::PEER_DOMAIN;
+use conclave_domain::model::pki::names::SubjectName;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::{Certificate, Name};
 
 const DAY_MS: i64 = 24 * 60 * 60_000;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use conclave_api::ProxyProtocol;
 use conclave_api_core::settings::{Clouds, HealthyRoles, Settings, SettingsError, UserPasswords};
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 use conclave_storage::seal::Secret;
 use ipnet::IpNet;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 
 use super::checker::Checker;
 use super::declaration::{Scope, section};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use conclave_domain::text;
+use conclave_domain::types::text;
 use conclave_operations::settings::Source;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use conclave_raft::ConfigError as RaftError;
 
 use super::checker::Checker;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use conclave_api_core::settings::ConnectSettings;
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 use conclave_pki::mesh::settings::{BUILT_IN, VAULT, initial_settings};
 use serde_json::{Map, Value};
 

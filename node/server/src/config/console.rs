@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use conclave_api_core::settings::origin_host;
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 
 use super::checker::Checker;
 use super::declaration::{EMPTY, Scope, section};

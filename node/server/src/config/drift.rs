@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::cluster_types::SettingValues;
+use conclave_domain::model::cluster::SettingValues;
 use serde_json::Value;
 
 use super::checked::settings;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 use ipnet::IpNet;
 use serde_json::Value;
 

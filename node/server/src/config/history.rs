@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::journal_types::UNDO_DAYS_DEFAULT;
+use conclave_domain::model::journal::UNDO_DAYS_DEFAULT;
 
 use super::checker::Checker;
 use super::declaration::{Keeps, Scope, section};

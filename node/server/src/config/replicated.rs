@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use conclave_domain::cluster_types::SettingValues;
+use conclave_domain::model::cluster::SettingValues;
 use conclave_operations::settings::Source;
 use serde_json::Value;
 

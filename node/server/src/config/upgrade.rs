@@ -4,7 +4,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use conclave_domain::feature_level;
+use conclave_domain::model::feature_level;
 use conclave_operations::settings::Source;
 use serde::Serialize;
 

@@ -25,9 +25,9 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::unhex;
-use conclave_domain::recovery_set::RecoverySet;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::recovery_set::RecoverySet;
+use conclave_domain::types::digest::unhex;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::NodeKey;
 use conclave_storage::StorageError;
 use conclave_storage::seal::{MasterKey, RootKey, Secret};

@@ -6,11 +6,11 @@ use std::time::Duration;
 use conclave_api_core::audit::{AuditEvent, Record};
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control, Job, Next, Scope, Spec};
-use conclave_domain::access_request;
-use conclave_domain::access_request_types::{
+use conclave_domain::model::access_request::{
     AccessCommand, AccessRequest, RequestKey, TemporaryKey,
 };
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
+use conclave_domain::rules::access_request;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 const BATCH_MAX: usize = 200;

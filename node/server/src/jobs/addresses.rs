@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::cluster_ca::CLUSTER_CERT;
+use conclave_domain::model::cluster_ca::CLUSTER_CERT;
 use tokio::sync::watch;
 
 use crate::running_node::RunningNode;

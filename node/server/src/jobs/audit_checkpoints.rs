@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::Command;
+use conclave_domain::types::time::Timestamp;
 
 use crate::running_node::RunningNode;
 

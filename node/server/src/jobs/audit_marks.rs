@@ -1,6 +1,6 @@
 //! Finds the point at which a promotion has replaced the end of the audit chain, so that an output can return to it.
 
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_storage::{StateStore, StorageError};
 use serde::{Deserialize, Serialize};
 

@@ -20,8 +20,8 @@ use std::time::Duration;
 use conclave_api_core::audit::{syslog_gap_line, syslog_line};
 use conclave_api_core::timeline::promotion;
 use conclave_control::Backoff;
-use conclave_domain::audit::AuditHead;
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::audit::AuditHead;
+use conclave_domain::model::site::Promotion;
 use conclave_storage::{StateStore, StorageError};
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
@@ -256,11 +256,11 @@ mod tests {
     use std::sync::Arc;
 
     use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
-    use conclave_domain::audit::AuditTexts;
-    use conclave_domain::command::{Actor, Command, Envelope, codec};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::records::{ClusterMember, MemberRole, RequestId};
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::audit::AuditTexts;
+    use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::records::{ClusterMember, MemberRole, RequestId};
+    use conclave_domain::types::time::Timestamp;
     use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints};
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
     use rustls_pki_types::PrivateKeyDer;
@@ -317,7 +317,7 @@ mod tests {
             let log_id = bytes::Bytes::new();
             let reply =
                 self.source.state.apply(&[CommittedEntry { index: self.index, log_id, kind }]);
-            conclave_domain::outcome::codec::decode(&reply.unwrap()[0]).unwrap().unwrap();
+            conclave_domain::model::outcome::codec::decode(&reply.unwrap()[0]).unwrap().unwrap();
         }
 
         /// Writes the audit record of a request.

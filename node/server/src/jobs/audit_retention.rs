@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::retention_time::Cutoff;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::retention_time::Cutoff;
 
 use crate::audit::archive::{Archive, ArchiveWriter};
 use crate::audit::events::{self, ClusterAuditEvent};

@@ -9,9 +9,9 @@ use std::time::Duration;
 use conclave_api_core::audit::{SpoolBatch, SpoolReader};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::audit::{AuditTexts, BATCH_RECORDS_MAX};
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::audit::{AuditTexts, BATCH_RECORDS_MAX};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 use tokio::sync::watch;
 
 use crate::cluster::audit_groups::Urgency;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_raft::CallError;
 use futures::future::join_all;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     CLUSTER_CERT, CertificateKey, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
 };
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::seal::Cipher;
 use metrics::gauge;
 use tokio::time::Instant;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::cluster_ca::ROOT_CA;
-use conclave_domain::command::Command;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::cluster_ca::ROOT_CA;
+use conclave_domain::model::command::Command;
+use conclave_domain::types::time::Timestamp;
 
 use crate::cluster::certificates::install;
 use crate::cluster_ca::inventory::REPORT_TTL;

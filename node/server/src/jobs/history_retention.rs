@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 
 use crate::config::HistoryConfig;
 use crate::running_node::member::Member;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Retention, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::{StorageError, View};
 
 use crate::config::HistoryConfig;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync, stopped_ldap_syncs};
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::id::ResourceId;
+use conclave_domain::types::id::ResourceId;
 use tokio::task::JoinSet;
 
 use crate::running_node::RunningNode;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::cluster_types::{ClusterCommand, SettingValues};
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::cluster::{ClusterCommand, SettingValues};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 
 use crate::running_node::member::Member;
 use crate::running_node::settings::SettingsView;

@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::records::MemberRole;
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::MemberRole;
+use conclave_domain::model::site::SiteCommand;
 use conclave_raft::status::NodeStatus;
 use conclave_raft::{NodeInfo, RaftHandle};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::model::recovery_set::RecoverySet;
 
 use crate::running_node::RunningNode;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::decide::RESEAL_VALUES_MAX;
-use conclave_domain::effect::RowKey;
-use conclave_domain::id::ResourceId;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::keys::KeyCommand;
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::keys::KeyCommand;
+use conclave_domain::rules::RESEAL_VALUES_MAX;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::seal::Cipher;
 
 use crate::cluster_ca::inventory::REPORT_TTL;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use super::retention_time::STEP;
 use crate::running_node::RunningNode;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Advance, Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 
 /// Data is deleted up to this much late, and a restart sets the retention time back by as much.
 pub(super) const STEP: Duration = Duration::from_mins(10);

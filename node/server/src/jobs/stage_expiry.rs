@@ -9,8 +9,8 @@ use std::time::Duration;
 use conclave_api_core::commit::STAGING_TIME_MAX;
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
-use conclave_domain::stage_types::{StageCommand, StageId};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::stage::{StageCommand, StageId};
 
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 

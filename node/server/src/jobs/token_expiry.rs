@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Change, Control, Job, Next, Scope, Spec};
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 pub(super) struct TokenExpiry;
 
@@ -36,12 +36,12 @@ fn due_command(state: &State, now: Timestamp) -> Option<Command> {
 #[cfg(test)]
 mod tests {
     use conclave_domain::apply::apply_in_memory;
-    use conclave_domain::command::{Actor, Envelope};
-    use conclave_domain::effect::{Effect, Row};
-    use conclave_domain::feature_level::NEWEST;
     use conclave_domain::journal::MemoryArchive;
-    use conclave_domain::records::{Digest, HostFactoryToken, RequestId, Sealed};
-    use conclave_domain::time::LogIndex;
+    use conclave_domain::model::command::{Actor, Envelope};
+    use conclave_domain::model::effect::{Effect, Row};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::records::{Digest, HostFactoryToken, RequestId, Sealed};
+    use conclave_domain::types::time::LogIndex;
 
     use super::*;
 

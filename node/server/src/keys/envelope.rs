@@ -5,8 +5,8 @@
 
 use aws_lc_rs::digest::{SHA512, digest};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::keys::RootKeyEnvelope;
-use conclave_domain::records::Sealed;
+use conclave_domain::model::keys::RootKeyEnvelope;
+use conclave_domain::model::records::Sealed;
 use conclave_raft::NodeKey;
 use conclave_storage::seal::RootKey;
 use num_bigint::BigUint;
@@ -43,7 +43,7 @@ fn to_x25519(ed25519: &[u8; 32]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::digest::unhex;
+    use conclave_domain::types::digest::unhex;
 
     use super::*;
 

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::keys::{RetiredRootKey, RootRotation};
-use conclave_domain::records::WrappedKeyring;
+use conclave_domain::model::keys::{RetiredRootKey, RootRotation};
+use conclave_domain::model::records::WrappedKeyring;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::NodeKey;
 use conclave_storage::StorageError;
 use conclave_storage::seal::{AuditKey, Cipher, Keyring, RootKey};
@@ -132,13 +132,13 @@ impl KeySet {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::effect::Row;
-    use conclave_domain::event::Event;
-    use conclave_domain::evolve::evolve;
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::keys::KeyEvent;
-    use conclave_domain::records::{ClusterMember, MemberRole};
-    use conclave_domain::time::LogIndex;
+    use conclave_domain::model::effect::Row;
+    use conclave_domain::model::event::Event;
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::keys::KeyEvent;
+    use conclave_domain::model::records::{ClusterMember, MemberRole};
+    use conclave_domain::rules::evolve;
+    use conclave_domain::types::time::LogIndex;
     use conclave_storage::seal::Secret;
 
     use super::*;

@@ -7,7 +7,7 @@ use arc_swap::ArcSwapOption;
 use conclave_api_core::ports::CipherSource;
 use conclave_api_core::timeline::promotion;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::site_types::Promotion;
+use conclave_domain::model::site::Promotion;
 use conclave_domain::state::State;
 use conclave_raft::NodeKey;
 use conclave_storage::seal::{Cipher, Keyring, RootKey};

@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use conclave_api_core::credentials::resealing::{reseal_trashed, reseal_value};
-use conclave_domain::decide::RESEAL_VALUES_MAX;
-use conclave_domain::effect::RowKey;
-use conclave_domain::id::ResourceId;
 use conclave_domain::journal::rows::{attachment, ciphertext};
-use conclave_domain::journal_types::TrashedValue;
-use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
+use conclave_domain::model::effect::RowKey;
+use conclave_domain::model::journal::TrashedValue;
+use conclave_domain::model::records::{ResealedValue, Sealed, SealedLocation};
+use conclave_domain::rules::RESEAL_VALUES_MAX;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::seal::Cipher;
 use conclave_storage::{StateStore, StorageError};
 

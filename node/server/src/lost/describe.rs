@@ -2,16 +2,16 @@
 
 use conclave_api::events::describe_event;
 use conclave_common::clock::format_time;
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::digest::hex;
-use conclave_domain::event::Event;
-use conclave_domain::kv_types::KvCommand;
-use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::model::annotation;
+use conclave_domain::model::command::{Command, Envelope};
 use conclave_domain::model::declare::log::Revokes;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::kv::KvCommand;
+use conclave_domain::model::lease::LeaseCommand;
 use conclave_domain::model::pki::acme::command::AcmeEvent;
 use conclave_domain::model::pki::command::CaEvent;
 use conclave_domain::rules::mfa::REQUIRED_GROUP;
+use conclave_domain::types::digest::hex;
 use conclave_operations::lost::TOKEN_REVOKED;
 use conclave_storage::HistoryEntry;
 

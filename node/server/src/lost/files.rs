@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_raft::timeline::TimelineId;
 use conclave_storage::StateStore;
 

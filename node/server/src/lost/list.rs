@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use conclave_domain::apply::apply;
-use conclave_domain::command::{Envelope, codec};
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Envelope, codec};
+use conclave_domain::model::outcome;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::stage;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
-use conclave_domain::{outcome, stage};
+use conclave_domain::types::digest::{hex, unhex};
+use conclave_domain::types::time::LogIndex;
 use conclave_raft::timeline::LostEntries;
 use conclave_storage::{StateStore, StorageError};
 use serde::{Deserialize, Serialize};
@@ -147,11 +148,11 @@ fn was_accepted(state: &State, request: RequestId) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use conclave_domain::command::{Actor, Command};
-    use conclave_domain::feature_level::NEWEST;
-    use conclave_domain::lease_types::{LeaseCommand, LeaseId};
-    use conclave_domain::records::{Sealed, WrappedKeyring};
-    use conclave_domain::time::Timestamp;
+    use conclave_domain::model::command::{Actor, Command};
+    use conclave_domain::model::feature_level::NEWEST;
+    use conclave_domain::model::lease::{LeaseCommand, LeaseId};
+    use conclave_domain::model::records::{Sealed, WrappedKeyring};
+    use conclave_domain::types::time::Timestamp;
     use conclave_raft::timeline::TimelineId;
     use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints};
     use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_api_core::timeline::promotion;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::event::Event;
+use conclave_domain::model::event::Event;
 use conclave_raft::timeline::Phase;
 use conclave_storage::{StateStore, StorageError};
 use futures::future::join_all;

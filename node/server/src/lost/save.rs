@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_raft::timeline::LostEntries;
 use tokio::task::block_in_place;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::{hex, sha256, unhex_vec};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::{hex, sha256, unhex_vec};
+use conclave_domain::types::time::Timestamp;
 use conclave_raft::NodeKey;
 use conclave_raft::resume::Moment;
 use conclave_storage::seal::{MasterKey, Secret};

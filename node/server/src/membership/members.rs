@@ -1,8 +1,8 @@
 //! A member of the cluster in its three forms: in the log ([`ClusterMember`]), for Raft
 //! ([`NodeInfo`]), and as JSON for a node that joins ([`KnownMemberRecord`]).
 
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::records::{ClusterMember, MemberRole};
+use conclave_domain::model::records::{ClusterMember, MemberRole};
+use conclave_domain::types::digest::{hex, unhex};
 use conclave_raft::{KnownMember, NodeInfo, NodeRole, RaftHandle};
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,8 @@
 
 use conclave_api_core::credentials::api_keys::new_account;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::command::Command;
-use conclave_domain::id::AccountName;
+use conclave_domain::model::command::Command;
+use conclave_domain::types::id::AccountName;
 use conclave_operations::results::{AccountNames, CreatedAccount, Done};
 use conclave_operations::{CreateAccount, DeleteAccount, ListAccounts};
 use tokio::task::block_in_place;

@@ -3,8 +3,8 @@
 use conclave_api_core::audit::filter::{AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit};
-use conclave_domain::budget::Budget;
-use conclave_domain::time::Clock;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::time::Clock;
 use conclave_operations::{ReadAudit, SearchAudit};
 
 use super::call::{Call, Outcome, Perform};

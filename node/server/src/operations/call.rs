@@ -4,8 +4,8 @@ use conclave_api_core::audit::Record;
 use conclave_api_core::ports::RemoteCaller;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Change;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::AccountName;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::types::id::AccountName;
 use conclave_operations::{Description, Operation};
 use conclave_storage::backup::BackupWriter;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     BALANCER_PREFIX, CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
-use conclave_domain::command::Command;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::command::Command;
+use conclave_domain::types::time::Timestamp;
 use conclave_operations::results::{
     BalancerCertificate, ClusterCertificates, Done, Imported, Pem, Renewal,
 };

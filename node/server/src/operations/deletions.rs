@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 
 use crate::audit::expiry;
 use crate::backup_store::count_expired;

@@ -7,7 +7,7 @@ use conclave_api_core::outage::Outage;
 use conclave_common::clock::format_time;
 use conclave_common::exit::Failure;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use crate::admin::cluster_history::ClusterHistory;
 use crate::admin::health::{Advice, Problem};

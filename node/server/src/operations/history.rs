@@ -2,7 +2,7 @@
 
 use conclave_api::events::read_history;
 use conclave_common::exit::{Context, Exit};
-use conclave_domain::budget::Budget;
+use conclave_domain::types::budget::Budget;
 use conclave_operations::SearchHistory;
 
 use super::call::{Call, Outcome, Perform};

@@ -7,14 +7,14 @@ use std::time::Duration;
 use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_ca::{CLUSTER_CA, CertificateOrigin};
-use conclave_domain::command::Command;
-use conclave_domain::digest::{hex, unhex};
-use conclave_domain::id::AccountName;
-use conclave_domain::keys::KeyCommand;
-use conclave_domain::records::SigningKey;
-use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::model::cluster_ca::{CLUSTER_CA, CertificateOrigin};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::keys::KeyCommand;
+use conclave_domain::model::records::SigningKey;
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::state::State;
+use conclave_domain::types::digest::{hex, unhex};
+use conclave_domain::types::id::AccountName;
 use conclave_operations::results::{KeysStatus, RecoveryShares, RecoveryStatus};
 use conclave_operations::{
     GetKeys, ReplaceRecoveryShares, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
 use conclave_operations::results::{Done, Leader};
 use conclave_operations::{Drain, RemoveMember, TransferLeader};
 use conclave_raft::{CallError, ChangeError};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use conclave_api_core::ports::{OperationCall, RemoteCaller};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::records::MemberRole;
 use conclave_operations::socket::{Bytes, to_bytes};
 use conclave_operations::{Privilege, find};
 use conclave_raft::{CallError, PeerIdentity, PeerKind, Service, ServiceError};

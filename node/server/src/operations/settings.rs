@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_types::ClusterCommand;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::cluster::ClusterCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 use conclave_operations::settings::{
     ConfigChange, SettingChanges, SettingList, SettingStatus, SettingsPlan, Source,
 };

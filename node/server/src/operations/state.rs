@@ -1,7 +1,7 @@
 //! The operations on a node's copy of the state: its hash, and a snapshot of it.
 
 use conclave_common::exit::{Context, Exit};
-use conclave_domain::digest::hex;
+use conclave_domain::types::digest::hex;
 use conclave_operations::results::{Done, StateHash};
 use conclave_operations::{HashState, TakeSnapshot};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::Advance;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
 use conclave_operations::ConfirmTime;
 use conclave_operations::results::ConfirmedTime;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use conclave_common::clock::SystemClock;
-use conclave_domain::time::Clock as _;
+use conclave_domain::types::time::Clock as _;
 use conclave_raft::resume::{Host, Moment};
 use rustix::time::{ClockId, clock_gettime};
 

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use conclave_api_core::leases::LeaseJobError;
 use conclave_api_types::issuer_status::{IssuerStatus, LeftoverUser, SweepResult};
 use conclave_common::clock::format_time;
-use conclave_domain::lease::DatabaseIssuer;
-use conclave_domain::lease_types::Phase;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::lease::Phase;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::lease::DatabaseIssuer;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use tokio::sync::{Notify, oneshot};
 
 /// How many leftover users a status names.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::records::RequestId;
-use conclave_domain::time::Clock;
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::types::time::Clock;
 use conclave_raft::{CallError, RaftHandle};
 
 use crate::cluster::audit_groups::Urgency;

@@ -6,10 +6,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_databases::{DatabaseError, ErrorKind};
-use conclave_domain::digest::sha256;
-use conclave_domain::id::ResourceId;
-use conclave_domain::records::{RejectedRotation, Version};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::records::{RejectedRotation, Version};
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use metrics::gauge;
 
 use crate::admin::protocol::RotationStatus;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::Control;
-use conclave_domain::cluster_types::SettingValues;
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::cluster::SettingValues;
+use conclave_domain::model::records::MemberRole;
 use conclave_operations::settings::Source;
 use futures::future::join_all;
 

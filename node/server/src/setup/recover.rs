@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::records::MemberRole;
+use conclave_domain::model::records::MemberRole;
 use conclave_domain::state::State;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use conclave_raft::resume::Host as _;
 use conclave_raft::transport::is_listening;
 use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};

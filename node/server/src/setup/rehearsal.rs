@@ -2,11 +2,11 @@
 
 use conclave_api_core::credentials::api_keys::open_api_key;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::mfa;
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::Sealed;
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::mfa;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, RoleId};
 use conclave_storage::backup::BackupError;
 use conclave_storage::seal::Secret;
 use conclave_storage::{Datadir, FailPoints, StateStore};

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_ca::CLUSTER_CERT;
-use conclave_domain::command::Command;
-use conclave_domain::keys::KeyCommand;
+use conclave_domain::model::cluster_ca::CLUSTER_CERT;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::keys::KeyCommand;
 use conclave_raft::{NodeKey, reinitialize as refound_disk};
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use conclave_api::{SealedReason, ServerTls, sealed_router, serve, serve_plain};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use conclave_operations::results::{AdminStatus, Done, ShareProgress};
 use conclave_operations::socket::{Bytes, to_bytes};
 use conclave_operations::{GetStatus, Operation, PrivateText, Unseal, UnsealWithShare};

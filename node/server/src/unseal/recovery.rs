@@ -9,8 +9,8 @@ use std::convert::Infallible;
 
 use aws_lc_rs::hmac;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::{hex, unhex_vec};
-use conclave_domain::recovery_set::{RecoverySet, SHARES_MAX, THRESHOLD_MIN};
+use conclave_domain::model::recovery_set::{RecoverySet, SHARES_MAX, THRESHOLD_MIN};
+use conclave_domain::types::digest::{hex, unhex_vec};
 use conclave_storage::seal::Secret;
 use rand_core::{TryCryptoRng, TryRng};
 use serde::{Deserialize, Serialize};
@@ -154,7 +154,7 @@ pub struct RecoveryKey {
 }
 
 impl RecoveryKey {
-    /// See [`conclave_domain::recovery_set::RecoveryRecord::authentication_key`].
+    /// See [`conclave_domain::model::recovery_set::RecoveryRecord::authentication_key`].
     pub fn authentication_key(&self) -> [u8; 32] {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.private.expose_secret());
         let tag = hmac::sign(&key, b"conclave authentication of backups v1");

@@ -1,7 +1,7 @@
 //! The format of `unseal.json`, which is also part of the header of a backup.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::model::recovery_set::RecoverySet;
 use conclave_storage::seal::{MasterKey, Secret};
 use serde::{Deserialize, Serialize};
 
@@ -226,7 +226,7 @@ pub enum SealConfigError {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::digest::unhex_vec;
+    use conclave_domain::types::digest::unhex_vec;
 
     use super::*;
 

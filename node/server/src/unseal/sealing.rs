@@ -2,7 +2,7 @@
 //! ([`SealConfig`]).
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::{hex, unhex, unhex_vec};
+use conclave_domain::types::digest::{hex, unhex, unhex_vec};
 use conclave_storage::seal::{MasterKey, PASSPHRASE_CHARS_MIN, PassphraseParams, Secret};
 
 use super::hsm::{self, HsmError};

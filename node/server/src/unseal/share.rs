@@ -7,8 +7,8 @@
 //! genuine.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use conclave_domain::digest::{hex, sha256, unhex};
-use conclave_domain::recovery_set::RecoverySet;
+use conclave_domain::model::recovery_set::RecoverySet;
+use conclave_domain::types::digest::{hex, sha256, unhex};
 use zeroize::Zeroizing;
 
 use crate::hpke::KEY_BYTES;

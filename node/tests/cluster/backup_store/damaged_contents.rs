@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use conclave_server::backup_store::load_key;
 use conclave_storage::backup::{BackupKeys, BackupOrigin, BackupReader, BackupWriter};
 use conclave_storage::seal::MasterKey;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use conclave_domain::feature_level::{NEWEST, REVOCATION};
+use conclave_domain::model::feature_level::{NEWEST, REVOCATION};
 use conclave_server::membership::seed::{self, Seed};
 use time::{Duration, OffsetDateTime};
 

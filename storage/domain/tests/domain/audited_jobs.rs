@@ -1,17 +1,17 @@
 //! A job's change and its audit records are one log entry: both are committed, or neither is.
 
 use conclave_domain::apply::{Execution, apply_in_memory};
-use conclave_domain::audit::{
+use conclave_domain::journal::MemoryArchive;
+use conclave_domain::model::audit::{
     AuditTexts, BATCH_RECORDS_MAX, ChainVerifier, job_source, node_of_source,
 };
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::effect::{Effect, Row};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::records::{Digest, MemberRole, RequestId};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::{Effect, Row};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::records::{Digest, MemberRole, RequestId};
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 
 use crate::founding::state_at_level;
 use crate::support::{certificate, certificate_key, envelope, member};

@@ -1,17 +1,17 @@
 //! Tests of the commands that install, renew and retire cluster certificates.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::cluster_ca::{
+use conclave_domain::journal::MemoryArchive;
+use conclave_domain::model::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::effect::Effect;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection, Reply};
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::Effect;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{Outcome, Rejection, Reply};
+use conclave_domain::model::records::RequestId;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
+use conclave_domain::types::time::LogIndex;
 
 use crate::founding::state_at_level;
 use crate::support::{certificate, certificate_key as key, envelope, failed_renewal, id};
@@ -208,12 +208,12 @@ fn certificate_state_is_the_same_for_any_row_order() {
 
 #[test]
 fn reinitialized_cluster_has_one_voter_and_no_join_tokens_or_follower_certificates() {
-    use conclave_domain::records::MemberRole::{Follower, Voter};
-    use conclave_domain::records::{ClusterMember, Digest, JoinToken};
+    use conclave_domain::model::records::MemberRole::{Follower, Voter};
+    use conclave_domain::model::records::{ClusterMember, Digest, JoinToken};
     let mut fixture = CertificateFixture::new();
     let member = |name: &str, role| crate::support::member(name, role);
     let admit = |member| Command::AdmitMember { token: None, member };
-    let follower = format!("{}readers", conclave_domain::cluster_ca::FOLLOWER_PREFIX);
+    let follower = format!("{}readers", conclave_domain::model::cluster_ca::FOLLOWER_PREFIX);
     assert!(fixture.execute(Actor::Node, admit(member("one", Voter))).is_ok());
     let token = JoinToken { name: "two".to_owned(), ..crate::support::join_token("two") };
     for seed in [3, 4] {

@@ -2,32 +2,32 @@
 //! that signed it has checked before.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
-use conclave_domain::ca_policy::review;
-use conclave_domain::ca_policy::trust::{trust_sequence, trusted_roots};
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::effect::{CaRow, CaRowKey, Effect, Row, RowKey};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::{self, NEWEST};
-use conclave_domain::id::RoleId;
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::pki::acme::command::{AcmeCommand, Nonce};
-use conclave_domain::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId};
-use conclave_domain::pki::certificate_command::{
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::effect::{CaRow, CaRowKey, Effect, Row, RowKey};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{self, NEWEST};
+use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::pki::acme::command::{AcmeCommand, Nonce};
+use conclave_domain::model::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId};
+use conclave_domain::model::pki::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
+use conclave_domain::model::pki::records::{
     CaConfig, CaId, CertificateId, GenerationId, GenerationStatus, RevocationList, Serial,
 };
-use conclave_domain::records::{
+use conclave_domain::model::records::{
     Annotation, Fingerprint, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
     SecretVersion, Version,
 };
+use conclave_domain::rules::pki::policy::profile::{CertificateUsage, Profile};
+use conclave_domain::rules::pki::policy::review;
+use conclave_domain::rules::pki::policy::trust::{trust_sequence, trusted_roots};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::RoleId;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 use crate::support::service_ca::signing_material;

@@ -1,20 +1,20 @@
 //! Writes to folders: who may add, change and delete which secrets.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::event::Event;
-use conclave_domain::evolve::evolve;
-use conclave_domain::feature_level::{FOLDERS, NEWEST};
-use conclave_domain::folder_write::{self, FolderWrite, SEGMENTS_MAX};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::kv::{self, KEYS_MAX};
-use conclave_domain::kv_types::{KvCommand, KvPath};
-use conclave_domain::outcome::Rejection;
-use conclave_domain::records::{
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{FOLDERS, NEWEST};
+use conclave_domain::model::kv::{KvCommand, KvPath};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::records::{
     Annotation, Fingerprint, MembershipKey, NewValue, PermissionKey, RequestId, Sealed,
 };
+use conclave_domain::rules::evolve;
+use conclave_domain::rules::folder_write::{self, FolderWrite, SEGMENTS_MAX};
+use conclave_domain::rules::kv::{self, KEYS_MAX};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 use crate::support::{account, api_key, envelope, id, signing_key};

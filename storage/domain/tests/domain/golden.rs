@@ -13,14 +13,14 @@ use std::fmt::{Debug, Write as _};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use conclave_domain::codec::DecodeError;
-use conclave_domain::command::{self, Command};
-use conclave_domain::event::{self, Event};
-use conclave_domain::feature_level;
+use conclave_domain::model::command::{self, Command};
+use conclave_domain::model::event::{self, Event};
+use conclave_domain::model::feature_level;
+use conclave_domain::model::outcome::{self, Rejection, reason};
+use conclave_domain::model::pki::command::{CaCommand, CaEvent};
+use conclave_domain::model::records::{ResealedValue, SealedLocation};
 use conclave_domain::model::retention_time::Cause;
-use conclave_domain::outcome::{self, Rejection, reason};
-use conclave_domain::pki::command::{CaCommand, CaEvent};
-use conclave_domain::records::{ResealedValue, SealedLocation};
+use conclave_domain::types::codec::DecodeError;
 
 use crate::support::{
     ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,

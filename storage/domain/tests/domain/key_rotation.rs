@@ -1,19 +1,19 @@
 //! Tests of the rules that the log enforces for key rotation.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::AccountName;
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::keys::{KeyCommand, RootKeyEnvelope, RootRotation};
-use conclave_domain::records::{
+use conclave_domain::model::audit::{AuditCheckpoint, AuditTexts};
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::keys::{KeyCommand, RootKeyEnvelope, RootRotation};
+use conclave_domain::model::records::{
     ClusterMember, Digest, JoinToken, MemberRole, NewApiKey, RequestId, Sealed, SigningKey,
     WrappedKeyring,
 };
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 

@@ -1,19 +1,19 @@
 //! The limits on the periodic tokens of one role and of the cluster.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::evolve::evolve;
-use conclave_domain::feature_level::NEWEST;
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::lease::{
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::lease::{LeaseCommand, TokenId};
+use conclave_domain::model::records::{Annotation, RequestId};
+use conclave_domain::rules::evolve;
+use conclave_domain::rules::lease::{
     EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, PERIOD_ANNOTATION,
 };
-use conclave_domain::lease_types::{LeaseCommand, TokenId};
-use conclave_domain::records::{Annotation, RequestId};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 use crate::support::{account, api_key, envelope, id, signing_key};

@@ -1,25 +1,27 @@
 //! Properties of the codecs and of the audit chain, and examples of single commands. The properties of whole logs are in
 //! `storage/tests/storage/properties`.
 
-use conclave_domain::access_request_types::AccessCommand;
+use conclave_domain::access::rbac;
 use conclave_domain::apply::{Execution, apply_in_memory};
-use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode, RequiredPrivilege};
-use conclave_domain::decide::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
-use conclave_domain::effect::{Effect, Row};
-use conclave_domain::event::Event;
-use conclave_domain::evolve::{STORED_REPLIES_MAX, store_reply};
-use conclave_domain::feature_level::NEWEST;
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::rbac;
-use conclave_domain::records::{
+use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::audit::{
+    AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap,
+};
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode, RequiredPrivilege};
+use conclave_domain::model::effect::{Effect, Row};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::records::{
     Digest, Fingerprint, IssuerKey, JoinToken, MemberRole, MembershipKey, RequestId, ResealedValue,
     Revision, SECRET_VERSIONS_KEPT, Sealed, SealedLocation, Version, WrappedKeyring,
 };
+use conclave_domain::model::{command, event, outcome};
+use conclave_domain::rules::replies::{STORED_REPLIES_MAX, store_reply};
+use conclave_domain::rules::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
-use conclave_domain::{command, event, outcome};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use proptest::prelude::*;
 
 use crate::founding::state_at_level;
@@ -136,7 +138,7 @@ proptest! {
         if let Err(Rejection::Invalid(why)) = &mut reply {
             *why = outcome::reason::invalid_name(text);
         }
-        let bytes = outcome::codec::encode(&reply, conclave_domain::feature_level::NEWEST);
+        let bytes = outcome::codec::encode(&reply, conclave_domain::model::feature_level::NEWEST);
         prop_assert_eq!(outcome::codec::decode(&bytes), Ok(reply));
     }
 }
@@ -147,7 +149,8 @@ fn role_closure_handles_a_chain_of_1000_roles_and_a_cycle() {
     let name = |number: usize| id(&format!("group:g{number}"));
     let link = |role: usize, member: usize| {
         let key = MembershipKey { role: name(role), member: name(member), ownership: false };
-        let record = conclave_domain::records::Membership { admin_option: false, policy: None };
+        let record =
+            conclave_domain::model::records::Membership { admin_option: false, policy: None };
         Effect::put(Row::Membership(key, record))
     };
     for number in 0..1000 {
@@ -258,7 +261,7 @@ fn secret_versions_increase_and_the_oldest_are_evicted() {
     let removal = vec![Event::ResourceRemoved { resource: resource.clone() }];
     let removed = history.execute(Actor::Node, load(removal, revision));
     let values = |effect: &&Effect| {
-        matches!(effect, Effect::Delete(conclave_domain::effect::RowKey::SecretValue(..)))
+        matches!(effect, Effect::Delete(conclave_domain::model::effect::RowKey::SecretValue(..)))
     };
     assert_eq!(removed.effects.iter().filter(values).count(), SECRET_VERSIONS_KEPT);
     let revision = history.state.account(&account("demo")).unwrap().revision;
@@ -354,10 +357,10 @@ fn malformed_policy_plans_are_rejected() {
 
 #[test]
 fn join_token_admits_only_the_named_node_and_only_once() {
-    use conclave_domain::records::FIRST_NODE_ID;
-    use conclave_domain::records::MemberRole::{Follower, Voter};
+    use conclave_domain::model::records::FIRST_NODE_ID;
+    use conclave_domain::model::records::MemberRole::{Follower, Voter};
     let mut history = CommandLog::new();
-    let admit = |token: Option<u8>, member: conclave_domain::records::ClusterMember| {
+    let admit = |token: Option<u8>, member: conclave_domain::model::records::ClusterMember| {
         Command::AdmitMember { token: token.map(|seed| Digest([seed; 32])), member }
     };
     let first = history.execute(Actor::Node, admit(None, crate::support::member("one", Voter)));
@@ -389,7 +392,7 @@ fn join_token_admits_only_the_named_node_and_only_once() {
     assert!(matches!(admitted, Ok(Outcome::MemberAdmitted { .. })));
     // A retry by the same node, identified by its key, gets the same reply.
     assert_eq!(history.execute(Actor::Node, admit(Some(3), second())).reply, admitted);
-    let thief = conclave_domain::records::ClusterMember { node_key: [9; 32], ..second() };
+    let thief = conclave_domain::model::records::ClusterMember { node_key: [9; 32], ..second() };
     assert_eq!(refused(&mut history, Some(3), thief), "unknown or already used");
     let last =
         history.execute(Actor::Node, Command::RemoveMemberNode { node: FIRST_NODE_ID }).reply;

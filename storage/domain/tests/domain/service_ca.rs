@@ -1,19 +1,19 @@
 //! Service CAs in the replicated state: rights, generations, the inventory and revocation.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{ResourceKind, RoleId};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::pki::command::{CaCommand, KeptKey};
-use conclave_domain::pki::issuance::SignedCertificate;
-use conclave_domain::pki::records::{
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::pki::command::{CaCommand, KeptKey};
+use conclave_domain::model::pki::issuance::SignedCertificate;
+use conclave_domain::model::pki::records::{
     CaConfig, CertificateId, GenerationId, GenerationStatus, LeafId, RevocationList, Serial,
 };
-use conclave_domain::records::{RequestId, Sealed};
+use conclave_domain::model::records::{RequestId, Sealed};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{ResourceKind, RoleId};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 use crate::support::service_ca::{ca_id, signing_material};
@@ -118,8 +118,8 @@ impl Cluster {
     }
 
     fn add_host(&mut self, name: &str) -> RoleId {
-        use conclave_domain::effect::{Effect, Row};
-        use conclave_domain::records::Role;
+        use conclave_domain::model::effect::{Effect, Row};
+        use conclave_domain::model::records::Role;
         let host = id(&format!("host:{name}"));
         let role = Role { created_at: Timestamp(0), policy: None };
         self.state.apply(&Effect::put(Row::Role(host.clone(), role)));
@@ -127,8 +127,8 @@ impl Cluster {
     }
 
     fn permit(&mut self, role: &RoleId, privilege: &str, resource: &str) {
-        use conclave_domain::effect::{Effect, Row};
-        use conclave_domain::records::{Permission, PermissionKey, Resource};
+        use conclave_domain::model::effect::{Effect, Row};
+        use conclave_domain::model::records::{Permission, PermissionKey, Resource};
         let resource = id(resource);
         if self.state.resource(&resource).is_none() {
             let owner = id("user:admin");

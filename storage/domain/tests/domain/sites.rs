@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope};
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::{NEWEST, SITES};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::Rejection;
-use conclave_domain::records::MemberRole::{self, Follower, Voter};
-use conclave_domain::records::{ClusterMember, Digest, FIRST_NODE_ID, JoinToken, RequestId};
-use conclave_domain::site_types::{Promotion, SITE_NAME_MAX, SiteCommand, Sites};
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{NEWEST, SITES};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::records::MemberRole::{self, Follower, Voter};
+use conclave_domain::model::records::{ClusterMember, Digest, FIRST_NODE_ID, JoinToken, RequestId};
+use conclave_domain::model::site::{Promotion, SITE_NAME_MAX, SiteCommand, Sites};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::founding::state_at_level;
 

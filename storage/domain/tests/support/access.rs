@@ -1,12 +1,12 @@
 //! Samples of the commands and events of temporary access.
 
-use conclave_domain::access_request_types::{
+use conclave_domain::model::access_request::{
     AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, RequestKey, RequestNumber,
     TemporaryKey, Terms,
 };
-use conclave_domain::command::Command;
-use conclave_domain::event::Event;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::event::Event;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::{account, id};
 

@@ -1,15 +1,15 @@
 //! Sample values of every command and event of ACME.
 
-use conclave_domain::ca_policy::profile::ChallengeType;
-use conclave_domain::pki::acme::command::{AccountKey, AcmeCommand, AcmeEvent, Nonce};
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::pki::acme::command::{AccountKey, AcmeCommand, AcmeEvent, Nonce};
+use conclave_domain::model::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
     AuthorizationStatus, ChallengeError, SpentId,
 };
-use conclave_domain::pki::issuance::KeyDigest;
-use conclave_domain::pki::records::{CaId, Serial};
-use conclave_domain::records::Sealed;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::issuance::KeyDigest;
+use conclave_domain::model::pki::records::{CaId, Serial};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::pki::policy::profile::ChallengeType;
+use conclave_domain::types::time::Timestamp;
 
 use super::{account, id};
 

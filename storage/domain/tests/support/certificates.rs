@@ -1,17 +1,19 @@
 //! Sample values of every command and event of certificates that hosts ask for or policies declare.
 
-use conclave_domain::ca_policy::profile::CertificateUsage;
-use conclave_domain::pki::acme::command::Nonce;
-use conclave_domain::pki::certificate_command::{
+use conclave_domain::model::pki::acme::command::Nonce;
+use conclave_domain::model::pki::certificate_command::{
     CertificateCommand, CertificateEvent, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::pki::issuance::{
+use conclave_domain::model::pki::issuance::{
     Declaration, DeclaredCertificate, Issuance, JwtKey, JwtKeyId, KeyDigest, Protocol,
     SignedCertificate, SigningRequest,
 };
-use conclave_domain::pki::records::{CaFailure, CaId, CertificateId, IssuedCertificate, Serial};
-use conclave_domain::records::Sealed;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::pki::records::{
+    CaFailure, CaId, CertificateId, IssuedCertificate, Serial,
+};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::rules::pki::policy::profile::CertificateUsage;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::acme::order_id;
 use super::{account, id};

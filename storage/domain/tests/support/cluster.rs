@@ -1,6 +1,6 @@
 //! Samples of the commands and events for settings and addresses.
 
-use conclave_domain::cluster_types::{ClusterCommand, ClusterEvent, SettingValues};
+use conclave_domain::model::cluster::{ClusterCommand, ClusterEvent, SettingValues};
 
 use super::id;
 

@@ -1,15 +1,15 @@
 //! One of every command and event of KV paths, folders and leases.
 
-use conclave_domain::command::Command;
-use conclave_domain::event::Event;
-use conclave_domain::kv_types::{
+use conclave_domain::model::command::Command;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::kv::{
     FolderWrite, KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction,
 };
-use conclave_domain::lease_types::{
+use conclave_domain::model::lease::{
     Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, RevocationReason, Step, TokenId,
 };
-use conclave_domain::records::{Fingerprint, NewValue, RotatedValue, Sealed, Version};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::records::{Fingerprint, NewValue, RotatedValue, Sealed, Version};
+use conclave_domain::types::time::Timestamp;
 
 use super::id;
 

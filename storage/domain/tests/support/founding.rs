@@ -1,11 +1,11 @@
 //! The state from which every fixture of the domain and the policy language starts.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::records::RequestId;
+use conclave_domain::model::command::{Actor, Command, Envelope};
+use conclave_domain::model::records::RequestId;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 /// The state of a cluster that was created at this feature level. Its archive is empty, and the next index is 1.
 pub(crate) fn state_at_level(level: u32) -> State {

@@ -1,8 +1,8 @@
 //! One of every command and event of the journal.
 
-use conclave_domain::journal_types::{Attachment, JournalCommand, JournalEvent, TrashedValue};
-use conclave_domain::records::{Availability, IssuerKey, Sealed, Version};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::journal::{Attachment, JournalCommand, JournalEvent, TrashedValue};
+use conclave_domain::model::records::{Availability, IssuerKey, Sealed, Version};
+use conclave_domain::types::time::LogIndex;
 
 use super::{account, id};
 

@@ -1,11 +1,11 @@
 //! One sample of every command and event of key rotation.
 
-use conclave_domain::id::AccountName;
-use conclave_domain::keys::{KeyCommand, KeyEvent, Mark, RootKeyEnvelope, RootRotation};
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::{Sealed, SigningKey, WrappedKeyring};
-use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
-use conclave_domain::time::LogIndex;
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::keys::{KeyCommand, KeyEvent, Mark, RootKeyEnvelope, RootRotation};
+use conclave_domain::model::records::{Sealed, SigningKey, WrappedKeyring};
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::types::id::AccountName;
+use conclave_domain::types::time::LogIndex;
 
 fn root() -> RootRotation {
     RootRotation {

@@ -1,39 +1,41 @@
 //! Sample values of every command, event and reply, with lists of all variants that the compiler
 //! keeps complete.
 
-use conclave_domain::access_request_types::AccessCommand;
-use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::audit::{AuditCheckpoint, AuditTexts};
+use conclave_domain::model::cluster::{ClusterCommand, ClusterEvent};
+use conclave_domain::model::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
-use conclave_domain::cluster_types::{ClusterCommand, ClusterEvent};
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
-use conclave_domain::event::Event;
-use conclave_domain::factor::{Factor, FactorEvent, FactorKind, Totp};
-use conclave_domain::id::{AccountName, Id, ResourceKind};
-use conclave_domain::journal_types::{JournalCommand, JournalEvent};
-use conclave_domain::keys::{KeyCommand, KeyEvent};
-use conclave_domain::kv_types::{KvCommand, KvEvent};
-use conclave_domain::lease_types::{LeaseCommand, LeaseEvent};
-use conclave_domain::outcome::reason::Reason;
-use conclave_domain::outcome::{Outcome, Rejection, Reply};
-use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
-use conclave_domain::pki::certificate_command::{CertificateCommand, CertificateEvent};
-use conclave_domain::pki::command::{CaCommand, CaEvent};
-use conclave_domain::pki::records::{GenerationId, LeafId};
-use conclave_domain::pki::rows::CaSecret;
-use conclave_domain::records::{
+use conclave_domain::model::command::{
+    Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege,
+};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::factor::{Factor, FactorEvent, FactorKind, Totp};
+use conclave_domain::model::journal::{JournalCommand, JournalEvent};
+use conclave_domain::model::keys::{KeyCommand, KeyEvent};
+use conclave_domain::model::kv::{KvCommand, KvEvent};
+use conclave_domain::model::lease::{LeaseCommand, LeaseEvent};
+use conclave_domain::model::outcome::reason::Reason;
+use conclave_domain::model::outcome::{Outcome, Rejection, Reply};
+use conclave_domain::model::pki::acme::command::{AcmeCommand, AcmeEvent};
+use conclave_domain::model::pki::certificate_command::{CertificateCommand, CertificateEvent};
+use conclave_domain::model::pki::command::{CaCommand, CaEvent};
+use conclave_domain::model::pki::records::{GenerationId, LeafId};
+use conclave_domain::model::pki::rows::CaSecret;
+use conclave_domain::model::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MemberRole,
     MembershipKey, NewApiKey, PermissionKey, RejectedRotation, RequestId, ResealedValue, Revision,
     Sealed, SealedLocation, SigningKey, Version, WrappedKeyring,
 };
-use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
-use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest, SecretIdKey};
-use conclave_domain::site_types::SiteCommand;
-use conclave_domain::stage_types::{Part, StageCommand, StageId};
-use conclave_domain::time::LogIndex;
-use conclave_domain::time::Timestamp;
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::model::secret_id::{Accessor, NewSecretIds, SecretIdDigest, SecretIdKey};
+use conclave_domain::model::site::SiteCommand;
+use conclave_domain::model::stage::{Part, StageCommand, StageId};
+use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
+use conclave_domain::types::time::LogIndex;
+use conclave_domain::types::time::Timestamp;
 
 mod access;
 pub(crate) mod acme;

@@ -1,13 +1,13 @@
 //! Sample values of every command and event of service CAs.
 
-use conclave_domain::pki::command::{CaCommand, CaEvent, IntentionChange, KeptKey};
-use conclave_domain::pki::issuance::SignedCertificate;
-use conclave_domain::pki::records::{
+use conclave_domain::model::pki::command::{CaCommand, CaEvent, IntentionChange, KeptKey};
+use conclave_domain::model::pki::issuance::SignedCertificate;
+use conclave_domain::model::pki::records::{
     CaConfig, CaId, CertificateId, CrossCertificate, GenerationId, IntentionId, IssuedCertificate,
     LeafId, RevocationList, Serial, SigningMaterial,
 };
-use conclave_domain::records::Sealed;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::{account, acme, certificates, id};
 

@@ -1,10 +1,10 @@
 //! One of every command and event of sites.
 
-use conclave_domain::command::Command;
-use conclave_domain::event::Event;
-use conclave_domain::records::Digest;
-use conclave_domain::site_types::{Promotion, SiteCommand, SiteEvent, Sites};
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::Digest;
+use conclave_domain::model::site::{Promotion, SiteCommand, SiteEvent, Sites};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::join_token_with_cidrs;
 

@@ -1,9 +1,9 @@
 //! Creates and deletes accounts, and gives roles access to another account.
 
-use conclave_domain::command::Command;
-use conclave_domain::event::Event;
-use conclave_domain::id::AccountName;
-use conclave_domain::records::PermissionKey;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::PermissionKey;
+use conclave_domain::types::id::AccountName;
 
 use super::journal::undo_last;
 use crate::context::{Context, Proposal, by_node};

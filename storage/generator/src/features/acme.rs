@@ -1,17 +1,17 @@
 //! ACME bindings, accounts and orders.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::CERTIFICATE_SERVICE;
-use conclave_domain::pki::acme::command::{AccountKey, AcmeCommand, Nonce};
-use conclave_domain::pki::acme::records::{
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::CERTIFICATE_SERVICE;
+use conclave_domain::model::pki::acme::command::{AccountKey, AcmeCommand, Nonce};
+use conclave_domain::model::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
     AuthorizationStatus, ChallengeError,
 };
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::issuance::{KeyDigest, Protocol};
-use conclave_domain::pki::kinds::{CertificateUsage, ChallengeType};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::issuance::{KeyDigest, Protocol};
+use conclave_domain::model::pki::kinds::{CertificateUsage, ChallengeType};
+use conclave_domain::types::time::Timestamp;
 
 use super::certificates::{self, NAME, activate, ca, declare, issuance, publish};
 use super::credentials::rotate_key;

@@ -1,8 +1,8 @@
 //! Batches of audit records, checkpoints, and the trimming of the chain.
 
-use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::command::Command;
-use conclave_domain::records::Digest;
+use conclave_domain::model::audit::{AuditCheckpoint, AuditTexts};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::Digest;
 
 use super::members::{found, node};
 use crate::context::{Context, Proposal, by_node};

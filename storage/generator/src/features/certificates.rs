@@ -1,18 +1,18 @@
 //! CAs, profiles and certificates that policies declare.
 
-use conclave_domain::ca_policy::profile::conjur_names;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::CERTIFICATE_SERVICE;
-use conclave_domain::pki::certificate_command::{
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::CERTIFICATE_SERVICE;
+use conclave_domain::model::pki::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::issuance::{
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::issuance::{
     Issuance, JwtKey, JwtKeyId, KeyDigest, Protocol, SigningRequest,
 };
-use conclave_domain::pki::kinds::CertificateUsage;
-use conclave_domain::pki::records::{CaId, Serial};
-use conclave_domain::time::LogIndex;
+use conclave_domain::model::pki::kinds::CertificateUsage;
+use conclave_domain::model::pki::records::{CaId, Serial};
+use conclave_domain::rules::pki::policy::profile::conjur_names;
+use conclave_domain::types::time::LogIndex;
 
 use super::pki::{self, sign};
 use crate::context::{Context, Proposal, by_node};

@@ -1,10 +1,10 @@
 //! The certificates of the cluster itself.
 
-use conclave_domain::cluster_ca::{
+use conclave_domain::model::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, ROOT_CA,
     RenewalStatus,
 };
-use conclave_domain::command::Command;
+use conclave_domain::model::command::Command;
 
 use super::members::node;
 use crate::context::{Context, Proposal, by_node};

@@ -1,7 +1,7 @@
 //! API keys, passwords, and the changes to authenticators that end logins.
 
-use conclave_domain::command::{Command, Proof};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::model::command::{Command, Proof};
+use conclave_domain::types::id::ResourceKind;
 
 use crate::context::{Context, Proposal, by_role};
 use crate::script::Workload;

@@ -1,8 +1,8 @@
 //! Permits on folders, and writes to folders.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::FOLDERS;
-use conclave_domain::kv_types::FolderWrite;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::FOLDERS;
+use conclave_domain::model::kv::FolderWrite;
 
 use super::journal::{destroy_deleted, undo_last, undo_recent};
 use super::kv;

@@ -1,7 +1,7 @@
 //! Host factory tokens, and the enrollment of hosts.
 
-use conclave_domain::command::Command;
-use conclave_domain::records::Digest;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::Digest;
 
 use super::journal::undo_last;
 use crate::context::{Context, Proposal};

@@ -1,8 +1,8 @@
 //! Undoes changes, and destroys values.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::JOURNAL;
-use conclave_domain::journal_types::{Attachment, JournalCommand};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::JOURNAL;
+use conclave_domain::model::journal::{Attachment, JournalCommand};
 
 use super::policy::{
     add_member, change_owner, declare_member, declare_roles, delete_record, deny, load_branch,

@@ -1,12 +1,12 @@
 //! The rotation of keys, resealing, and the recovery from a theft.
 
-use conclave_domain::command::Command;
-use conclave_domain::id::AccountName;
-use conclave_domain::journal_types::{JournalCommand, TrashedValue};
-use conclave_domain::keys::{KeyCommand, Mark, RootKeyEnvelope, RootRotation};
-use conclave_domain::lease::exposure_mark;
-use conclave_domain::records::{ResealedValue, SealedLocation, SigningKey, WrappedKeyring};
-use conclave_domain::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::journal::{JournalCommand, TrashedValue};
+use conclave_domain::model::keys::{KeyCommand, Mark, RootKeyEnvelope, RootRotation};
+use conclave_domain::model::records::{ResealedValue, SealedLocation, SigningKey, WrappedKeyring};
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
+use conclave_domain::rules::lease::exposure_mark;
+use conclave_domain::types::id::AccountName;
 
 use super::journal::undo_last;
 use super::{leases, members, policy, users};

@@ -1,10 +1,10 @@
 //! KV paths, their versions and their settings, and the loads that affect them.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::SECRET_DELIVERY;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange, VersionAction};
-use conclave_domain::records::NewValue;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::SECRET_DELIVERY;
+use conclave_domain::model::kv::{KvCommand, KvPath, SettingsChange, VersionAction};
+use conclave_domain::model::records::NewValue;
+use conclave_domain::rules::kv;
 
 use super::journal::{destroy_deleted, undo_last, undo_recent};
 use crate::context::{Context, Proposal};

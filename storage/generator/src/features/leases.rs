@@ -1,11 +1,11 @@
 //! Leases of database users, and the extension and revocation of tokens.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::SECRET_DELIVERY;
-use conclave_domain::lease_types::{Failure, Lease, LeaseCommand, LeaseId, Phase, Step, TokenId};
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::SpentId;
-use conclave_domain::pki::command::CaCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::SECRET_DELIVERY;
+use conclave_domain::model::lease::{Failure, Lease, LeaseCommand, LeaseId, Phase, Step, TokenId};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::SpentId;
+use conclave_domain::model::pki::command::CaCommand;
 
 use super::credentials::rotate_key;
 use super::journal::undo_last;

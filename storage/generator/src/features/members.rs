@@ -1,7 +1,7 @@
 //! Join tokens, and the admission and removal of members.
 
-use conclave_domain::command::Command;
-use conclave_domain::records::{ClusterMember, Digest, JoinToken, MemberRole};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::{ClusterMember, Digest, JoinToken, MemberRole};
 
 use crate::context::{Context, Proposal, by_node};
 use crate::script::Workload;

@@ -1,10 +1,10 @@
 //! The generations and revocation lists of CAs, and the service mesh.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::SERVICE_CAS;
-use conclave_domain::pki::command::{CaCommand, IntentionChange, KeptKey};
-use conclave_domain::pki::issuance::SignedCertificate;
-use conclave_domain::pki::records::{
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::SERVICE_CAS;
+use conclave_domain::model::pki::command::{CaCommand, IntentionChange, KeptKey};
+use conclave_domain::model::pki::issuance::SignedCertificate;
+use conclave_domain::model::pki::records::{
     CaConfig, CaId, CertificateId, CrossCertificate, GenerationId, IntentionId, LeafId,
     RevocationList, Serial, SigningMaterial,
 };

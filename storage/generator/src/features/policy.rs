@@ -1,10 +1,12 @@
 //! Policy loads, and the routes that edit policy.
 
-use conclave_domain::command::{Command, LoadMode};
-use conclave_domain::event::Event;
-use conclave_domain::id::ResourceKind::{Group, Host, Layer, Policy, User, Variable, Webservice};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::command::{Command, LoadMode};
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::types::id::ResourceKind::{
+    Group, Host, Layer, Policy, User, Variable, Webservice,
+};
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use crate::context::{Context, Proposal};
 use crate::script::Workload;

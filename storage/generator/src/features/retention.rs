@@ -1,8 +1,8 @@
 //! The retention time, and the deletion of old data.
 
-use conclave_domain::command::Command;
-use conclave_domain::journal_types::JournalCommand;
-use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::model::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
 
 use super::journal::undo_last;
 use super::policy::delete_record;

@@ -1,9 +1,9 @@
 //! Adds and revokes the secret IDs of hosts.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::VAULT_MIGRATION;
-use conclave_domain::id::Id;
-use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::VAULT_MIGRATION;
+use conclave_domain::model::secret_id::{Accessor, NewSecretIds, SecretIdDigest};
+use conclave_domain::types::id::Id;
 
 use super::credentials::rotate_key;
 use super::journal::undo_recent;

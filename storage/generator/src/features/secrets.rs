@@ -1,8 +1,8 @@
 //! Sets, imports, expires and rotates the values of variables.
 
-use conclave_domain::command::Command;
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::records::{NewValue, RejectedRotation, RotatedValue, Version};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::records::{NewValue, RejectedRotation, RotatedValue, Version};
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use crate::context::{Context, Proposal, by_node};
 use crate::script::Workload;

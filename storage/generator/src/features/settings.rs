@@ -1,8 +1,8 @@
 //! Cluster settings, and the addresses of members.
 
-use conclave_domain::cluster_types::ClusterCommand;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::CLUSTER_SETTINGS;
+use conclave_domain::model::cluster::ClusterCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::CLUSTER_SETTINGS;
 
 use super::credentials::declare_authenticator;
 use super::members::{found, node, refound, remove};

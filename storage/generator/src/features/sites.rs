@@ -1,9 +1,9 @@
 //! Active and passive sites.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::SITES;
-use conclave_domain::records::{Digest, MemberRole};
-use conclave_domain::site_types::SiteCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::SITES;
+use conclave_domain::model::records::{Digest, MemberRole};
+use conclave_domain::model::site::SiteCommand;
 
 use super::members::{admit, found, remove, token};
 use crate::context::{Context, Proposal, by_node};

@@ -1,9 +1,9 @@
 //! Changes that are sent in parts while other commands continue.
 
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::feature_level::STAGED_CHANGES;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::feature_level::STAGED_CHANGES;
+use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage::{self, Stage};
-use conclave_domain::stage_types::StageCommand;
 
 use super::secrets::set;
 use super::{journal, kv, policy};

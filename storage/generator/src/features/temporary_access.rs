@@ -1,10 +1,10 @@
 //! Requests for temporary memberships, and their approval and expiry.
 
-use conclave_domain::access_request_types::{
+use conclave_domain::model::access_request::{
     AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::TEMPORARY_ACCESS;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::TEMPORARY_ACCESS;
 
 use super::journal::undo_last;
 use super::users::{disable, enable};

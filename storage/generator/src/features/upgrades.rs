@@ -1,7 +1,7 @@
 //! Raises the feature level.
 
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::NEWEST;
 
 use crate::context::{Context, Proposal, by_node};
 use crate::script::Workload;

@@ -1,11 +1,11 @@
 //! Invitations, disabled users and second factors.
 
-use conclave_domain::command::Command;
-use conclave_domain::factor::{Factor, FactorKind, Totp};
-use conclave_domain::feature_level::DISABLED_USERS;
-use conclave_domain::id::Id;
-use conclave_domain::user::login_digest;
-use conclave_domain::user_types::{UserAction, UserCommand};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::factor::{Factor, FactorKind, Totp};
+use conclave_domain::model::feature_level::DISABLED_USERS;
+use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::rules::user::login_digest;
+use conclave_domain::types::id::Id;
 
 use super::journal::undo_last;
 use crate::context::{Context, Proposal, by_role};

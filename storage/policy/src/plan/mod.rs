@@ -20,16 +20,16 @@ mod removal;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use conclave_domain::command::LoadMode;
-use conclave_domain::event::Event;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::{
+use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{
     Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
     allows_no_address,
 };
 use conclave_domain::state::State;
-use conclave_domain::text::SourceLocation;
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::text::SourceLocation;
 use ipnet::IpNet;
 
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};

@@ -3,11 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use conclave_domain::event::Event;
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::records::{MembershipKey, PermissionKey};
+use conclave_domain::access::folder;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::rules::kv;
 use conclave_domain::state::{KV_ANNOTATION, State};
-use conclave_domain::{folder, kv};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 use super::Planner;
 use crate::error::{InvalidRecord, PolicyError};

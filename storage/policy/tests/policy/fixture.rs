@@ -2,19 +2,19 @@
 //! text.
 
 use conclave_domain::apply::apply_in_memory;
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::id::{AccountName, Id};
 use conclave_domain::journal::MemoryArchive;
-use conclave_domain::outcome::Outcome;
-use conclave_domain::records::{
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::Outcome;
+use conclave_domain::model::records::{
     Digest, Fingerprint, IssuerKey, MembershipKey, NewApiKey, PermissionKey, RequestId, Sealed,
     SigningKey,
 };
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::types::id::{AccountName, Id};
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, Plan, PolicyError, PolicyRules, plan};
 
 use super::founding::state_at_level;

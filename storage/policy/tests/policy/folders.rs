@@ -3,20 +3,22 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use conclave_domain::access::folder::{self, PRIVILEGES};
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::access::{Access, GrantKind};
-use conclave_domain::access_change::Preview;
-use conclave_domain::budget::Budget;
-use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
-use conclave_domain::effect::Row;
-use conclave_domain::event::Event;
-use conclave_domain::feature_level::{FOLDERS, NEWEST, VAULT_MIGRATION};
-use conclave_domain::folder::{self, PRIVILEGES};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::outcome::reason::{self, Reason};
-use conclave_domain::rbac::{self, Subject};
-use conclave_domain::records::{Annotation, MembershipKey, PermissionKey, RequestId, Resource};
+use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event::Event;
+use conclave_domain::model::feature_level::{FOLDERS, NEWEST, VAULT_MIGRATION};
+use conclave_domain::model::outcome::reason::{self, Reason};
+use conclave_domain::model::records::{
+    Annotation, MembershipKey, PermissionKey, RequestId, Resource,
+};
+use conclave_domain::preview::access_change::Preview;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -3,10 +3,10 @@
 
 use std::fmt::Write as _;
 
-use conclave_domain::command::LoadMode;
-use conclave_domain::effect::Row;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::model::command::LoadMode;
+use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::effective::{RenderLimits, render_body, render_policy, to_yaml};
 use conclave_policy::{ParseRejection, PolicyError, ResolveRejection, limits};
 use proptest::collection::vec;

@@ -22,9 +22,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::Id;
-use conclave_domain::records::Sealed;
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::Sealed;
+use conclave_domain::types::id::Id;
 use conclave_policy::PolicyRules;
 use conclave_policy::effective::{RenderLimits, render_policy, to_yaml};
 

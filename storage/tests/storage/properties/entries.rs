@@ -1,14 +1,15 @@
 //! What an entry does depends only on the log, and rejections, retries and staging add nothing to it.
 
-use conclave_domain::command::{self, Command};
-use conclave_domain::effect::Row;
-use conclave_domain::feature_level::NEWEST;
-use conclave_domain::outcome::{self, Rejection};
+use conclave_domain::apply;
+use conclave_domain::model::command::{self, Command};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::event;
+use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage::{self, Stage};
-use conclave_domain::stage_types::StageCommand;
 use conclave_domain::state::State;
-use conclave_domain::time::LogIndex;
-use conclave_domain::{apply, event};
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::keys::{Table, decode_row};
 
 use super::run::runs;

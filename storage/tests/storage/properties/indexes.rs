@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::effect::Row;
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::access::{folder, rbac};
+use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
-use conclave_domain::{folder, rbac};
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use super::run::{check_states, runs};
 

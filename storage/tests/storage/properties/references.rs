@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::effect::CaRow;
-use conclave_domain::effect::Row;
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::lease_types::LeaseState;
-use conclave_domain::records::{MembershipKey, SecretVersion};
+use conclave_domain::model::effect::CaRow;
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::lease::LeaseState;
+use conclave_domain::model::records::{MembershipKey, SecretVersion};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use super::run::{check_states, runs};
 

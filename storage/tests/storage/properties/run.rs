@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use conclave_domain::command::{Command, Envelope};
-use conclave_domain::feature_level::NEWEST;
+use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::feature_level::NEWEST;
 use conclave_domain::state::State;
 use conclave_generator::{Feature, Generator, Random};
 

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use conclave_domain::digest::sha256;
+use conclave_domain::types::digest::sha256;
 use conclave_storage::EntryKind;
 use conclave_storage::keys::Table;
 

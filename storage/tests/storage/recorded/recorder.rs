@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use bytes::Bytes;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::{LEADER_VALIDATES_COMMANDS, NEWEST};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::{LEADER_VALIDATES_COMMANDS, NEWEST};
 use conclave_generator::{Feature, Generator, RELEASED_LEVELS};
 use conclave_storage::EntryKind;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use conclave_domain::command::{self, Command, Envelope};
-use conclave_domain::outcome;
-use conclave_domain::stage_types::StageCommand;
+use conclave_domain::model::command::{self, Command, Envelope};
+use conclave_domain::model::outcome;
+use conclave_domain::model::stage::StageCommand;
 use conclave_generator::{RELEASED_LEVELS, Random, command_name, wrapper_name};
 use conclave_storage::EntryKind;
 

@@ -2,13 +2,14 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::feature_level::VAULT_MIGRATION;
-use conclave_domain::id::ResourceId;
-use conclave_domain::kv_types::{KvCommand, KvPath};
-use conclave_domain::outcome::Reply;
-use conclave_domain::records::RequestId;
-use conclave_domain::{kv, text};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::VAULT_MIGRATION;
+use conclave_domain::model::kv::{KvCommand, KvPath};
+use conclave_domain::model::outcome::Reply;
+use conclave_domain::model::records::RequestId;
+use conclave_domain::rules::kv;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::text;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use zeroize::Zeroizing;

@@ -6,9 +6,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::id::ResourceId;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, VersionAction};
+use conclave_domain::model::kv::{KvCommand, KvPath, VersionAction};
+use conclave_domain::rules::kv;
+use conclave_domain::types::id::ResourceId;
 use http::StatusCode;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::fmt;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::wire::json::unescape;
-use conclave_domain::kv::KEYS_MAX;
+use conclave_domain::rules::kv::KEYS_MAX;
 use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;

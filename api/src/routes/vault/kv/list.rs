@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::kv::{self, has_value};
-use conclave_domain::kv_types::KvPath;
-use conclave_domain::rbac::{is_allowed, is_visible};
+use conclave_domain::access::rbac::{is_allowed, is_visible};
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::rules::kv::{self, has_value};
 use http::StatusCode;
 use serde_json::json;
 

@@ -6,8 +6,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, KvSettings};
+use conclave_domain::model::kv::{KvCommand, KvPath, KvSettings};
+use conclave_domain::rules::kv;
 use http::StatusCode;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::kv;
+use conclave_domain::rules::kv;
 use http::StatusCode;
 
 use super::target::Target;

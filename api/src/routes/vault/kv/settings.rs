@@ -4,9 +4,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange};
-use conclave_domain::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::model::kv::{KvCommand, KvPath, SettingsChange};
+use conclave_domain::model::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::rules::kv;
 use http::StatusCode;
 use serde_json::json;
 

@@ -4,10 +4,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::Access;
-use conclave_domain::id::{AccountName, ResourceId};
-use conclave_domain::kv::{self, BUILT_IN_MOUNT, MountVersion};
-use conclave_domain::kv_types::{KvPath, VersionAction};
+use conclave_domain::model::kv::{KvPath, VersionAction};
+use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT, MountVersion};
 use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId};
 use http::StatusCode;
 use serde::Serialize;
 

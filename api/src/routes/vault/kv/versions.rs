@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::id::ResourceId;
-use conclave_domain::kv;
-use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
+use conclave_domain::access::rbac::{Subject, is_allowed, is_visible};
 use conclave_domain::model::annotation;
-use conclave_domain::rbac::{Subject, is_allowed, is_visible};
-use conclave_domain::records::{SecretVersion, Version};
+use conclave_domain::model::kv::{KvHistory, KvPath, KvVersion};
+use conclave_domain::model::records::{SecretVersion, Version};
+use conclave_domain::rules::kv;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use serde::Serialize;
 
 pub(super) type CustomMetadata = BTreeMap<String, String>;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::records::NO_ADDRESS;
+use conclave_domain::model::records::NO_ADDRESS;
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use serde::Deserialize;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use conclave_domain::folder_scope::Scope;
-use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
+use conclave_domain::model::records::{SECRET_VERSIONS_KEPT, Version};
+use conclave_domain::types::folder_scope::Scope;
 use zeroize::Zeroizing;
 
 use super::kv_model::KvMount;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::kv::{RESERVED_MOUNTS, VAULT_DELETION, convention};
+use conclave_domain::rules::kv::{RESERVED_MOUNTS, VAULT_DELETION, convention};
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
 use serde_json::json;
 

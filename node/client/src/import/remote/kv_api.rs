@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::kv::{KEY_BYTES_MAX, is_valid_key};
+use conclave_domain::rules::kv::{KEY_BYTES_MAX, is_valid_key};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

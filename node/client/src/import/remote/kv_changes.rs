@@ -1,6 +1,6 @@
 //! What an import changes in a mount that already has secrets or settings, and the warnings about it.
 
-use conclave_domain::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::model::records::SECRET_VERSIONS_KEPT;
 
 use super::kv_copies::{Copies, is_protected, own_version};
 use super::kv_model::{KvMount, KvSecret, Settings, includes};

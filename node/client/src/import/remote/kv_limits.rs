@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use conclave_domain::id::IDENTIFIER_BYTES_MAX;
-use conclave_domain::kv::{KEY_BYTES_MAX, KEYS_MAX, is_valid_key};
-use conclave_domain::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::model::records::SECRET_VERSIONS_KEPT;
+use conclave_domain::rules::kv::{KEY_BYTES_MAX, KEYS_MAX, is_valid_key};
+use conclave_domain::types::id::IDENTIFIER_BYTES_MAX;
 use serde_json::json;
 
 use super::kv_model::{Fields, KvMount, KvSecret, KvVersion, Settings};

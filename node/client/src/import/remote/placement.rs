@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS, convention};
+use conclave_domain::rules::kv::{MountVersion, RESERVED_MOUNTS, convention};
 use conclave_domain::state::KV_ANNOTATION;
 
 use super::contents::{Contents, LocalId, Relation, directories};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use conclave_domain::kv::convention;
-use conclave_domain::records::Version;
+use conclave_domain::model::records::Version;
+use conclave_domain::rules::kv::convention;
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 use zeroize::Zeroizing;
 

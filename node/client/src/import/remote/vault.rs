@@ -1,7 +1,7 @@
 //! Reads a key-value mount of Vault, version 1 or 2.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
+use conclave_domain::model::records::{SECRET_VERSIONS_KEPT, Version};
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use serde_json::Value;

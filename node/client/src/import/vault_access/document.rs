@@ -80,7 +80,7 @@ pub(super) struct Document {
 
 /// Whether a policy reads this ID as it is written. Otherwise it would fail to load, or name something else.
 pub(super) fn is_valid_id(id: &str) -> bool {
-    id.len() <= conclave_domain::id::IDENTIFIER_BYTES_MAX
+    id.len() <= conclave_domain::types::id::IDENTIFIER_BYTES_MAX
         && !id.contains('\0')
         && id.split('/').all(|segment| !matches!(segment, "" | "." | ".."))
 }

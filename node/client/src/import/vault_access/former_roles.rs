@@ -1,9 +1,9 @@
 //! Disables the hosts of AppRoles that Vault no longer has. A host keeps its secret IDs and tokens, so it must not get
 //! the access of a new role with the same name. Deleting it would lose secret IDs that only its applications know.
 
-use conclave_domain::id::ResourceKind;
-use conclave_domain::records::NO_ADDRESS;
-use conclave_domain::secret_id_types::ROLE_ID_ANNOTATION;
+use conclave_domain::model::records::NO_ADDRESS;
+use conclave_domain::model::secret_id::ROLE_ID_ANNOTATION;
+use conclave_domain::types::id::ResourceKind;
 use conclave_policy::edit::Edit;
 
 use super::document::{Document, Role};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Member, Privileges, access_edits};
 use serde_json::json;
 

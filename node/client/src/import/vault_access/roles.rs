@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
 use conclave_domain::model::annotation;
-use conclave_domain::secret_id_types::{AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION};
+use conclave_domain::model::secret_id::{AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION};
+use conclave_domain::rules::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
 use serde_json::{Value, json};
 
 use super::document::{Document, Role, is_valid_id};

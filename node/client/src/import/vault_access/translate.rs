@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::kv::RESERVED_MOUNTS;
+use conclave_domain::rules::kv::RESERVED_MOUNTS;
 
 use super::document::{Document, Group, Permits, Role, is_valid_id};
 use super::inventory::{Inventory, Mount};

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::services::Services;
-use conclave_domain::ca_policy::profile::KeyType;
-use conclave_domain::duration::format_go;
-use conclave_domain::pki::records::CrossCertificate;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::pki::records::CrossCertificate;
+use conclave_domain::rules::pki::policy::profile::KeyType;
+use conclave_domain::types::duration::format_go;
+use conclave_domain::types::time::Timestamp;
 use conclave_x509::Certificate;
 use serde_json::{Value, json};
 

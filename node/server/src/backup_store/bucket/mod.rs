@@ -9,7 +9,7 @@ mod s3_signer;
 use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use tokio::runtime::Handle;

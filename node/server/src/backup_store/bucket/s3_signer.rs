@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_common::clock::SystemClock;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use conclave_outbound::client::server_call::ServerCall;
 use conclave_outbound::sigv4::Signer;
 use http::Method;

@@ -6,7 +6,7 @@ use std::io;
 use async_trait::async_trait;
 use base64::engine::general_purpose::STANDARD;
 use conclave_common::clock::SystemClock;
-use conclave_domain::time::Clock;
+use conclave_domain::types::time::Clock;
 use conclave_operations::PrivateText;
 use conclave_outbound::sigv4::Signer;
 use conclave_storage::seal::Secret;

@@ -111,7 +111,7 @@ pub(super) fn read_token(setting: &str, path: &Path) -> io::Result<PrivateText> 
             &mut io::Read::take(std::fs::File::open(path)?, TOKEN_BYTES_MAX + 1),
             &mut *bytes,
         )?;
-        let text = conclave_domain::text::setting(&bytes)
+        let text = conclave_domain::types::text::setting(&bytes)
             .filter(|_| bytes.len() as u64 <= TOKEN_BYTES_MAX);
         let token = text.as_deref().map(|text| text.trim());
         let token = token.filter(|token| !token.is_empty() && !token.contains(char::is_whitespace));

@@ -8,14 +8,14 @@ use conclave_api_core::timeline;
 use conclave_databases::{
     Database, DatabaseError, ErrorKind, NewUser, Replicas, RoleReport, Settings, UserState,
 };
-use conclave_domain::issuer::issuer_variable;
-use conclave_domain::lease::{
+use conclave_domain::model::issuer::issuer_variable;
+use conclave_domain::model::lease::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Step};
+use conclave_domain::model::records::{Fingerprint, IssuerKey, Version};
+use conclave_domain::rules::lease::{
     DatabaseIssuer, Engine, ISSUER_VARIABLES, STORED_CODE_ANNOTATION, UserName,
 };
-use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Step};
-use conclave_domain::records::{Fingerprint, IssuerKey, Version};
 use conclave_domain::state::State;
-use conclave_domain::text;
+use conclave_domain::types::text;
 use conclave_storage::View;
 use conclave_storage::seal::Cipher;
 use futures::TryFutureExt as _;

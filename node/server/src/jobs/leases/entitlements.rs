@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::lease::{is_entitled, is_exposed};
-use conclave_domain::lease_types::{LeaseId, LeaseState, Step};
-use conclave_domain::records::Revision;
+use conclave_domain::model::lease::{LeaseId, LeaseState, Step};
+use conclave_domain::model::records::Revision;
+use conclave_domain::rules::lease::{is_entitled, is_exposed};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use super::log::LeaseLog;
 use super::postdated::Postdated;

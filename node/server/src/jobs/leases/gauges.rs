@@ -1,9 +1,9 @@
 //! The gauges of one issuer. They return to 0 when it is deleted or the leader changes.
 
-use conclave_domain::lease_types::Phase;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::lease::Phase;
+use conclave_domain::model::records::IssuerKey;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use metrics::{Gauge, gauge};
 
 use crate::process::metrics::{

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use conclave_api_core::audit::Record;
 use conclave_control::{Change, ChangeError, Control};
-use conclave_domain::command::Command;
-use conclave_domain::lease::{self, BATCH_MAX};
-use conclave_domain::lease_types::{Lease, LeaseCommand, LeaseId, LeaseState, Step};
-use conclave_domain::outcome::Rejection;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::lease::{Lease, LeaseCommand, LeaseId, LeaseState, Step};
+use conclave_domain::model::outcome::Rejection;
+use conclave_domain::rules::lease::{self, BATCH_MAX};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use metrics::counter;
 use tokio::time::sleep;
 

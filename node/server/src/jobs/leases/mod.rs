@@ -29,8 +29,8 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::lease_types::Phase;
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::lease::Phase;
+use conclave_domain::model::records::IssuerKey;
 use conclave_domain::state::State;
 use tokio::task::{AbortHandle, JoinSet};
 

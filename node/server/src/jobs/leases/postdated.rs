@@ -6,9 +6,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use conclave_common::exit::Failure;
-use conclave_domain::lease_types::{LeaseId, LeaseState, Step};
+use conclave_domain::model::lease::{LeaseId, LeaseState, Step};
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 
 use super::log::LeaseLog;
 use super::records;

@@ -1,10 +1,10 @@
 //! The audit records of the lease job.
 
 use conclave_api_core::audit::{Outcome, Record, Severity};
-use conclave_domain::issuer::issuer_policy;
-use conclave_domain::lease_types::{Failure, Lease, LeaseId, LeaseState, RevocationReason, Step};
-use conclave_domain::records::IssuerKey;
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::issuer::issuer_policy;
+use conclave_domain::model::lease::{Failure, Lease, LeaseId, LeaseState, RevocationReason, Step};
+use conclave_domain::model::records::IssuerKey;
+use conclave_domain::types::time::Timestamp;
 
 /// `None` for the removal of a failed lease, whose failure is already recorded.
 pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) -> Option<Record> {

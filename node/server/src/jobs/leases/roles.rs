@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use conclave_databases::DatabaseError;
-use conclave_domain::lease::DatabaseIssuer;
-use conclave_domain::lease_types::{Lease, LeaseId, Phase};
+use conclave_domain::model::lease::{Lease, LeaseId, Phase};
+use conclave_domain::rules::lease::DatabaseIssuer;
 use conclave_domain::state::State;
 use tokio::task::block_in_place;
 

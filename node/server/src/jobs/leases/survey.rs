@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use conclave_databases::DatabaseError;
-use conclave_domain::lease_types::{LeaseId, Phase, Step};
+use conclave_domain::model::lease::{LeaseId, Phase, Step};
 use conclave_domain::state::State;
 use tokio::task::block_in_place;
 

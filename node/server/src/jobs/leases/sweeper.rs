@@ -8,8 +8,8 @@ use conclave_api_core::leases::LeaseJobError;
 use conclave_api_types::issuer_status::SweepResult;
 use conclave_control::Backoff;
 use conclave_databases::DatabaseError;
-use conclave_domain::lease::UserName;
-use conclave_domain::time::Timestamp;
+use conclave_domain::rules::lease::UserName;
+use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
 use super::survey::Survey;

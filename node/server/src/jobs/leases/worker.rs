@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use conclave_control::Backoff;
 use conclave_databases::{CONNECTIONS_MAX, DatabaseError, ErrorKind, UserState};
-use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Phase, Step};
-use conclave_domain::records::IssuerKey;
+use conclave_domain::model::lease::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Phase, Step};
+use conclave_domain::model::records::IssuerKey;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 

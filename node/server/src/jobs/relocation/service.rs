@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Control;
-use conclave_domain::cluster_types::ClusterCommand;
-use conclave_domain::command::Command;
-use conclave_domain::feature_level;
-use conclave_domain::records::ClusterMember;
+use conclave_domain::model::cluster::ClusterCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level;
+use conclave_domain::model::records::ClusterMember;
 use conclave_raft::transport::Peer;
 use conclave_raft::{CallError, PeerIdentity, PeerKind, Service, ServiceError};
 use futures::future::BoxFuture;

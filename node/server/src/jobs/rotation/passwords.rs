@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_databases::Passwords;
-use conclave_domain::digest::sha256;
-use conclave_domain::feature_level::PARTNERS;
-use conclave_domain::id::ResourceId;
-use conclave_domain::lease::Engine;
-use conclave_domain::records::{Fingerprint, Version};
-use conclave_domain::time::Timestamp;
+use conclave_domain::model::feature_level::PARTNERS;
+use conclave_domain::model::records::{Fingerprint, Version};
+use conclave_domain::rules::lease::Engine;
+use conclave_domain::types::digest::sha256;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::seal::{Cipher, RotationBytes, password_with_symbols};
 use zeroize::Zeroizing;
 

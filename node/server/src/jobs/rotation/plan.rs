@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use conclave_databases::{DatabaseError, Passwords, Settings};
-use conclave_domain::command::Command;
-use conclave_domain::feature_level::{PARTNERS, SECRET_DELIVERY};
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::issuer::ISSUERS_POLICY;
-use conclave_domain::records::{NewValue, RotatedValue, SecretVersion, Version};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::feature_level::{PARTNERS, SECRET_DELIVERY};
+use conclave_domain::model::issuer::ISSUERS_POLICY;
+use conclave_domain::model::records::{NewValue, RotatedValue, SecretVersion, Version};
 use conclave_domain::state::{ROTATOR_ANNOTATION, State};
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::View;
 use conclave_storage::seal::{Cipher, Secret};
 use zeroize::Zeroizing;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use conclave_domain::lease::Engine;
 use conclave_domain::model::annotation;
+use conclave_domain::rules::lease::Engine;
 use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_storage::seal::PASSWORD_CHARS_MIN;
 

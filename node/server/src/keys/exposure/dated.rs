@@ -1,13 +1,13 @@
 //! Finds exposed API keys and values by the time at which they were set. There can be too many to store a mark
 //! for each, so only those that a wrong clock has dated in the future get one.
 
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::keys::{Compromise, Mark};
-use conclave_domain::lease;
-use conclave_domain::rbac::admin_role;
-use conclave_domain::records::{SecretVersion, Version};
+use conclave_domain::access::rbac::admin_role;
+use conclave_domain::model::keys::{Compromise, Mark};
+use conclave_domain::model::records::{SecretVersion, Version};
+use conclave_domain::rules::lease;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::StorageError;
 use conclave_storage::state::View;
 

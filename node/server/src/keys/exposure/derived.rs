@@ -1,14 +1,14 @@
 //! Lists the derived credentials that survive `keys rotate-all`, with their marks.
 
-use conclave_domain::command::Command;
-use conclave_domain::derived::{Kind as Derived, Recovery};
-use conclave_domain::digest::hex;
-use conclave_domain::keys::Mark;
-use conclave_domain::pki::acme::command::AcmeCommand;
-use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::pki::command::CaCommand;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::derived::{Kind as Derived, Recovery};
+use conclave_domain::model::keys::Mark;
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::AcmeId;
+use conclave_domain::model::pki::command::CaCommand;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::Timestamp;
 
 use super::item::Item;
 use crate::admin::exposure::Kind;

@@ -1,8 +1,8 @@
 //! A secret that may be exposed.
 
-use conclave_domain::command::Command;
-use conclave_domain::id::AccountName;
-use conclave_domain::keys::Mark;
+use conclave_domain::model::command::Command;
+use conclave_domain::model::keys::Mark;
+use conclave_domain::types::id::AccountName;
 
 use crate::admin::exposure::{Kind, Name};
 

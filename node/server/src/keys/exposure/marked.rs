@@ -5,19 +5,19 @@
 use conclave_api_core::credentials::seal_labels::issuer_label;
 use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::cluster_ca::{CLUSTER_CA, CSR_PREFIX, CertificateOrigin, EDGE_PREFIX};
-use conclave_domain::command::Command;
-use conclave_domain::id::ResourceKind;
-use conclave_domain::keys::{KeyCommand, Mark};
-use conclave_domain::pki::certificate_command::CertificateCommand;
-use conclave_domain::pki::command::CaCommand;
-use conclave_domain::pki::records::{
+use conclave_domain::model::cluster_ca::{CLUSTER_CA, CSR_PREFIX, CertificateOrigin, EDGE_PREFIX};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::keys::{KeyCommand, Mark};
+use conclave_domain::model::pki::certificate_command::CertificateCommand;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::model::pki::records::{
     CaGeneration, CaId, CertificateId, GenerationId, GenerationStatus, LeafId,
 };
-use conclave_domain::pki::rows::CaSecret;
-use conclave_domain::records::Sealed;
+use conclave_domain::model::pki::rows::CaSecret;
+use conclave_domain::model::records::Sealed;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::time::Timestamp;
 use conclave_pki::mesh::settings::vault_credentials;
 use conclave_pki::{BY_CLUSTER, BY_OUTSIDE};
 use conclave_storage::seal::Cipher;

@@ -11,9 +11,9 @@ mod marked;
 use std::collections::BTreeSet;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::keys::Mark;
+use conclave_domain::model::keys::Mark;
 use conclave_domain::state::State;
-use conclave_domain::time::Timestamp;
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::state::View;
 
 pub use self::item::Item;

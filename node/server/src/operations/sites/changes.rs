@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::command::Command;
-use conclave_domain::site_types::{SiteCommand, Sites};
+use conclave_domain::model::command::Command;
+use conclave_domain::model::site::{SiteCommand, Sites};
 use conclave_operations::results::Done;
 use conclave_operations::{NameSite, SetSiteLease, SwitchSite};
 use futures::future::join_all;

@@ -1,7 +1,7 @@
 //! Lists the changes that promotions have lost, as far as the caller may see them.
 
 use conclave_common::clock::format_time;
-use conclave_domain::id::AccountName;
+use conclave_domain::types::id::AccountName;
 use conclave_operations::ListLostChanges;
 use conclave_operations::lost::LostChange;
 use conclave_operations::results::HistoryEvent;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::command::{Actor, Command, Envelope, codec};
-use conclave_domain::records::RequestId;
-use conclave_domain::site_types::SiteCommand;
-use conclave_domain::time::Clock;
+use conclave_domain::model::command::{Actor, Command, Envelope, codec};
+use conclave_domain::model::records::RequestId;
+use conclave_domain::model::site::SiteCommand;
+use conclave_domain::types::time::Clock;
 use conclave_operations::results::Done;
 use conclave_operations::{AwaitPromotion, Description, PlanPromotion, PromoteSite};
 use conclave_raft::sites::{PromoteError, PromotionPlan};

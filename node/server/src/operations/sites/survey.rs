@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::site_types::Sites;
+use conclave_domain::model::site::Sites;
 use conclave_operations::GetSites;
 use conclave_raft::timeline::{Phase, Report};
 
