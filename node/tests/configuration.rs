@@ -500,10 +500,10 @@ proptest! {
 
     #[test]
     fn no_text_makes_a_conjurrc_or_netrc_panic(text in DOTFILE_PATTERN) {
-        drop(conclave_client::conjurrc::Conjurrc::parse(&text));
+        drop(conclave_client::config::conjurrc::Conjurrc::parse(&text));
         let machines = ["https://h/authn".to_owned()];
-        drop(conclave_client::netrc::find(&text, &machines));
-        let without = conclave_client::netrc::remove_entries(&text, &machines);
+        drop(conclave_client::config::netrc::find(&text, &machines));
+        let without = conclave_client::config::netrc::remove_entries(&text, &machines);
         prop_assert!(without.len() <= text.len());
     }
 }

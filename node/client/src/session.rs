@@ -10,12 +10,13 @@ use conclave_common::exit::{Exit, Failure};
 use reqwest::Method;
 use zeroize::Zeroizing;
 
-use super::api::{Caller, ClientRequest, ClientResponse, HttpsClient, Token, escape_segment};
-use super::authn::{AuthnSettings, AuthnType};
-use super::retry::Retry;
-use super::settings::Settings;
-use super::{input, netrc};
+use crate::api::retry::Retry;
+use crate::api::{Caller, ClientRequest, ClientResponse, HttpsClient, Token, escape_segment};
+use crate::config::authn::{AuthnSettings, AuthnType};
+use crate::config::netrc;
+use crate::config::settings::Settings;
 use crate::environment::ClientEnvironment;
+use crate::terminal::input;
 
 /// Age at which a token is renewed; it expires after eight minutes.
 const RENEW_AFTER: Duration = Duration::from_mins(4);

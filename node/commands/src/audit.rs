@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use conclave_admin::audit::export::{self, VerifiedChain};
 use conclave_admin::audit::export_files::verify_files;
 use conclave_admin::audit::page::AuditPage;
-use conclave_client::output::{OutputFormat, check_write, print_note};
+use conclave_client::terminal::output::{OutputFormat, check_write, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};

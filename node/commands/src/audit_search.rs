@@ -8,7 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use conclave_admin::audit::export::chain_record_line;
 use conclave_api_types::audit::ChainRecord;
 use conclave_api_types::filters::{AuditFilter, RESULTS};
-use conclave_client::output::{OutputFormat, print, print_note};
+use conclave_client::terminal::output::{OutputFormat, print, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::TABLE;

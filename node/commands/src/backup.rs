@@ -1,7 +1,7 @@
 //! The `backup` commands that a member carries out on its backup store.
 
 use clap::Subcommand;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::results::{BackupList, NewBackup, StoredBackup};

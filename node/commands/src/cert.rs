@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use conclave_client::acme::{self, AcmeCommand};
-use conclave_client::cas::{self, CaArgs, CaImportArgs};
-use conclave_client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
-use conclave_client::follow::{FollowArgs, follow};
-use conclave_client::issue::{IssueArgs, issue};
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::commands::pki::acme::{self, AcmeCommand};
+use conclave_client::commands::pki::cas::{self, CaArgs, CaImportArgs};
+use conclave_client::commands::pki::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
+use conclave_client::commands::pki::follow::{FollowArgs, follow};
+use conclave_client::commands::pki::issue::{IssueArgs, issue};
 use conclave_client::print_key_token;
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 
 use super::cluster_cert::{self, ClusterCertCommand};

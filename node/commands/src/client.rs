@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 
 use super::program::{Cli, fail, install_crypto, print_usage, runtime};

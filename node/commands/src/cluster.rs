@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::output::{OutputFormat, refuse_journal};
+use conclave_client::terminal::output::{OutputFormat, refuse_journal};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::Leader;

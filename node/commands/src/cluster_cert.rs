@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use conclave_client::output::OutputFormat;
-use conclave_client::settings::PrivateFile;
-use conclave_client::x509_files::X509File;
+use conclave_client::config::settings::PrivateFile;
+use conclave_client::files::x509::X509File;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::haproxy::Balancer;
 use clap::Args;
 use conclave_admin::seed::SeedRole;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::cluster_ca::FOLLOWER_PREFIX;

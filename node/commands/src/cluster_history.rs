@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_api_types::filters::is_within;
 use conclave_api_types::time::{milliseconds, parse_iso8601};
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::GetClusterHistory;

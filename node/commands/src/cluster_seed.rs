@@ -7,8 +7,10 @@ use clap::Args;
 use conclave_admin::client;
 use conclave_admin::names::{check_node_name, is_valid_pattern};
 use conclave_admin::seed::{self, Seed, SeedRole};
-use conclave_client::operator::Operator;
-use conclave_client::output::{OutputFormat, print_note, print_verbatim_line, refuse_journal};
+use conclave_client::routes::operator::Operator;
+use conclave_client::terminal::output::{
+    OutputFormat, print_note, print_verbatim_line, refuse_journal,
+};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::MemberStatus;

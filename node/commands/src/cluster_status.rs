@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
 use clap::Args;
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::health::{Health, Severity};

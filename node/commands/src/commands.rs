@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use conclave_client as client;
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 
 use super::audit::{self, AuditCommand};

@@ -1,7 +1,7 @@
 //! `conclave completions`: completion scripts for shells, generated from the commands.
 
 use clap::{Args, Command, ValueEnum};
-use conclave_client::output::print_bytes;
+use conclave_client::terminal::output::print_bytes;
 use conclave_common::exit::Failure;
 
 pub(super) const EXAMPLES: &str = "\

@@ -1,7 +1,7 @@
 //! `conclave config …`: reloads a node, and changes the settings of the cluster.
 
 use clap::Subcommand;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::Reload;

@@ -1,7 +1,7 @@
 //! `conclave config show|set|unset`: the settings that the cluster stores.
 
 use clap::Args;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::settings::{

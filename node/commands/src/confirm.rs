@@ -2,8 +2,8 @@
 
 use std::io::IsTerminal;
 
-use conclave_client::input;
-pub use conclave_client::input::confirm_yes;
+use conclave_client::terminal::input;
+pub use conclave_client::terminal::input::confirm_yes;
 use conclave_common::exit::{Exit, Failure};
 
 /// Requires the cluster's ID, from `--confirm` or from the terminal. Messages refer to the cluster as `cluster`.

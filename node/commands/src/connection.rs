@@ -9,7 +9,7 @@ use conclave_admin::client;
 use conclave_api_types::audit::ChainPage;
 use conclave_api_types::filters::{AuditFilter, HistoryFilter};
 use conclave_client::api::parse_response;
-use conclave_client::operator::{AUDIT, OperationRequest, Operator};
+use conclave_client::routes::operator::{AUDIT, OperationRequest, Operator};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::{AdminStatus, HistoryPage};

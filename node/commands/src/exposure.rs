@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::exposure::{Filter, Group, Kind, Report, Selection};

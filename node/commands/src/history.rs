@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use conclave_api_types::event_types::EVENT_TYPES;
 use conclave_api_types::filters::HistoryFilter;
 use conclave_client::events::text::event_line;
-use conclave_client::output::{OutputFormat, print, print_note};
+use conclave_client::terminal::output::{OutputFormat, print, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::HistoryItem;

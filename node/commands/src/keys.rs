@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::results::{KeysStatus, RecoveryShares};

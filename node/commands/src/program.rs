@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use conclave_client::output::{OutputFormat, check_write, print_note};
+use conclave_client::terminal::output::{OutputFormat, check_write, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use tokio::runtime::{Builder, Runtime};

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 use conclave_api_types::time::milliseconds;
-use conclave_client::time_arg::past_time;
+use conclave_client::args::times::past_time;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::id::ResourceKind;
 use conclave_domain::types::time::Timestamp;

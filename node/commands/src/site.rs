@@ -1,8 +1,8 @@
 //! `conclave site …`: an active and a passive site.
 
 use clap::{Args, Subcommand};
-use conclave_client::output::{OutputFormat, print_note};
-use conclave_client::time_arg;
+use conclave_client::args::times;
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::sites::SitePromotion;
@@ -108,7 +108,7 @@ pub(super) async fn run(command: SiteCommand, output: OutputFormat) -> Result<()
 
 fn lease_seconds(text: &str) -> Result<u32, &'static str> {
     let with_unit = || {
-        let lease = time_arg::duration(text).ok().filter(|lease| lease.subsec_nanos() == 0)?;
+        let lease = times::duration(text).ok().filter(|lease| lease.subsec_nanos() == 0)?;
         lease.as_secs().try_into().ok()
     };
     text.parse()

@@ -1,6 +1,6 @@
 //! `conclave site lost`: lists the changes that a promotion has lost.
 
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::ListLostChanges;

@@ -1,7 +1,7 @@
 //! `conclave site status`.
 
 use super::connection::NodeArg;
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::GetSites;

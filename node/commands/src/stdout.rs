@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-pub use conclave_client::labels::label;
+pub use conclave_client::terminal::labels::label;
 
 /// Whether the value of `--out` stands for standard output.
 pub fn is_stdout(path: &Path) -> bool {

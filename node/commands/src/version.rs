@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 use serde_json::json;
 

@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::input;
-use conclave_client::output::{OutputFormat, print_bytes, print_note, refuse_journal};
-use conclave_client::progress::Progress;
-use conclave_client::time_arg::duration;
+use conclave_client::args::times::duration;
+use conclave_client::terminal::input;
+use conclave_client::terminal::output::{OutputFormat, print_bytes, print_note, refuse_journal};
+use conclave_client::terminal::progress::Progress;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::admin::client as admin;

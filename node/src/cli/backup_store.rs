@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_client::output::OutputFormat;
-use conclave_client::time_arg::past_time;
+use conclave_client::args::times::past_time;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_commands::backup::show_list;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use conclave_client::output::{OutputFormat, print_note, refuse_journal};
+use conclave_client::terminal::output::{OutputFormat, print_note, refuse_journal};
 pub use conclave_commands::cluster::{AccountCommand, account};
 use conclave_commands::confirm::confirm_cluster_id;
 use conclave_common::exit::Failure;

@@ -3,8 +3,8 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
-use conclave_client::input;
-use conclave_client::output::print_note;
+use conclave_client::terminal::input;
+use conclave_client::terminal::output::print_note;
 use conclave_common::exit::{Exit, Failure};
 use conclave_server::config::UnsealConfig;
 

@@ -1,7 +1,7 @@
 //! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
 
 use clap::Args;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_commands::keys::wait;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;

@@ -1,7 +1,7 @@
 //! The `keys` commands that use a node's configuration, its master key or recovery shares.
 
 use clap::{Args, Subcommand};
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_commands::keys::text;
 use conclave_common::exit::{Exit, Failure};
 use conclave_operations::{PrivateText, Rewrap};

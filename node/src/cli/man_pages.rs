@@ -6,7 +6,7 @@ use std::{fs, io};
 use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Context, Exit, Failure};
 use serde_json::json;
 

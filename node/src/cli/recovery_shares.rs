@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::input;
-use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::terminal::input;
+use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::recovery_set::RecoverySet;

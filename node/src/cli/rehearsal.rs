@@ -13,8 +13,8 @@ use std::process::{ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::new_api_key;
-use conclave_client::loopback::LoopbackClient;
-use conclave_client::output::{OutputFormat, print_bytes, print_note};
+use conclave_client::api::loopback::LoopbackClient;
+use conclave_client::terminal::output::{OutputFormat, print_bytes, print_note};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure, exit_code};
 use conclave_common::text::Text;

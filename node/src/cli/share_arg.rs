@@ -5,8 +5,8 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_client::input;
-use conclave_client::output::print_note;
+use conclave_client::terminal::input;
+use conclave_client::terminal::output::print_note;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::model::recovery_set::RecoverySet;
 use conclave_server::unseal::{RecoveryKey, ShareCollection};

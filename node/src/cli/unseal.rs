@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_client::input;
-use conclave_client::output::OutputFormat;
+use conclave_client::terminal::input;
+use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Exit, Failure};
 use conclave_operations::results::ShareProgress;
 use conclave_operations::{PrivateText, Unseal, UnsealWithShare};

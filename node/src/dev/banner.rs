@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_client::api::escape_segment;
-use conclave_client::output::shell_word;
+use conclave_client::terminal::output::shell_word;
 use conclave_common::text::Text;
 use conclave_server::config::environment;
 use zeroize::Zeroizing;

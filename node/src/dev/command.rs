@@ -8,8 +8,8 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use conclave_client::api::{HttpsClient, TrustedRoots};
-use conclave_client::output::{OutputFormat, print, print_document, print_note};
-use conclave_client::settings::replace_private_file;
+use conclave_client::config::settings::replace_private_file;
+use conclave_client::terminal::output::{OutputFormat, print, print_document, print_note};
 use conclave_common::clock::monotonic;
 use conclave_common::exit::{Context, Exit, Failure, exit_code};
 use conclave_common::text::Text;

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use conclave_client::settings::replace_private_file;
+use conclave_client::config::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_server::membership::seed::SeedRole;
 use serde::{Deserialize, Serialize};

@@ -8,8 +8,8 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use super::parser::{Message, Parser};
+use crate::api::connection::ConnectionError;
 use crate::api::{Caller, ClientRequest, ClientResponse, HttpsClient};
-use crate::connection::ConnectionError;
 use crate::session::Session;
 
 /// The server sends a message at least every 10 seconds.

@@ -16,10 +16,10 @@ use tokio::time::sleep;
 use self::connection::{Batch, Connection, Interruption};
 pub(crate) use self::parser::Message;
 use crate::api::ClientRequest;
-use crate::output::{print_note, with_hint};
-use crate::retry::{self, Backoff};
+use crate::api::retry::{self, Backoff};
+use crate::api::staleness::SyncStatus;
 use crate::session::Session;
-use crate::staleness::SyncStatus;
+use crate::terminal::output::{print_note, with_hint};
 
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,804 @@
+//! HTTPS client for the public API. It turns error responses into exit codes and messages. `conclave dev`
+//! uses it, too, to load its sample policy.
+
+pub(crate) mod connection;
+pub(crate) mod kv_value;
+pub mod loopback;
+pub(crate) mod retry;
+pub(crate) mod staleness;
+pub(crate) mod tls;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_api_types::authn::SESSION_KEY_PREFIX;
+use conclave_common::exit::{Context, Exit, Failure};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, WARNING};
+use reqwest::{Method, StatusCode, Url};
+use zeroize::Zeroizing;
+
+use self::connection::ConnectionError;
+use self::retry::{Backoff, Retry};
+use self::staleness::is_out_of_sync;
+pub use self::tls::TrustedRoots;
+use crate::terminal::output::print_note;
+
+/// Everything but the unreserved characters is escaped, slashes too.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// Default time limit of a request.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Time limit of a request that can be a large change, which the server prepares for up to two minutes.
+pub(crate) const LARGE_CHANGE_DEADLINE: Duration = Duration::from_mins(3);
+/// The encoding in which the server can send binary values in a JSON document.
+const BASE64: &str = "base64";
+/// The header with the leader's URL, which a follower adds when it rejects a write.
+const LEADER: &str = "x-conclave-leader";
+/// Time limit for opening a connection.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Percent-encodes one segment of a path.
+pub fn escape_segment(text: &str) -> String {
+    utf8_percent_encode(text, SEGMENT).to_string()
+}
+
+/// A client for one account on one server.
+#[derive(Clone)]
+pub struct HttpsClient {
+    /// Shared with all clones, so that none keeps a connection after [`Self::reconnect`].
+    http: Arc<Mutex<reqwest::Client>>,
+    tls: Arc<rustls::ClientConfig>,
+    url: String,
+    account: String,
+    /// How the user specifies the CA certificate of this server.
+    ca_option: Option<&'static str>,
+    retry_window: Duration,
+    /// The highest log index of any response; 0 before the first.
+    seen_index: Arc<AtomicU64>,
+    /// Whether the node may check a login against its own copy of the data, which needs no leader.
+    pub(crate) logs_in_locally: bool,
+}
+
+/// An access token, ready for the header.
+#[derive(Clone)]
+pub struct Token {
+    /// The token document as the server sent it.
+    pub json: Zeroizing<String>,
+}
+
+impl Token {
+    /// The value of the `Authorization` header.
+    pub fn header(&self) -> Zeroizing<String> {
+        Zeroizing::new(format!("Token token=\"{}\"", *self.to_base64()))
+    }
+
+    pub(crate) fn to_base64(&self) -> Zeroizing<String> {
+        Zeroizing::new(STANDARD.encode(self.json.as_bytes()))
+    }
+}
+
+/// How a request authenticates.
+#[derive(Clone, Copy)]
+pub enum Caller<'a> {
+    /// Not at all: the route needs no token.
+    Anonymous,
+    /// With an access token.
+    Token(&'a Token),
+    /// With HTTP Basic: login, and password or API key.
+    Basic(&'a str, &'a str),
+    /// With a token in the header of Consul's clients.
+    Consul(&'a str),
+    /// A bearer token of another kind of server.
+    Bearer(&'a str),
+    /// With a host factory token, which is sent unencoded.
+    HostFactory(&'a str),
+}
+
+/// Builder for one request.
+#[derive(Clone)]
+pub struct ClientRequest {
+    method: Method,
+    /// Path and query, escaped.
+    target: String,
+    body: Option<(&'static str, Zeroizing<Vec<u8>>)>,
+    media_type: Option<&'static str>,
+    accepts_base64: bool,
+    prints_warnings: bool,
+    timeout: Duration,
+    headers: Vec<(&'static str, String)>,
+    retry: Retry,
+    /// See [`HttpsClient::load_policy`].
+    retry_since: Option<u64>,
+}
+
+impl ClientRequest {
+    /// Starts a request to a path whose segments are escaped already; see [`escape_segment`].
+    pub fn new(method: Method, path: impl Into<String>) -> Self {
+        Self {
+            retry: if method.is_safe() { Retry::Always } else { Retry::UnlessSent },
+            retry_since: None,
+            headers: Vec::new(),
+            method,
+            target: path.into(),
+            body: None,
+            media_type: None,
+            accepts_base64: false,
+            prints_warnings: true,
+            timeout: DEADLINE,
+        }
+    }
+
+    /// Adds a query parameter.
+    #[must_use]
+    pub fn query(mut self, name: &str, value: &str) -> Self {
+        self.target.push(if self.target.contains('?') { '&' } else { '?' });
+        self.target.extend([&escape_segment(name), "=", &escape_segment(value)]);
+        self
+    }
+
+    /// Adds a query parameter if there is a value.
+    #[must_use]
+    pub fn query_opt(self, name: &str, value: Option<impl ToString>) -> Self {
+        match value {
+            Some(value) => self.query(name, &value.to_string()),
+            None => self,
+        }
+    }
+
+    /// Sends these bytes as the body.
+    #[must_use]
+    pub fn bytes(self, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body("text/plain", bytes)
+    }
+
+    /// Sets a body of this media type.
+    #[must_use]
+    pub fn body(mut self, media_type: &'static str, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body = Some((media_type, bytes));
+        self
+    }
+
+    /// Sets a JSON body, which may contain secrets.
+    pub(crate) fn json(self, value: &impl serde::Serialize) -> Result<Self, Failure> {
+        // Large enough that growing leaves no copy behind.
+        let mut body = Zeroizing::new(Vec::with_capacity(16 << 10));
+        serde_json::to_writer(&mut *body, value)
+            .context(Exit::Failed, "cannot encode the request")?;
+        Ok(self.body("application/json", body))
+    }
+
+    /// Sends these fields as a URL-encoded form.
+    #[must_use]
+    pub fn form(mut self, fields: &[(&str, &str)]) -> Self {
+        let mut text = Zeroizing::new(Vec::new());
+        for (name, value) in fields {
+            if !text.is_empty() {
+                text.push(b'&');
+            }
+            for part in [escape_segment(name).as_str(), "=", escape_segment(value).as_str()] {
+                text.extend_from_slice(part.as_bytes());
+            }
+        }
+        self.body = Some(("application/x-www-form-urlencoded", text));
+        self
+    }
+
+    /// Adds a header.
+    #[must_use]
+    pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
+        self.headers.push((name, value.to_owned()));
+        self
+    }
+
+    /// Changes when the request may be sent again.
+    #[must_use]
+    pub(crate) fn retry(mut self, retry: Retry) -> Self {
+        self.retry = retry;
+        self
+    }
+
+    /// Changes the time limit of the request.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Allows the server to send values as base64, which binary values need; see [`ClientResponse::is_base64`].
+    #[must_use]
+    pub fn accepts_base64(mut self) -> Self {
+        self.accepts_base64 = true;
+        self
+    }
+
+    /// Ignores the `Warning` headers, for a caller that reports the same warnings from the body.
+    #[must_use]
+    pub(crate) fn without_printed_warnings(mut self) -> Self {
+        self.prints_warnings = false;
+        self
+    }
+
+    /// Sends a content type without a body, for routes that choose the format of the response by it.
+    #[must_use]
+    pub fn media_type(mut self, media_type: &'static str) -> Self {
+        self.media_type = Some(media_type);
+        self
+    }
+}
+
+/// A response of any status.
+pub struct ClientResponse {
+    /// The status.
+    pub status: StatusCode,
+    /// The body.
+    pub body: Zeroizing<Vec<u8>>,
+    /// Whether the values in it are base64.
+    pub is_base64: bool,
+    /// Whether a part of the request was not carried out as asked.
+    pub(crate) has_warnings: bool,
+    /// The index with which a policy load can be undone, if it deleted something.
+    pub(crate) undo_index: Option<u64>,
+    /// The newest log index that the response depends on.
+    pub(crate) index: Option<u64>,
+    /// The time since the node was last in sync with its leader, if the route reports it.
+    pub(crate) stale_ms: Option<u64>,
+    /// The validator for a conditional request.
+    pub(crate) etag: Option<String>,
+    /// Why the node is unavailable. Earlier releases send no body with it.
+    reason: Option<String>,
+    /// The leader's URL, if a follower rejected a write.
+    pub(crate) leader: Option<String>,
+    /// The minimum pause before the next attempt, if the response is a temporary error.
+    retry_after: Option<Duration>,
+}
+
+impl ClientResponse {
+    /// Reads a whole response, and prints its warnings.
+    pub(crate) async fn read(response: reqwest::Response) -> Result<Self, ConnectionError> {
+        let status = response.status();
+        let retry_after = retry::pause_after(status, response.headers());
+        let header = |name: &str| response.headers().get(name)?.to_str().ok();
+        let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
+        let reason = header(retry::REASON).map(str::to_owned);
+        let leader = header(LEADER).map(str::to_owned);
+        let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
+        let index = header("x-conclave-index").and_then(|index| index.parse().ok());
+        let stale_ms = header("x-conclave-stale-ms").and_then(|text| text.parse().ok());
+        let etag = header("etag").map(str::to_owned);
+        for warning in response
+            .headers()
+            .get_all(WARNING)
+            .iter()
+            .filter_map(|value| warning_text(value.to_str().ok()?))
+        {
+            print_note(format_args!("Warning: {warning}"));
+        }
+        let has_warnings = response.headers().contains_key(WARNING);
+        let body = response.bytes().await?;
+        Ok(Self {
+            status,
+            body: Zeroizing::new(body.to_vec()),
+            is_base64,
+            has_warnings,
+            undo_index,
+            index,
+            stale_ms,
+            etag,
+            reason,
+            leader,
+            retry_after,
+        })
+    }
+
+    /// Returns the body of a successful response.
+    ///
+    /// # Errors
+    /// Any other status, with the server's message.
+    pub fn success(self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        Err(self.to_failure())
+    }
+
+    /// This response as a failure with the server's message.
+    pub fn to_failure(&self) -> Failure {
+        let body = String::from_utf8_lossy(&self.body);
+        let text = if body.trim().is_empty() { self.reason.as_deref() } else { None };
+        failure_from_response(self.status, text.unwrap_or(&body), self.leader.as_deref())
+    }
+
+    /// Line and column of the error in a refused policy.
+    pub fn error_position(&self) -> Option<(u64, u64)> {
+        let document: serde_json::Value = serde_json::from_slice(&self.body).ok()?;
+        parse_position(&document["error"])
+    }
+}
+
+impl HttpsClient {
+    /// A client for exactly this URL, which keeps a trailing slash.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(super) fn with_exact_url(
+        url: &str,
+        account: &str,
+        roots: impl Into<TrustedRoots>,
+    ) -> Result<Self, Failure> {
+        Ok(Self { url: url.to_owned(), ..Self::new(url, account, roots)? })
+    }
+
+    /// A client that trusts these root certificates: a PEM file, or by default those of the system.
+    ///
+    /// # Errors
+    /// When the root certificates cannot be read or the URL is invalid.
+    pub fn new(url: &str, account: &str, roots: impl Into<TrustedRoots>) -> Result<Self, Failure> {
+        Self::with_tls(url, account, tls::config(&roots.into())?)
+    }
+
+    pub(crate) fn with_tls(
+        url: &str,
+        account: &str,
+        tls: rustls::ClientConfig,
+    ) -> Result<Self, Failure> {
+        check_url(url)?;
+        let http =
+            connection_pool(&tls).context(Exit::Configuration, "cannot build the HTTPS client")?;
+        Ok(Self {
+            http: Arc::new(Mutex::new(http)),
+            tls: Arc::new(tls),
+            url: url.trim_end_matches('/').to_owned(),
+            account: account.to_owned(),
+            ca_option: None,
+            logs_in_locally: false,
+            retry_window: retry::WINDOW,
+            seen_index: Arc::default(),
+        })
+    }
+
+    /// Makes later requests open new connections. A load balancer keeps each connection on one node.
+    pub(crate) fn reconnect(&self) {
+        if let Ok(http) = connection_pool(&self.tls) {
+            *self.http.lock().unwrap_or_else(PoisonError::into_inner) = http;
+        }
+    }
+
+    /// Sets the option that an error suggests when the server's certificate is not trusted.
+    #[must_use]
+    pub(crate) fn with_ca_option(self, option: &'static str) -> Self {
+        Self { ca_option: Some(option), ..self }
+    }
+
+    /// Changes how long a request is retried.
+    pub(crate) fn set_retry_window(&mut self, window: Duration) {
+        self.retry_window = window;
+    }
+
+    /// The account.
+    pub fn account(&self) -> &str {
+        &self.account
+    }
+
+    /// The server's URL, without a slash at the end.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Exchanges an API key for an access token.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn authenticate(&self, login: &str, api_key: &str) -> Result<Token, Failure> {
+        self.authenticate_at("authn", login, api_key).await
+    }
+
+    /// As [`Self::authenticate`], at the authenticator with this route.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub(super) async fn authenticate_at(
+        &self,
+        route: &str,
+        login: &str,
+        api_key: &str,
+    ) -> Result<Token, Failure> {
+        let is_session_key = api_key.starts_with(SESSION_KEY_PREFIX);
+        // A directory would take a session key for a password.
+        let route = if is_session_key { "authn" } else { route };
+        let account = escape_segment(&self.account);
+        let path = format!("/{route}/{account}/{}/authenticate", escape_segment(login));
+        let key = Zeroizing::new(api_key.as_bytes().to_vec());
+        let request = ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always);
+        self.request_token(request).await.map_err(|failure| {
+            if !is_session_key || failure.exit != Exit::Unauthenticated {
+                return failure;
+            }
+            let message =
+                "your login has expired or has been revoked; run `conclave login`, or `conclave login --browser`";
+            Failure::new(failure.exit, message)
+        })
+    }
+
+    /// The address of the web console, with a trailing slash.
+    pub(crate) fn console_url(&self) -> String {
+        let url = self.url().trim_end_matches('/');
+        format!("{}/ui/", url.strip_suffix("/api").unwrap_or(url))
+    }
+
+    /// Sends a login request and returns the access token of its response.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub(super) async fn request_token(&self, mut ask: ClientRequest) -> Result<Token, Failure> {
+        if self.logs_in_locally {
+            ask = ask.header("x-conclave-consistency", "local");
+        }
+        let answer = self.send(Caller::Anonymous, ask).await?;
+        if answer.status == StatusCode::BAD_REQUEST {
+            let Failure { exit, message } = answer.to_failure();
+            let message = format!(
+                "{}. The login was refused. An administrator can find the reason in the audit \
+                 trail with `conclave audit query`",
+                message.trim_end_matches('.')
+            );
+            return Err(Failure { exit, message });
+        }
+        Ok(Token {
+            json: body_text(
+                &answer.success().map_err(|failure| credentials_refused(failure, &self.account))?,
+            )?,
+        })
+    }
+
+    /// Sends a request with a token and returns the body of a successful response.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn call(
+        &self,
+        token: &Token,
+        method: Method,
+        path: &str,
+        query: &[(&str, String)],
+        body: Option<Vec<u8>>,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        let mut ask = ClientRequest::new(method, path);
+        for (name, value) in query {
+            ask = ask.query(name, value);
+        }
+        if let Some(body) = body {
+            ask = ask.bytes(Zeroizing::new(body));
+        }
+        self.send(Caller::Token(token), ask).await?.success()
+    }
+
+    /// Sends a request and returns the response, whatever its status. Temporary errors are retried if that is safe.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub async fn send(
+        &self,
+        caller: Caller<'_>,
+        mut ask: ClientRequest,
+    ) -> Result<ClientResponse, Failure> {
+        if ask.retry == Retry::WithIdempotencyKey {
+            ask = ask.header("idempotency-key", &retry::idempotency_key()?);
+        }
+        let mut backoff = Backoff::new(self.retry_window);
+        let mut may_be_applied = false;
+        loop {
+            let result = self.send_once(caller, ask.clone()).await;
+            if result.as_ref().is_ok_and(|response| {
+                response.status == StatusCode::SERVICE_UNAVAILABLE
+                    || response.stale_ms.is_some_and(is_out_of_sync)
+            }) {
+                self.reconnect();
+            }
+            let (pause, is_sent) = match &result {
+                Ok(response) => (response.retry_after, true),
+                Err(error) => (error.is_temporary().then_some(Duration::ZERO), error.may_be_sent()),
+            };
+            let is_rejected =
+                result.as_ref().is_ok_and(|response| response.status.is_client_error());
+            let reason = result.as_ref().ok().and_then(|response| response.reason.as_deref());
+            if let Some(pause) = pause
+                && ask.retry.allows(is_sent)
+                && backoff.wait(&self.url, reason, pause).await
+            {
+                may_be_applied |= ask.retry == Retry::WithIdempotencyKey && is_sent && !is_rejected;
+                if let Some(index) = ask.retry_since.take() {
+                    ask = ask.header("x-conclave-retry-since", &index.to_string());
+                }
+                continue;
+            }
+            if may_be_applied && is_rejected {
+                print_note(
+                    "Warning: the request was retried, and an earlier attempt may have succeeded.",
+                );
+            }
+            return result.map_err(|error| self.connection_failure(&error));
+        }
+    }
+
+    /// Checks that a connection to the server can be established.
+    pub(crate) async fn probe(&self) -> Result<(), ConnectionError> {
+        let request = ClientRequest::new(Method::GET, "/health/live").timeout(CONNECT_DEADLINE);
+        self.send_once(Caller::Anonymous, request).await.map(drop)
+    }
+
+    pub(crate) fn connection_failure(&self, error: &ConnectionError) -> Failure {
+        error.to_failure(&self.url, self.ca_option)
+    }
+
+    async fn send_once(
+        &self,
+        caller: Caller<'_>,
+        ask: ClientRequest,
+    ) -> Result<ClientResponse, ConnectionError> {
+        let (timeout, prints_warnings) = (ask.timeout, ask.prints_warnings);
+        let mut response = self.build(caller, ask).timeout(timeout).send().await?;
+        if !prints_warnings {
+            response.headers_mut().remove(WARNING);
+        }
+        let response = ClientResponse::read(response).await?;
+        self.seen_index.fetch_max(response.index.unwrap_or(0), Ordering::Relaxed);
+        Ok(response)
+    }
+
+    /// A log index that the cluster has reached; `None` if the server reports none, as Conjur does.
+    async fn known_index(&self, token: &Token) -> Result<Option<u64>, Failure> {
+        let seen = || Some(self.seen_index.load(Ordering::Relaxed)).filter(|index| *index > 0);
+        if seen().is_none() {
+            let response =
+                self.send(Caller::Token(token), ClientRequest::new(Method::GET, "/whoami")).await?;
+            if response.status.is_server_error() {
+                return Err(response.to_failure());
+            }
+        }
+        Ok(seen())
+    }
+
+    /// The HTTP request, without a time limit or retries.
+    pub(crate) fn build(&self, caller: Caller<'_>, ask: ClientRequest) -> reqwest::RequestBuilder {
+        let http = self.http.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut request = http.request(ask.method, format!("{}{}", self.url, ask.target));
+        for (name, value) in ask.headers {
+            request = request.header(name, value);
+        }
+        request = match caller {
+            Caller::Anonymous => request,
+            Caller::Token(token) => request.header(AUTHORIZATION, token.header().as_str()),
+            Caller::Basic(login, password) => request.basic_auth(login, Some(password)),
+            Caller::Bearer(token) => request.bearer_auth(token),
+            Caller::Consul(token) => request.header("X-Consul-Token", token),
+            Caller::HostFactory(token) => {
+                let header = Zeroizing::new(format!("Token token=\"{token}\""));
+                request.header(AUTHORIZATION, header.as_str())
+            }
+        };
+        if let Some((media_type, mut body)) = ask.body {
+            request = request.header(CONTENT_TYPE, media_type).body(std::mem::take(&mut *body));
+        } else if let Some(media_type) = ask.media_type {
+            request = request.header(CONTENT_TYPE, media_type);
+        }
+        if ask.accepts_base64 {
+            request = request.header(ACCEPT_ENCODING, BASE64);
+        }
+        request
+    }
+
+    /// Loads a policy text; `method` says how: POST appends, PATCH updates, PUT replaces. A retry tells the server
+    /// when the first attempt began, so that it restores nothing that has been revoked since.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub async fn load_policy(
+        &self,
+        token: &Token,
+        method: Method,
+        branch: &str,
+        text: Zeroizing<Vec<u8>>,
+        dry_run: bool,
+    ) -> Result<ClientResponse, Failure> {
+        let path = format!(
+            "/policies/{}/policy/{}",
+            escape_segment(&self.account),
+            escape_segment(branch)
+        );
+        let ask = ClientRequest::new(method, path).bytes(text).retry(Retry::WithIdempotencyKey);
+        let ask = if dry_run {
+            ask.query("dryRun", "true").query("access", "true")
+        } else {
+            let retry_since = self.known_index(token).await?;
+            ClientRequest { retry_since, ..ask.timeout(LARGE_CHANGE_DEADLINE) }
+        };
+        self.send(Caller::Token(token), ask).await
+    }
+
+    /// Sets a variable's value.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn set_secret(&self, token: &Token, id: &str, value: &[u8]) -> Result<(), Failure> {
+        self.set_secret_version(token, id, None, value).await
+    }
+
+    /// As [`Self::set_secret`], optionally with the number of the new version.
+    pub(crate) async fn set_secret_version(
+        &self,
+        token: &Token,
+        id: &str,
+        version: Option<u32>,
+        value: &[u8],
+    ) -> Result<(), Failure> {
+        let request = ClientRequest::new(Method::POST, self.secret_path(id))
+            .query_opt("as_version", version)
+            .bytes(Zeroizing::new(value.to_vec()))
+            .retry(Retry::WithIdempotencyKey);
+        self.send(Caller::Token(token), request).await?.success().map(drop)
+    }
+
+    /// Reads a variable's value, the current one or a version.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn secret(
+        &self,
+        token: &Token,
+        id: &str,
+        version: Option<u32>,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        let query: Vec<_> =
+            version.map(|number| ("version", number.to_string())).into_iter().collect();
+        self.call(token, Method::GET, &self.secret_path(id), &query, None).await
+    }
+
+    fn secret_path(&self, id: &str) -> String {
+        format!("/secrets/{}/variable/{}", escape_segment(&self.account), escape_segment(id))
+    }
+}
+
+fn connection_pool(tls: &rustls::ClientConfig) -> reqwest::Result<reqwest::Client> {
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls.clone())
+        .https_only(true)
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .connect_timeout(CONNECT_DEADLINE)
+        .build()
+}
+
+/// Parses the JSON document in a successful response.
+///
+/// # Errors
+/// When it is not such a document.
+pub fn parse_response<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).context(Exit::Failed, "invalid response from the server")
+}
+
+/// Converts a body to text.
+pub(crate) fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
+    match std::str::from_utf8(body) {
+        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
+        Err(_) => Err(Failure::new(Exit::Failed, "the server's response is not UTF-8 text")),
+    }
+}
+
+/// Replaces the message of a 401 response to a login, which would suggest to log in.
+pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
+    if failure.exit == Exit::Unauthenticated {
+        return Failure::new(
+            Exit::Unauthenticated,
+            format!(
+                "401 Unauthorized. Unable to authenticate: check the account name ({account}), \
+                 the login name, and the password or API key. A user who needs a second factor must log in with a password and a code. \
+                 An administrator can find the cause, \
+                 such as a disabled authenticator, with `conclave audit query`"
+            ),
+        );
+    }
+    failure
+}
+
+/// Checks the URL of a server.
+///
+/// # Errors
+/// When it is not `https://` and a host.
+pub(super) fn check_url(url: &str) -> Result<Url, Failure> {
+    let parsed = Url::parse(url).ok().filter(|parsed| parsed.scheme() == "https");
+    match parsed {
+        Some(parsed) if parsed.has_host() => Ok(parsed),
+        _ => Err(Failure::new(Exit::Usage, format!("{url:?} is not a valid https:// URL"))),
+    }
+}
+
+/// The quoted text of a `Warning` header.
+fn warning_text(header: &str) -> Option<&str> {
+    header.split_once('"')?.1.strip_suffix('"')
+}
+
+/// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
+fn failure_from_response(status: StatusCode, body: &str, leader: Option<&str>) -> Failure {
+    let exit = match status {
+        StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
+        StatusCode::FORBIDDEN => Exit::Forbidden,
+        StatusCode::NOT_FOUND => Exit::NotFound,
+        StatusCode::SERVICE_UNAVAILABLE
+        | StatusCode::GATEWAY_TIMEOUT
+        | StatusCode::TOO_MANY_REQUESTS
+        | StatusCode::BAD_GATEWAY
+        | StatusCode::INSUFFICIENT_STORAGE => Exit::Unavailable,
+        status if status.is_client_error() => Exit::Refused,
+        _ => Exit::Failed,
+    };
+    let document = serde_json::from_str::<serde_json::Value>(body).ok();
+    let error = document.as_ref().and_then(|document| document.get("error"));
+    let mut text = status.to_string();
+    // The other forms are those of Vault's API and of Conjur's v2 API.
+    let message = ["/error/message", "/errors/0", "/message"]
+        .iter()
+        .find_map(|field| document.as_ref()?.pointer(field)?.as_str());
+    match message {
+        Some(message) => text.extend([". ", message]),
+        None if !body.trim().is_empty() => text.extend([". ", body.trim()]),
+        None => {}
+    }
+    if let Some((line, column)) = error.and_then(parse_position) {
+        text.extend([" (line ", &line.to_string(), ", column ", &column.to_string(), ")"]);
+    }
+    if exit == Exit::Unauthenticated {
+        text.push_str("; run `conclave login`");
+    } else if status == StatusCode::BAD_GATEWAY && body.trim().is_empty() {
+        text.push_str(
+            ". A request to an upstream service, such as an LDAP directory, failed; check that \
+             the service is reachable, or ask an administrator to run `conclave authenticator try`",
+        );
+    } else if error.is_some_and(|error| error["code"] == 405) {
+        // Only a follower's error has this numeric code.
+        text.truncate(text.trim_end_matches('.').len());
+        text.extend([
+            "; this node is a follower, so set CONJUR_APPLIANCE_URL to ",
+            leader.unwrap_or("the URL of a voter"),
+            " and try again",
+        ]);
+    }
+    Failure::new(exit, text)
+}
+
+/// Line and column in the `error` object of a refused policy.
+fn parse_position(error: &serde_json::Value) -> Option<(u64, u64)> {
+    let position = error.get("innererror")?;
+    Some((position.get("line")?.as_u64()?, position.get("column")?.as_u64()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_contains_status_message_and_position() {
+        let body = r#"{"error":{"code":"policy_invalid","message":"no such tag",
+            "innererror":{"line":3,"column":5}}}"#;
+        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body, None);
+        assert_eq!(failure.exit, Exit::Refused);
+        assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
+        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "", None).exit, Exit::NotFound);
+    }
+
+    #[test]
+    fn upstream_and_follower_errors_have_a_remedy() {
+        assert!(failure_from_response(StatusCode::BAD_GATEWAY, "", None).message.contains("LDAP"));
+        let (status, leader) = (StatusCode::METHOD_NOT_ALLOWED, "https://n1");
+        let failure = failure_from_response(status, r#"{"error":{"code":405}}"#, Some(leader));
+        assert!(failure.message.contains(leader));
+        assert_eq!(failure_from_response(status, "", None).message, status.to_string());
+    }
+
+    #[test]
+    fn slashes_in_ids_are_escaped() {
+        assert_eq!(escape_segment("app/db pass+1"), "app%2Fdb%20pass%2B1");
+    }
+}

@@ -1,0 +1,294 @@
+//! Reads an account through Conjur's API: of a source, or of the copy in order to compare it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_common::exit::{Exit, Failure};
+use conclave_domain::model::records::NO_ADDRESS;
+use futures::stream::{self, StreamExt};
+use reqwest::Method;
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+use super::contents::{Contents, LocalId, Record, Relation};
+use super::listing;
+use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
+use crate::commands::import::send::{CHUNK_SIZE, IN_FLIGHT};
+use crate::session::Session;
+use crate::terminal::progress::Progress;
+
+pub(super) const NEVER_COPIED: &str = "API keys, passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
+const DELETED: &str = "it was deleted during the import";
+const NO_VALUE: &str = "it was destroyed, or it was deleted during the import";
+const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
+
+type Body = Zeroizing<Vec<u8>>;
+/// A response, or the reason why the item cannot be read.
+type Fetched = Result<Body, &'static str>;
+
+#[derive(Deserialize)]
+struct ResourceDocument {
+    id: String,
+    owner: String,
+    policy: Option<String>,
+    permissions: Vec<Permission>,
+    #[serde(default)]
+    inherited_permissions: Vec<Permission>,
+    annotations: Vec<Annotation>,
+    #[serde(default)]
+    restricted_to: BTreeSet<String>,
+    #[serde(default)]
+    disabled: bool,
+    #[serde(default)]
+    layers: Vec<String>,
+    #[serde(default)]
+    secrets: Vec<SecretVersion>,
+}
+
+#[derive(Deserialize)]
+struct SecretVersion {
+    version: u32,
+}
+
+#[derive(Deserialize)]
+struct Permission {
+    privilege: String,
+    role: String,
+    policy: Option<String>,
+    /// Present if the permission is on a folder, which only Conclave has.
+    folder: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Annotation {
+    name: String,
+    value: String,
+    policy: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct RoleDocument {
+    members: Vec<Membership>,
+    /// The only source of the permissions on an empty folder.
+    #[serde(default)]
+    folder_permissions: Vec<Permission>,
+}
+
+#[derive(Deserialize)]
+struct Membership {
+    member: String,
+    admin_option: bool,
+    ownership: bool,
+    policy: Option<String>,
+    expires_at: Option<String>,
+}
+
+/// Reads all that the login may see.
+pub(super) async fn read(session: &mut Session) -> Result<Contents, Failure> {
+    let mut contents = read_without_values(session).await?;
+    read_values(session, &mut contents).await?;
+    read_public_keys(session, &mut contents).await?;
+    // Otherwise the copy would bring back a record that was deleted after it was listed.
+    let remaining = list(session).await?;
+    for (id, _) in contents.records.extract_if(.., |id, _| !remaining.contains_key(id)) {
+        contents.not_copied.push(format!("{id}: {DELETED}"));
+    }
+    Ok(contents)
+}
+
+/// Reads even the current value by its number, which a concurrent update cannot change.
+async fn read_values(session: &mut Session, contents: &mut Contents) -> Result<(), Failure> {
+    let Contents { records, values, versions, not_copied, .. } = contents;
+    let wanted: Vec<_> = records
+        .iter()
+        .filter(|(id, _)| id.kind == "variable")
+        .flat_map(|(id, record)| {
+            record.version_numbers.iter().rev().map(move |number| (id, *number))
+        })
+        .collect();
+    let requests = wanted.iter().map(|(id, number)| (*id, Some(*number)));
+    let responses = read_versions(session, "secrets", requests).await?;
+    for ((id, number), response) in wanted.into_iter().zip(responses) {
+        let is_current = records[id].version_numbers.last() == Some(&number);
+        match response {
+            // Without the current value, an outdated one would take its place.
+            _ if !is_current && !values.contains_key(id) => {}
+            Ok(value) => {
+                values.entry(id.clone()).or_insert_with(|| value.clone());
+                versions.entry(id.clone()).or_default().insert(number, value);
+            }
+            Err(reason) if is_current => not_copied.push(format!("value of {id}: {reason}")),
+            Err(reason) => not_copied.push(format!("version {number} of {id}: {reason}")),
+        }
+    }
+    Ok(())
+}
+
+async fn list(session: &mut Session) -> Result<BTreeMap<LocalId, ResourceDocument>, Failure> {
+    let account = session.api.account().to_owned();
+    listing::read_all(async |offset, limit| {
+        session.renew().await?;
+        // A release without folders would warn that it ignores `inherited`.
+        let request =
+            ClientRequest::new(Method::GET, format!("/resources/{}", escape_segment(&account)))
+                .query("limit", &limit.to_string())
+                .query("offset", &offset.to_string())
+                .query("inherited", "true")
+                .without_printed_warnings();
+        let body = session.api.send(Caller::Token(&session.token), request).await?.success()?;
+        let page: Vec<ResourceDocument> = parse_response(&body)?;
+        Ok(page.into_iter().map(|one| (LocalId::parse(&one.id, &account), one)).collect())
+    })
+    .await
+}
+
+pub(super) async fn read_without_values(session: &mut Session) -> Result<Contents, Failure> {
+    let account = session.api.account().to_owned();
+    let mut contents = Contents::default();
+    for document in list(session).await?.into_values() {
+        add_resource(&mut contents, document, &account);
+    }
+    let roles = contents.records.keys().filter(|id| ROLE_KINDS.contains(&id.kind.as_str()));
+    let roles: Vec<LocalId> = roles.cloned().collect();
+    for (role, body) in roles.iter().zip(read_each(session, "roles", &roles).await?) {
+        let document: RoleDocument = match body {
+            Ok(body) => parse_response(&body)?,
+            Err(reason) => {
+                contents.not_copied.push(format!("members of {role}: {reason}"));
+                continue;
+            }
+        };
+        for grant in
+            document.members.iter().filter(|grant| !grant.ownership && grant.expires_at.is_none())
+        {
+            let member = LocalId::parse(&grant.member, &account);
+            let relation =
+                Relation::Grant { role: role.clone(), member, is_admin: grant.admin_option };
+            contents.relations.insert(relation, policy_or_root(grant.policy.as_deref(), &account));
+        }
+        for permission in document.folder_permissions {
+            add_permission(&mut contents, permission, None, &account);
+        }
+    }
+    Ok(contents)
+}
+
+/// Moves public keys to their users, which is where a policy declares them.
+async fn read_public_keys(session: &mut Session, contents: &mut Contents) -> Result<(), Failure> {
+    let records = &mut contents.records;
+    let mut users: Vec<LocalId> = records.keys().filter_map(user_of_key).collect();
+    users.dedup();
+    let mut moved = BTreeSet::new();
+    for (user, keys) in users.iter().zip(read_each(session, "public_keys", &users).await?) {
+        if let Some((record, keys)) = records.get_mut(user).zip(keys.ok()) {
+            let keys = String::from_utf8_lossy(&keys);
+            record.public_keys =
+                keys.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect();
+            moved.insert(user);
+        }
+    }
+    records.retain(|id, _| user_of_key(id).is_none_or(|user| !moved.contains(&user)));
+    Ok(())
+}
+
+/// Reads `/ROUTE/ID` for each id.
+pub(super) async fn read_each(
+    session: &mut Session,
+    route: &'static str,
+    ids: &[LocalId],
+) -> Result<Vec<Fetched>, Failure> {
+    read_versions(session, route, ids.iter().map(|id| (id, None))).await
+}
+
+/// As [`read_each`], with an optional version number for each id.
+pub(super) async fn read_versions(
+    session: &mut Session,
+    route: &'static str,
+    requests: impl Iterator<Item = (&LocalId, Option<u32>)>,
+) -> Result<Vec<Fetched>, Failure> {
+    let paths: Vec<String> = requests
+        .map(|(id, version)| {
+            let query = version.map(|number| format!("?version={number}")).unwrap_or_default();
+            format!("/{route}/{}{query}", id.in_account(session.api.account()).path())
+        })
+        .collect();
+    let missing = if route == "secrets" { NO_VALUE } else { DELETED };
+    let mut progress = Progress::new(route, paths.len());
+    let mut bodies = Vec::with_capacity(paths.len());
+    for chunk in paths.chunks(CHUNK_SIZE) {
+        session.renew().await?;
+        let mut answers = stream::iter(chunk).map(|path| get(session, path)).buffered(IN_FLIGHT);
+        while let Some(answer) = answers.next().await {
+            bodies.push(match answer {
+                Err(failure) if failure.exit == Exit::Forbidden => Err("permission denied"),
+                Err(failure) if failure.exit == Exit::NotFound => Err(missing),
+                answer => Ok(answer?),
+            });
+            progress.advance(1);
+        }
+    }
+    progress.finish();
+    Ok(bodies)
+}
+
+async fn get(session: &Session, path: &str) -> Result<Body, Failure> {
+    let (api, token) = (&session.api, &session.token);
+    api.call(token, Method::GET, path, &[], None).await
+}
+
+fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &str) {
+    let id = LocalId::parse(&document.id, account);
+    for permission in document.permissions.into_iter().chain(document.inherited_permissions) {
+        add_permission(contents, permission, Some(&id), account);
+    }
+    let mut policy = document.policy;
+    if policy.is_none() && id.kind == "variable" {
+        contents.undeclared.insert(id.clone());
+        policy = document.annotations.iter().find_map(|one| one.policy.clone());
+    } else if policy.is_none() && id != LocalId::root() && id != LocalId::admin() {
+        let reason = "not set in the source; the record is imported into root, and replacing \
+                      the root policy will delete it";
+        contents.not_copied.push(format!("policy of {id}: {reason}"));
+    }
+    let record = Record {
+        owner: LocalId::parse(&document.owner, account),
+        policy: policy_or_root(policy.as_deref(), account),
+        annotations: document.annotations.into_iter().map(|one| (one.name, one.value)).collect(),
+        // Policy can disable a user only in this way.
+        restricted_to: if document.disabled {
+            [NO_ADDRESS.to_owned()].into()
+        } else {
+            document.restricted_to
+        },
+        layers: document.layers.iter().map(|layer| LocalId::parse(layer, account)).collect(),
+        public_keys: Vec::new(),
+        version_numbers: document.secrets.iter().map(|one| one.version).collect(),
+    };
+    contents.records.insert(id, record);
+}
+
+/// `listed_by` is the resource whose document has the permission.
+fn add_permission(
+    contents: &mut Contents,
+    permission: Permission,
+    listed_by: Option<&LocalId>,
+    account: &str,
+) {
+    let Permission { privilege, role, policy, folder } = permission;
+    let folder = folder.map(|folder| LocalId::parse(&folder, account));
+    let Some(resource) = folder.or_else(|| listed_by.cloned()) else { return };
+    let relation = Relation::Permit { resource, role: LocalId::parse(&role, account), privilege };
+    if policy.is_none() {
+        contents.undeclared_permits.insert(relation.clone());
+    }
+    contents.relations.insert(relation, policy_or_root(policy.as_deref(), account));
+}
+
+fn policy_or_root(policy: Option<&str>, account: &str) -> LocalId {
+    policy.map_or_else(LocalId::root, |policy| LocalId::parse(policy, account))
+}
+
+/// The user of `public_key:user/LOGIN/NAME`.
+fn user_of_key(id: &LocalId) -> Option<LocalId> {
+    let (login, _) = id.identifier.strip_prefix("user/")?.split_once('/')?;
+    (id.kind == "public_key").then(|| LocalId::new("user", login))
+}

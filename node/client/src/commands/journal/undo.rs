@@ -1,0 +1,185 @@
+//! `undo`: lists recent policy changes, and reverts one.
+
+use clap::Args;
+use conclave_api_types::undo::{TrashItem, UndoConflict, UndoEntry, UndoList, UndoResult};
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use reqwest::Method;
+use serde::Deserialize;
+
+use super::row_differences;
+use crate::api::retry::Retry;
+use crate::api::{Caller, ClientRequest, LARGE_CHANGE_DEADLINE, escape_segment, parse_response};
+use crate::args::ids::{label, without_account};
+use crate::routes::dry_run;
+use crate::session::Session;
+use crate::terminal::output::{OutputFormat, print_note, show_typed, with_hint};
+
+/// Arguments of `undo`.
+#[derive(Debug, Args)]
+pub struct UndoArgs {
+    /// Index of the change to revert. If omitted, lists the changes that you can undo.
+    index: Option<u64>,
+    /// Preview the undo without applying it.
+    #[arg(long, requires = "index")]
+    dry_run: bool,
+    /// Maximum number of changes to list.
+    #[arg(short, long, default_value_t = 20, conflicts_with = "index", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+/// `conclave undo`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
+    let session = Session::open().await?;
+    let path = format!("/undo/{}", escape_segment(session.api.account()));
+    let Some(index) = args.index else {
+        return list(&session, &path, args.limit as usize, output).await;
+    };
+    let request = ClientRequest::new(Method::POST, format!("{path}/{index}"))
+        .query_opt("dryRun", args.dry_run.then_some(true))
+        .timeout(LARGE_CHANGE_DEADLINE)
+        .retry(if args.dry_run { Retry::Always } else { Retry::WithIdempotencyKey });
+    let response = session.api.send(Caller::Token(&session.token), request).await?;
+    if let Ok(Refusal { conflicts }) = serde_json::from_slice(&response.body) {
+        let lines = conflicts.iter().map(|conflict| format!("  {}", conflict.message));
+        return Err(with_hint(&response.to_failure(), Text::lines(lines)));
+    }
+    show_typed(&parse_response(&response.success()?)?, output, |result| result_text(&result))
+}
+
+/// Prints the command that reverts a load, if the load has deleted something.
+pub(crate) fn print_hint(index: Option<u64>) {
+    if let Some(index) = index {
+        print_note(format_args!("To revert this change, run: conclave undo {index}"));
+    }
+}
+
+#[derive(Deserialize)]
+struct Refusal {
+    conflicts: Vec<UndoConflict>,
+}
+
+async fn list(
+    session: &Session,
+    path: &str,
+    limit: usize,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    let (mut entries, mut before) = (Vec::new(), None);
+    let undo_days = loop {
+        let request = ClientRequest::new(Method::GET, path)
+            .query("limit", &(limit - entries.len()).min(1000).to_string())
+            .query_opt("before", before);
+        let response = session.api.send(Caller::Token(&session.token), request).await?;
+        let page: UndoList = parse_response(&response.success()?)?;
+        entries.extend(page.entries);
+        before = page.next;
+        if before.is_none() || entries.len() >= limit {
+            break page.undo_days;
+        }
+    };
+    let head = ["INDEX", "TIME", "ACTOR", "ACTION", "ADDED", "CHANGED", "REMOVED", "RESOURCES"];
+    output.show(&entries, || {
+        if entries.is_empty() {
+            Text::default()
+        } else {
+            dry_run::table(&head, entries.iter().map(entry_row).collect())
+        }
+    })?;
+    if undo_days == 0 {
+        print_note("Undo is disabled because history.undo_days is 0.");
+    } else if entries.is_empty() {
+        print_note("There are no changes that you can undo.");
+    } else if before.is_some() {
+        print_note("To list older changes, increase --limit.");
+    }
+    Ok(())
+}
+
+fn entry_row(entry: &UndoEntry) -> Vec<String> {
+    let action = match (&entry.summary, &entry.policy, entry.undoes) {
+        (Some(summary), ..) => summary.clone(),
+        (None, Some(policy), _) => format!("Loaded {}", without_account(policy)),
+        (None, None, Some(index)) => format!("Undid change {index}"),
+        (None, None, None) => "API request".to_owned(),
+    };
+    let named: Vec<_> = entry.resources.iter().map(|id| label(id)).collect();
+    let resources = match entry.resource_count.saturating_sub(named.len()) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    };
+    let actor = entry.actor.as_deref().map_or("-", without_account).to_owned();
+    let [added, changed, removed] =
+        [entry.added, entry.changed, entry.removed].map(|count| count.to_string());
+    vec![
+        entry.index.to_string(),
+        entry.at.clone(),
+        actor,
+        action,
+        added,
+        changed,
+        removed,
+        resources,
+    ]
+}
+
+fn result_text(result: &UndoResult) -> Text {
+    let entry = result.undoes;
+    let mut text = Text::line(match result.index {
+        Some(index) => {
+            format!("Reverted change {entry}. To apply it again, run: conclave undo {index}")
+        }
+        None => format!("Dry run for undoing change {entry}. No changes were applied."),
+    });
+    if !result.rows.is_empty() {
+        text = text.then("").then(row_differences::table(&result.rows));
+    }
+    if !result.skipped.is_empty() {
+        text = text.then("").then("Not reverted:").then(row_differences::skipped(&result.skipped));
+    }
+    if result.skipped_hidden > 0 {
+        text = text.then("").then(format!(
+            "Not reverted because they belong to other branches or accounts: {} more",
+            result.skipped_hidden
+        ));
+    }
+    let lists = [
+        ("restore", &result.restored),
+        ("skip (superseded)", &result.superseded),
+        ("move to trash", &result.trashed),
+    ];
+    let items =
+        lists.iter().flat_map(|(action, items)| items.iter().map(|item| item_row(action, item)));
+    let items: Vec<_> = items.collect();
+    if !items.is_empty() {
+        text = text.then("").then(dry_run::table(&["ACTION", "RESOURCE", "DATA"], items));
+    }
+    if result.is_truncated {
+        text = text.then(
+            "The output is truncated. The undo also applies to the items that are not listed.",
+        );
+    }
+    match &result.access {
+        Some(access) => dry_run::with_access_changes(text, access),
+        None => text,
+    }
+}
+
+fn item_row(action: &str, item: &TrashItem) -> Vec<String> {
+    let (count, plural) = (item.count, if item.count == 1 { "" } else { "s" });
+    let data = match item.kind.as_str() {
+        "value" => format!("{count} version{plural}"),
+        "host-factory-token" => format!("{count} host factory token{plural}"),
+        "secret-id" => format!("{count} secret ID{plural}"),
+        "api-key" => "API key".to_owned(),
+        "password" => "password".to_owned(),
+        "kv-versions" => "KV version history".to_owned(),
+        "kv-metadata" => "KV custom metadata".to_owned(),
+        "kv-settings" => "KV settings".to_owned(),
+        other => format!("{other} configuration"),
+    };
+    vec![action.to_owned(), item.id.as_deref().map_or("-", without_account).to_owned(), data]
+}

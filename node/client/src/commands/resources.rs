@@ -1,0 +1,358 @@
+//! `list`, `resource show|exists|permitted-roles`, `check` and `pubkeys show`: resources and permissions.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand, ValueEnum};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use conclave_domain::types::id::{Id, ResourceKind};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
+use crate::args::ids::FullId;
+use crate::routes::lookup;
+use crate::session::{self, Session, session};
+use crate::terminal::output::{self, OutputFormat};
+
+/// Arguments of `list`.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// List only resources of this kind.
+    #[arg(short, long, value_parser = kinds())]
+    kind: Option<String>,
+    #[command(flatten)]
+    filter: ListFilter,
+}
+
+fn kinds() -> impl TypedValueParser<Value = String> {
+    let listed = ResourceKind::ALL.into_iter().filter(|kind| *kind != ResourceKind::Folder);
+    let names = listed.map(ResourceKind::as_str).chain(["secret"]);
+    PossibleValuesParser::new(names)
+        .map(|name| if name == "secret" { "variable".to_owned() } else { name })
+}
+
+/// `-o` is the offset in Conjur's command line, and the output format in most others.
+#[derive(Debug, Clone, Copy)]
+enum FormatOrOffset {
+    Format(OutputFormat),
+    Offset(u32),
+}
+
+fn format_or_offset(text: &str) -> Result<FormatOrOffset, &'static str> {
+    OutputFormat::from_str(text, true)
+        .map(FormatOrOffset::Format)
+        .or_else(|_| text.parse().map(FormatOrOffset::Offset))
+        .map_err(|_| "expected text, json, or the number of results to skip")
+}
+
+/// The options that `list`, `variable list` and `policy list` share.
+#[derive(Debug, Args)]
+pub struct ListFilter {
+    /// Filter by full-text search.
+    #[arg(short, long)]
+    search: Option<String>,
+    /// Filter by word prefixes in the ID or annotations.
+    #[arg(short, long)]
+    words: Option<String>,
+    /// List only resources under this branch, such as app/db.
+    #[arg(short, long, value_name = "BRANCH")]
+    under: Option<String>,
+    /// Maximum number of results. By default, all results are listed.
+    #[arg(short, long)]
+    limit: Option<u32>,
+    /// Number of results to skip.
+    #[arg(long)]
+    offset: Option<u32>,
+    /// Short for --output if the value is text or json, and for --offset if it is a number.
+    #[arg(short = 'o', value_name = "FORMAT|OFFSET", value_parser = format_or_offset)]
+    format_or_offset: Vec<FormatOrOffset>,
+    /// List the resources that are visible to this role, such as group:ops. You must be a member or owner of the role.
+    #[arg(short, long, visible_alias = "acting-as")]
+    role: Option<String>,
+    /// Print the metadata of each resource as JSON.
+    #[arg(short = 'i', long, conflicts_with = "count")]
+    inspect: bool,
+    /// Print only the number of results.
+    #[arg(short, long)]
+    count: bool,
+}
+
+/// Inspect resources.
+#[derive(Debug, Subcommand)]
+pub enum ResourceCommand {
+    /// Show the metadata of a resource as JSON.
+    Show(IdArg),
+    /// Check whether a resource exists and is visible to you. Prints true or false.
+    Exists(ExistsArgs),
+    /// List the roles that have a privilege on a resource.
+    PermittedRoles(PermittedRolesArgs),
+}
+
+/// Names a resource or role.
+#[derive(Debug, Args)]
+pub struct IdArg {
+    /// ID in the form KIND:ID, such as host:app/web.
+    pub(crate) id: String,
+}
+
+/// Arguments of `exists`.
+#[derive(Debug, Args)]
+pub struct ExistsArgs {
+    #[command(flatten)]
+    pub(crate) id: IdArg,
+    #[command(flatten)]
+    pub(crate) verdict: ExitCodeArgs,
+}
+
+/// The option `--exit-code`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct ExitCodeArgs {
+    /// Exit with code 6 if the result is false.
+    #[arg(short, long)]
+    exit_code: bool,
+}
+
+impl ExitCodeArgs {
+    /// Prints the result.
+    pub(crate) fn show_result(
+        self,
+        output: OutputFormat,
+        name: &str,
+        verdict: bool,
+    ) -> Result<(), Failure> {
+        output.show(&json!({ name: verdict }), || verdict.to_string())?;
+        if self.exit_code && !verdict {
+            return Err(Failure::new(Exit::NotFound, format!("{name}: false")));
+        }
+        Ok(())
+    }
+}
+
+/// Arguments of `resource permitted-roles`.
+#[derive(Debug, Args)]
+pub struct PermittedRolesArgs {
+    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
+    id: String,
+    /// Privilege, such as read, execute or update.
+    privilege: String,
+}
+
+/// Arguments of `check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
+    id: String,
+    /// Privilege, such as read, execute or update.
+    privilege: String,
+    /// Role to check instead of your own, such as host:app/web-01. You must be a member or owner of the role.
+    #[arg(short, long)]
+    role: Option<String>,
+    #[command(flatten)]
+    verdict: ExitCodeArgs,
+}
+
+/// Show the public keys of users.
+#[derive(Debug, Subcommand)]
+pub enum PubkeysCommand {
+    /// Print a user's public keys, one per line.
+    Show {
+        /// Login name of the user.
+        login: String,
+    },
+}
+
+/// `conclave list`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn list(args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
+    list_kind(args.kind.as_deref(), args.filter, output).await
+}
+
+/// Lists the resources of one kind, or of all kinds.
+pub(crate) async fn list_kind(
+    kind: Option<&str>,
+    mut args: ListFilter,
+    mut output: OutputFormat,
+) -> Result<(), Failure> {
+    for option in args.format_or_offset {
+        match option {
+            FormatOrOffset::Format(format) => output = format,
+            FormatOrOffset::Offset(offset) => args.offset = Some(offset),
+        }
+    }
+    let (api, token) = session().await?;
+    let mut path = format!("/resources/{}", escape_segment(api.account()));
+    if let Some(kind) = kind {
+        path.push('/');
+        path.push_str(&escape_segment(kind));
+    }
+    let role = args.role.map(|role| FullId::parse_role(api.account(), None, &role)).transpose()?;
+    let ask = ClientRequest::new(Method::GET, path)
+        .query_opt("search", args.search)
+        .query_opt("words", args.words)
+        .query_opt("under", args.under.as_ref())
+        .query_opt("acting_as", role);
+    if args.count {
+        let ask = ask
+            .query_opt("limit", args.limit)
+            .query_opt("offset", args.offset)
+            .query("count", "true");
+        let answer = api.send(Caller::Token(&token), ask).await?.success()?;
+        return output::show_document(&answer, output, |document| document["count"].to_string());
+    }
+    let offset = args.offset.unwrap_or(0);
+    let documents = fetch_all(&api, &token, &ask, offset, args.limit).await?;
+    if args.inspect {
+        output.show(&documents, || output::pretty_json(&Value::Array(documents.clone())))?;
+    } else {
+        let ids: Vec<&str> =
+            documents.iter().filter_map(|document| document["id"].as_str()).collect();
+        output.show(&ids, || Text::lines(&ids))?;
+    }
+    if let Some(branch) = args.under.filter(|_| documents.is_empty() && offset == 0) {
+        output::print_note(format_args!(
+            "No matching resources are visible under {branch:?}. Run `conclave policy list` to \
+             see the branches."
+        ));
+    }
+    if let Some(limit) = args.limit.filter(|limit| *limit as usize == documents.len()) {
+        let next = offset.saturating_add(limit);
+        if !fetch_all(&api, &token, &ask, next, Some(1)).await?.is_empty() {
+            output::print_note(format_args!(
+                "The list is truncated by --limit. Use --offset {next} for the next page."
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a resource is visible, without sending its ID to the server.
+pub(crate) async fn is_listed_under(
+    session: &Session,
+    path: Option<&str>,
+    id: &Id,
+) -> Result<bool, Failure> {
+    let route = format!("/resources/{}/{}", escape_segment(id.account().as_str()), id.kind());
+    let request = ClientRequest::new(Method::GET, route).query_opt("under", path);
+    let documents = fetch_all(&session.api, &session.token, &request, 0, None).await?;
+    let id = id.to_string();
+    Ok(documents.iter().any(|document| document["id"] == id))
+}
+
+/// Page size for long lists. Servers with a lower limit still accept exactly this number.
+const PAGE_SIZE: u32 = 10_000;
+/// Up to this limit a single request is used; servers may refuse larger limits other than the page size.
+const SINGLE_REQUEST_MAX: u32 = 1_000;
+/// Attempts to read a consistent list while resources are added or deleted.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// Lists up to `limit` resources (by default all) from an offset on, in several pages if necessary.
+async fn fetch_all(
+    api: &HttpsClient,
+    token: &Token,
+    ask: &ClientRequest,
+    offset: u32,
+    limit: Option<u32>,
+) -> Result<Vec<Value>, Failure> {
+    let page = async |limit: u32, offset: u32| -> Result<Vec<Value>, Failure> {
+        let ask = ask.clone().query("limit", &limit.to_string());
+        let ask = ask.query_opt("offset", (offset > 0).then_some(offset));
+        let answer = api.send(Caller::Token(token), ask).await?.success()?;
+        parse_response(&answer)
+    };
+    if let Some(limit) = limit.filter(|limit| *limit <= SINGLE_REQUEST_MAX) {
+        return page(limit, offset).await;
+    }
+    let max_count = limit.map_or(usize::MAX, |limit| limit as usize);
+    for _ in 0..ATTEMPTS_MAX {
+        let mut found = page(PAGE_SIZE, offset).await?;
+        let mut is_whole = true;
+        let mut is_last = found.len() < PAGE_SIZE as usize;
+        while !is_last && is_whole && found.len() < max_count {
+            // Pages overlap by one resource, to detect changes between the requests.
+            let so_far = u32::try_from(found.len()).unwrap_or(u32::MAX);
+            let next = page(PAGE_SIZE, offset.saturating_add(so_far - 1)).await?;
+            is_last = next.len() < PAGE_SIZE as usize;
+            is_whole = next.first().map(|one| &one["id"]) == found.last().map(|one| &one["id"]);
+            found.extend(next.into_iter().skip(1));
+        }
+        if is_whole {
+            found.truncate(max_count);
+            return Ok(found);
+        }
+    }
+    Err(Failure::new(
+        Exit::Unavailable,
+        "the resources kept changing while they were being listed; try again, or \
+         narrow the list with --kind or --search",
+    ))
+}
+
+/// `conclave resource …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<(), Failure> {
+    let path = |account: &str, id: &str| -> Result<String, Failure> {
+        Ok(format!("/resources/{}", FullId::parse_with_folders(account, None, id)?.path()))
+    };
+    match command {
+        ResourceCommand::Show(IdArg { id }) => {
+            let answer = session::get(|api| path(api.account(), &id)).await?;
+            output::show_document(&answer, output, output::pretty_json)
+        }
+        ResourceCommand::Exists(args) => {
+            let session = Session::open().await?;
+            let id = FullId::parse_with_folders(session.api.account(), None, &args.id.id)?;
+            args.verdict.show_result(output, "exists", lookup::exists(&session, &id).await?)
+        }
+        ResourceCommand::PermittedRoles(args) => {
+            let answer = session::send(|api| {
+                Ok(ClientRequest::new(Method::GET, path(api.account(), &args.id)?)
+                    .query("permitted_roles", "true")
+                    .query("privilege", &args.privilege))
+            })
+            .await?
+            .success()?;
+            output::show_document(&answer, output, output::sorted_lines)
+        }
+    }
+}
+
+/// `conclave check`.
+///
+/// # Errors
+/// When the server refuses the request.
+pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure> {
+    let answer = session::send(|api| {
+        let id = FullId::parse_with_folders(api.account(), None, &args.id)?;
+        let role =
+            args.role.map(|role| FullId::parse_role(api.account(), None, &role)).transpose()?;
+        Ok(ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
+            .query("check", "true")
+            .query("privilege", &args.privilege)
+            .query_opt("role", role))
+    })
+    .await?;
+    let allowed = match answer.status {
+        StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => false,
+        _ => answer.success().map(|_| true)?,
+    };
+    args.verdict.show_result(output, "allowed", allowed)
+}
+
+/// `conclave pubkeys show`.
+///
+/// # Errors
+/// When no server answers.
+pub async fn pubkeys(command: PubkeysCommand, output: OutputFormat) -> Result<(), Failure> {
+    let PubkeysCommand::Show { login } = command;
+    let api = session::anonymous()?;
+    let id = FullId::parse(api.account(), Some("user"), &login)?;
+    let ask = ClientRequest::new(Method::GET, format!("/public_keys/{}", id.path()));
+    let answer = api.send(Caller::Anonymous, ask).await?.success()?;
+    let text = String::from_utf8_lossy(&answer);
+    let keys: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
+    output.show(&keys, || Text::lines(&keys))
+}

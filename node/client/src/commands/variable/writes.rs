@@ -1,0 +1,238 @@
+//! `variable set|restore`: write the values of existing secrets.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use conclave_api_types::folders::KeyAction;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::{Id, ResourceKind};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::args::ids;
+use crate::args::ids::RequiredId;
+use crate::commands::folders::key::Key;
+use crate::commands::resources;
+use crate::routes::lookup;
+use crate::session::Session;
+use crate::terminal::input;
+use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
+
+const ASSIGNMENT_REMEDY: &str = "The form KEY=VALUE is not supported: specify only the ID, and provide \
+    the value at the prompt or with --file. If \"=\" is part of the ID, use --id ID.";
+
+/// Arguments of `variable set`.
+#[derive(Debug, Args)]
+pub struct SetArgs {
+    #[command(flatten)]
+    pub(crate) id: RequiredId,
+    /// Value to store. Arguments are visible in the process list, so prefer --file or the prompt.
+    #[arg(short, long, conflicts_with = "file")]
+    value: Option<String>,
+    /// Read the value from this file (`-` for standard input), including any trailing newline.
+    #[arg(short, long)]
+    file: Option<PathBuf>,
+    /// Generate a random value of 64 hexadecimal digits. The value is not printed.
+    #[arg(short, long, conflicts_with_all = ["value", "file"])]
+    generate: bool,
+    /// The value from standard input, if it had to be read early.
+    #[arg(skip)]
+    piped: Option<PipedValue>,
+}
+
+struct PipedValue(Zeroizing<Vec<u8>>);
+
+impl std::fmt::Debug for PipedValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PipedValue")
+    }
+}
+
+impl SetArgs {
+    /// Whether an option provides the value.
+    pub(crate) fn has_value(&self) -> bool {
+        self.generate || self.value.is_some() || self.file.is_some()
+    }
+
+    /// Refuses `KEY=value` unless a value is provided too. It must precede all requests and messages that contain
+    /// the ID, because nothing can be removed from the audit trail.
+    pub(crate) fn refuse_assignment(&mut self) -> Result<(), Failure> {
+        if self.has_value() || !self.id.looks_like_assignment() {
+            return Ok(());
+        }
+        if !std::io::stdin().is_terminal() {
+            let value = self.take_value()?;
+            if !value.trim_ascii().is_empty() {
+                self.piped = Some(PipedValue(value));
+                return Ok(());
+            }
+        }
+        Err(assignment_failure())
+    }
+
+    /// The same for a new secret, whose ID cannot be looked up. In a loop over the lines of a file, standard input has
+    /// the remaining assignments and comments.
+    pub(crate) fn refuse_new_assignment(&mut self) -> Result<(), Failure> {
+        self.refuse_assignment()?;
+        let piped = self.piped.as_ref().map(|PipedValue(value)| value.trim_ascii());
+        if piped.is_some_and(|text| text.contains(&b'=') || text.starts_with(b"#")) {
+            return Err(assignment_failure());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if let Some(PipedValue(value)) = self.piped.take() {
+            return Ok(value);
+        }
+        if self.generate {
+            return generate();
+        }
+        if let Some(value) = self.value.take() {
+            return Ok(Zeroizing::new(value.into_bytes()));
+        }
+        let file = self.file.as_deref();
+        let value = input::read_value(file, &format!("Value of {}: ", self.id.text()))?;
+        let is_piped = file.is_none_or(|file| file == Path::new("-"));
+        if is_piped && value.ends_with(b"\n") && !value.trim_ascii().is_empty() {
+            print_note(
+                "Warning: the input ends with a newline, which becomes part of the value. To omit \
+                 it, use `printf %s` instead of `echo`.",
+            );
+        }
+        Ok(value)
+    }
+}
+
+/// Arguments of `variable restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    id: RequiredId,
+    /// Version to restore.
+    #[arg(short = 'n', long)]
+    version: u32,
+}
+
+pub(crate) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
+    args.refuse_assignment()?;
+    // Standard input may have been meant for another command, such as the `read` of a loop.
+    let may_be_assignment = args.piped.is_some();
+    let value = args.take_value()?;
+    let session = Session::open().await?;
+    if may_be_assignment && !is_listed(&session, args.id.text()).await? {
+        let message = format!("the variable was not found. {ASSIGNMENT_REMEDY}");
+        return Err(Failure::new(Exit::NotFound, message));
+    }
+    let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
+    let (version, is_changed) = update(&session, &id, &value).await?;
+    let document =
+        json!({ "id": args.id.text(), "set": true, "version": version, "changed": is_changed });
+    output.show(&document, || {
+        let variable = describe(&id, version);
+        let message = if is_changed { format!("Set {variable}") } else { unchanged(&variable) };
+        if std::io::stdout().is_terminal() {
+            return message;
+        }
+        print_note(message);
+        // Scripts match the output of Conjur's command line.
+        "Value added".to_owned()
+    })
+}
+
+fn assignment_failure() -> Failure {
+    Failure::new(Exit::Usage, format!("the ID contains \"=\". {ASSIGNMENT_REMEDY}"))
+}
+
+/// Whether a variable is visible. Nothing that follows the `=` in its ID is sent to the server.
+async fn is_listed(session: &Session, text: &str) -> Result<bool, Failure> {
+    let (account, kind) = (session.api.account(), ResourceKind::Variable);
+    let meanings = [ids::of_kind(account, kind, text), ids::literal(account, kind, text)];
+    for id in meanings.into_iter().flatten() {
+        let key = id.identifier().split('=').next().unwrap_or_default();
+        let folder = key.rsplit_once('/').map(|(folder, _)| folder);
+        if resources::is_listed_under(session, folder, &id).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn generate() -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let mut bytes = Zeroizing::new([0; 32]);
+    aws_lc_rs::rand::fill(&mut *bytes).context(Exit::Failed, "cannot generate a random value")?;
+    Ok(Zeroizing::new(hex(&*bytes).into_bytes()))
+}
+
+pub(crate) async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Failure> {
+    let session = Session::open().await?;
+    let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
+    let value = lookup::value(&session, &id, Some(args.version)).await?;
+    // Only a write to a folder can store an empty value.
+    let (version, is_changed) = match Key::of(&id).filter(|_| value.trim_ascii().is_empty()) {
+        Some(key) => {
+            let change = key.set(&session, &value).await?;
+            (change.version, change.action != KeyAction::Unchanged)
+        }
+        None => update(&session, &id, &value).await?,
+    };
+    let document = json!({
+        "id": id.identifier(), "restored": args.version, "version": version, "changed": is_changed
+    });
+    output.show(&document, || {
+        let variable = describe(&id, version);
+        if is_changed {
+            format!("Restored {variable} from version {}", args.version)
+        } else {
+            unchanged(&variable)
+        }
+    })
+}
+
+/// As [`store`], and returns whether that has created a version.
+async fn update(session: &Session, id: &Id, value: &[u8]) -> Result<(Option<u32>, bool), Failure> {
+    let before = current_version(session, id).await?;
+    let version = store(session, id, value).await?;
+    Ok((version, version.is_none() || version != before))
+}
+
+/// Sets a value and returns the current version. The write has succeeded even if that cannot be looked up.
+pub(crate) async fn store(
+    session: &Session,
+    id: &Id,
+    value: &[u8],
+) -> Result<Option<u32>, Failure> {
+    match session.api.set_secret(&session.token, id.identifier(), value).await {
+        Err(failure) if failure.exit == Exit::NotFound => {
+            let hint = format!(
+                "To create the variable, run `conclave variable create {}`.",
+                shell_word(id.identifier())
+            );
+            return Err(with_hint(&failure, hint));
+        }
+        Err(failure) if failure.exit == Exit::Forbidden => {
+            return Err(with_hint(
+                &failure,
+                format!("Setting the value requires the update privilege on {id}."),
+            ));
+        }
+        result => result?,
+    }
+    Ok(current_version(session, id).await.ok().flatten())
+}
+
+async fn current_version(session: &Session, id: &Id) -> Result<Option<u32>, Failure> {
+    let variable = lookup::resource(session, id).await?;
+    Ok(variable.and_then(|variable| variable.versions()).map(|(_, current)| current))
+}
+
+pub(crate) fn describe(id: &Id, version: Option<u32>) -> String {
+    let version = version.map(|version| format!(" (version {version})"));
+    format!("{}{}", id.identifier(), version.unwrap_or_default())
+}
+
+fn unchanged(variable: &str) -> String {
+    format!("The value of {variable} is unchanged")
+}

@@ -1,0 +1,7 @@
+//! What commands read and print: prompts, standard input, results and progress.
+
+pub mod input;
+pub mod labels;
+pub mod output;
+pub mod progress;
+mod prompt;
