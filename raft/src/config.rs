@@ -1,6 +1,6 @@
 //! Timings and limits of a member, and their validation.
 //!
-//! A leader whose process has ended is replaced after about two heartbeats: see `crate::crash_detection`.
+//! A leader whose process has ended is replaced after about two heartbeats: see `crate::tasks::crash_detection`.
 //!
 //! Replacing a silent one takes its lease (`election_max` after its last heartbeat), plus the shortest
 //! random election timeout of the standbys (`election_min..election_max`), plus two round trips and
@@ -9,14 +9,14 @@
 //! cores a leader heard from its quorum at least every 100 ms.
 //!
 //! The defaults suit voters with a round trip of up to 33 ms. Beyond that all timings are stretched
-//! automatically: see `crate::clock`.
+//! automatically: see `crate::engine::clock`.
 
 use std::time::Duration;
 
 use openraft::{SnapshotPolicy, StepDownPolicy};
 
-use crate::node_info::KnownMember;
 use crate::wire::COMMAND_BYTES_MAX;
+use crate::wire::node_info::KnownMember;
 
 /// Minimum of `snapshot_bytes`: smaller values would keep a node busy with snapshots.
 const SNAPSHOT_BYTES_MIN: u64 = 1 << 20;
@@ -212,7 +212,7 @@ impl Config {
             election_timeout_max: election_max,
             max_payload_entries: self.entries_per_append,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.own_snapshot_every()),
-            // `crate::retention` purges the log.
+            // `crate::tasks::retention` purges the log.
             max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: millis(self.snapshot_stall),
             // A node that was isolated must not disrupt a healthy leader when it comes back.
@@ -227,7 +227,7 @@ impl Config {
             removed_leader_step_down: StepDownPolicy::After(150),
             // A restarted peer is back within tens of milliseconds, so retry soon.
             backoff: Some("10ms 20ms 50ms ...250ms".to_owned()),
-            // `crate::heartbeats` triggers them.
+            // `crate::tasks::heartbeats` triggers them.
             enable_tick: false,
             ..openraft::Config::default()
         }

@@ -25,21 +25,20 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 
-use crate::adapter::{Engine, convert, receive_snapshot};
-use crate::disk_state;
-use crate::members::MemberList;
+use crate::adapter::{Engine, convert, disk_state, receive_snapshot};
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{EngineVote, TypeConfig};
 use crate::node::RaftNode;
-use crate::runtime::run_blocking;
-use crate::service::{
+use crate::timeline::TimelineId;
+use crate::timeline::fence::{first_frame, untag};
+use crate::transport::members::MemberList;
+use crate::transport::service::{
     SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_PREPARE, SERVICE_PREPARE_ALL,
     SERVICE_RETIRE, SERVICE_TIMELINE,
 };
-use crate::timeline::TimelineId;
-use crate::timeline::fence::{first_frame, untag};
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
 };
-use crate::types::{EngineVote, TypeConfig};
 use crate::wire::SERVICE_JOIN;
 use crate::wire::latest::{Append, Refusal, Request, Response, SnapshotFrame, Vote, VoteRequest};
 

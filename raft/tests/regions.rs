@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_raft::testing::sim;
 use conclave_raft::{
     CallError, Config, KnownMember, Lane, Members, NodeInfo, NodeParts, NodeRole, Peer,
-    PeerIdentity, PeerKind, PeerServer, Pipe, Priority, RaftHandle, Transport, sim,
+    PeerIdentity, PeerKind, PeerServer, Pipe, Priority, RaftHandle, Transport,
 };
 use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};

@@ -2,7 +2,7 @@
 //!
 //! Each one breaks a guarantee in `node/docs/reference/security.md`.
 
-use conclave_raft::sim::SiteBug;
+use conclave_raft::testing::sim::SiteBug;
 use conclave_storage::failpoint::SeededBug;
 
 use super::workload::Workload;

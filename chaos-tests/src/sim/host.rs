@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_raft::resume::{Host, Moment};
+use conclave_raft::node::resume::{Host, Moment};
 use tokio::time::Instant;
 
 /// A machine whose clocks follow the simulated time.

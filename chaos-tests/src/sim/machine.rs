@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_control::Supervisor;
-use conclave_raft::resume::MarkFile;
-use conclave_raft::sim::{self as raft_sim, Tweaks};
+use conclave_raft::node::resume::MarkFile;
+use conclave_raft::testing::sim::{self as raft_sim, Tweaks};
 use conclave_raft::{Config, KnownMember, NodeInfo, NodeParts, NodeRole, RaftHandle};
 use conclave_storage::datadir::Datadir;
 use conclave_storage::failpoint::{Action, FailPoints, POINTS};

@@ -52,7 +52,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_raft::sim as raft_sim;
+use conclave_raft::testing::sim as raft_sim;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_raft::sim::CallKind;
+use conclave_raft::testing::sim as raft_sim;
+use conclave_raft::testing::sim::CallKind;
 use conclave_raft::transport::Question;
 use conclave_raft::{
     AdmissionError, CallError, Identity, Lane, Members, NodeKey, Peer, PeerIdentity, PeerKind,
-    PeerServer, Pipe, Priority, Transport, sim as raft_sim,
+    PeerServer, Pipe, Priority, Transport,
 };
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};

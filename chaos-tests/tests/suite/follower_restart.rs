@@ -42,7 +42,7 @@ fn command() -> Vec<u8> {
 
 impl Cluster {
     async fn start() -> Self {
-        conclave_raft::sim::seed(Some(1));
+        conclave_raft::testing::sim::seed(Some(1));
         let network = SimNetwork::new(Rng::new(1), Trace::default());
         let [mut leader, mut standby, mut follower] =
             [(1, NodeRole::Voter), (2, NodeRole::Voter), (3, NodeRole::Follower)]

@@ -46,7 +46,7 @@ async fn cluster_with_entry_in_flight(network: &SimNetwork) -> ([Machine; 3], Ru
 async fn scrub_finishes_on_a_leader_that_was_deposed_while_it_postponed_the_purge() {
     let mut has_needed_second_snapshot = false;
     for delay_ms in [0, 50, 110, 150, 250] {
-        conclave_raft::sim::seed(Some(1));
+        conclave_raft::testing::sim::seed(Some(1));
         let network = SimNetwork::new(Rng::new(1), Trace::default());
         let (machines, leader) = Box::pin(cluster_with_entry_in_flight(&network)).await;
         let snapshot = || leader.state.current_snapshot().map(|files| files.mark().index);

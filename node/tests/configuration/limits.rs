@@ -89,7 +89,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Memory for decoded", vec![constant("api/core/src/page_cache", "BYTES_MAX")]),
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
-        ("Time to replicate", vec![constant("raft/src/staging", "PREPARE_TIME_MAX")]),
+        ("Time to replicate", vec![constant("raft/src/handle/staging", "PREPARE_TIME_MAX")]),
         ("Large changes", vec![domain("rules/stages", "STAGED_BYTES_MAX")]),
         ("Resource ID", vec![domain("types/id", "IDENTIFIER_BYTES_MAX")]),
         (

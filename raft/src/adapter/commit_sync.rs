@@ -7,7 +7,7 @@ use conclave_storage::{LogStore, StorageError};
 
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::replay::saved_commit_index;
-use crate::runtime::run_blocking;
+use crate::engine::runtime::run_blocking;
 
 pub(crate) struct CommitSync {
     log: Arc<LogStore>,

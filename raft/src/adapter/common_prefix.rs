@@ -10,7 +10,7 @@ use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 
 use super::convert;
-use crate::types::{EngineLogId, TypeConfig};
+use crate::engine::types::{EngineLogId, TypeConfig};
 
 /// Resending fewer entries than this is cheaper than another round trip.
 const SKIPPED_MIN: u64 = 16;

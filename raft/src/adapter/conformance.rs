@@ -10,8 +10,8 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::{FatalErrorHook, Flusher, LogAdapter, StateMachine};
-use crate::node_info::{NodeInfo, NodeRole};
-use crate::types::TypeConfig;
+use crate::engine::types::TypeConfig;
+use crate::wire::node_info::{NodeInfo, NodeRole};
 
 impl Default for NodeInfo {
     fn default() -> Self {

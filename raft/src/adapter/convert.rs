@@ -13,12 +13,12 @@ use openraft::raft::{
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, Vote};
 
-use crate::codec::{WireReader, WireWriter, len_u32};
-use crate::node_info::NodeInfo;
-use crate::types::{
+use crate::engine::types::{
     EngineEntry, EngineLogId, EngineMembership, EngineStoredMembership, EngineVote, Opaque,
     TypeConfig, to_log_index,
 };
+use crate::wire::codec::{WireReader, WireWriter, len_u32};
+use crate::wire::node_info::NodeInfo;
 use crate::wire::{DecodeError, latest as wire};
 
 /// Version of stored log ids, votes and memberships.

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::fatal::{FatalErrorHook, report_fatal};
-use crate::types::TypeConfig;
+use crate::engine::types::TypeConfig;
 use conclave_storage::LogStore;
 
 /// The callback of an append, and since when it waits.

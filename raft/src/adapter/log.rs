@@ -1,7 +1,7 @@
 //! Implements openraft's log storage over [`LogStore`].
 //!
 //! The engine's indexes start at 0, those of storage and other crates at 1. They are converted here and in
-//! [`crate::types::to_log_index`].
+//! [`crate::engine::types::to_log_index`].
 
 use std::fmt::Debug;
 use std::io;
@@ -16,10 +16,9 @@ use super::convert::{self, damaged};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
 use super::replay::known_committed;
-use crate::runtime::run_blocking;
-use crate::types::{EngineEntry, EngineLogId, EngineVote, TypeConfig, to_log_index};
-use crate::wire::APPEND_BYTES_TARGET;
-use crate::wire::latest as wire;
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{EngineEntry, EngineLogId, EngineVote, TypeConfig, to_log_index};
+use crate::wire::{APPEND_BYTES_TARGET, latest as wire};
 
 /// A handle to the log. Clones share it.
 #[derive(Clone)]

@@ -5,10 +5,12 @@ mod common_prefix;
 #[cfg(test)]
 mod conformance;
 pub(crate) mod convert;
+pub(crate) mod disk_state;
 mod fatal;
 mod flusher;
 mod log;
 mod network;
+pub(crate) mod quorum;
 pub(crate) mod replay;
 mod snapshot;
 mod state_machine;

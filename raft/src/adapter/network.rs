@@ -23,16 +23,16 @@ use tokio::time::Instant;
 
 use super::common_prefix::CommonPrefix;
 use super::convert;
+use super::quorum::QuorumTracker;
 use super::snapshot::{SnapshotHandle, send_snapshot};
-use crate::clock::to_real_time;
+use crate::engine::clock::to_real_time;
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{EngineLogId, EngineVote, TypeConfig};
 use crate::error::CallError;
-use crate::members::Members;
-use crate::node_info::NodeInfo;
-use crate::quorum::QuorumTracker;
-use crate::runtime::run_blocking;
 use crate::timeline::fence::Fence;
+use crate::transport::members::Members;
 use crate::transport::{Lane, Peer, Pipe, Priority, Transport};
-use crate::types::{EngineLogId, EngineVote, TypeConfig};
+use crate::wire::node_info::NodeInfo;
 use crate::wire::{latest as wire, transfer_time_max};
 
 type RpcError = RPCError<TypeConfig>;

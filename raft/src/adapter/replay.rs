@@ -4,8 +4,8 @@
 use conclave_storage::{LogStore, StateStore};
 
 use super::convert::{self, to_storage_entry};
+use crate::engine::types::{EngineLogId, to_log_index};
 use crate::error::StorageError;
-use crate::types::{EngineLogId, to_log_index};
 use crate::wire::{DecodeError, latest as wire};
 
 /// Bytes of entries applied at a time.

@@ -19,12 +19,12 @@ use conclave_storage::{SnapshotFiles, StateStore, StorageError};
 use openraft::Snapshot;
 
 use super::convert;
-use crate::codec::len_u32;
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{EngineSnapshotMeta, EngineVote, TypeConfig};
 use crate::error::CallError;
-use crate::runtime::run_blocking;
 use crate::timeline::fence::Fence;
 use crate::transport::{Lane, Peer, Pipe};
-use crate::types::{EngineSnapshotMeta, EngineVote, TypeConfig};
+use crate::wire::codec::len_u32;
 use crate::wire::latest::{Refusal, SnapshotFrame};
 use crate::wire::{DecodeError, SEND_BUFFER_BYTES, SNAPSHOT_CHUNK_BYTES, transfer_time_max};
 

@@ -14,8 +14,10 @@ use super::convert::{self, damaged, to_storage_entry};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
 use super::snapshot::{EngineSnapshot, SnapshotHandle, to_engine_snapshot};
-use crate::runtime::run_blocking;
-use crate::types::{EngineLogId, EngineSnapshotMeta, EngineStoredMembership, Opaque, TypeConfig};
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{
+    EngineLogId, EngineSnapshotMeta, EngineStoredMembership, Opaque, TypeConfig,
+};
 
 /// Maximum number of entries in one batch.
 const BATCH_ENTRIES_MAX: usize = 512;
@@ -29,7 +31,7 @@ const APPLY_INLINE_MAX: (usize, usize) = (128, 64 * 1024);
 pub(crate) type AppliedIndex = tokio::sync::watch::Sender<u64>;
 /// Index of the last applied entry; waiters are woken in order.
 #[cfg(feature = "simulation")]
-pub(crate) type AppliedIndex = crate::watch::Sender<u64>;
+pub(crate) type AppliedIndex = crate::engine::watch::Sender<u64>;
 
 /// The consensus engine over this state machine.
 pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures::future::join_all;
 
 use super::founding::Stopped;
-use crate::cadence::Cadence;
 use crate::node::RaftNode;
-use crate::service::SERVICE_ENDORSEMENTS;
+use crate::tasks::cadence::Cadence;
 use crate::timeline::evidence::{Endorsement, Evidence};
 use crate::timeline::{Timeline, codec};
 use crate::transport::Priority;
+use crate::transport::service::SERVICE_ENDORSEMENTS;
 use crate::wire::latest::{Refusal, Request, Response};
 
 const INTERVAL: Duration = Duration::from_millis(500);

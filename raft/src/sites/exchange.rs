@@ -12,10 +12,10 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
 
 use super::messages::Call;
-use crate::cadence::Cadence;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
-use crate::status::NodeStatus;
+use crate::node::status::NodeStatus;
+use crate::tasks::cadence::Cadence;
 use crate::timeline::{Phase, Report};
 
 pub(super) const EXCHANGE_INTERVAL: Duration = Duration::from_millis(250);

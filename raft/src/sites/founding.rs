@@ -15,14 +15,14 @@ use openraft::errors::{Fatal, RaftError};
 use crate::adapter::replay::damaged;
 use crate::adapter::{convert, to_engine_snapshot};
 use crate::config::SiteBug;
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::{EngineMembership, TypeConfig};
 use crate::node::RaftNode;
-use crate::node_info::NodeRole;
-use crate::runtime::run_blocking;
 use crate::timeline::Timeline;
 use crate::timeline::lineage::Position;
 use crate::timeline::record::Founding;
-use crate::types::{EngineMembership, TypeConfig};
 use crate::wire::latest::{Append, Payload, WireEntry};
+use crate::wire::node_info::NodeRole;
 
 /// Added to the wait for the old leader's lease, for clocks that run at different rates.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);

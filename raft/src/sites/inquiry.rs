@@ -20,11 +20,11 @@ use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cadence::Cadence;
 use crate::config::SiteBug;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
-use crate::site_state::{SEEN_FOR, Stray};
+use crate::node::site_state::{SEEN_FOR, Stray};
+use crate::tasks::cadence::Cadence;
 use crate::timeline::evidence::Endorsement;
 use crate::timeline::{Phase, TimelineId, codec};
 use crate::transport::RefusedPeer;

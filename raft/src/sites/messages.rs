@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::adapter::replay::last_id;
 use crate::error::CallError;
 use crate::node::RaftNode;
-use crate::service::SERVICE_TIMELINE;
 use crate::timeline::lineage::Position;
 use crate::timeline::{Report, TimelineId, codec};
+use crate::transport::service::SERVICE_TIMELINE;
 use crate::transport::{Lane, Priority};
 use crate::wire::latest::{Request, Response};
 

@@ -26,7 +26,7 @@ mod switch;
 mod tests;
 mod transition;
 
-pub use crate::site_state::Stray;
+pub use crate::node::site_state::Stray;
 pub(crate) use endorsement::run as collect_endorsements;
 pub(crate) use exchange::run as exchange_reports;
 pub(crate) use inquiry::run as send_inquiries;

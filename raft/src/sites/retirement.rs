@@ -13,7 +13,7 @@ use super::messages::{Call, Reply};
 use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
-use crate::staleness::Majority;
+use crate::node::staleness::Majority;
 use crate::timeline::{Phase, Report};
 
 const LIFT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -19,7 +19,7 @@ use crate::config::SiteBug;
 use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
-use crate::round_trips::MEASURE_INTERVAL;
+use crate::tasks::round_trips::MEASURE_INTERVAL;
 
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 

@@ -9,12 +9,12 @@ use serde::de::DeserializeOwned;
 
 use super::inquiry::{Answer, Standing};
 use super::messages::{Call, PromoteError, Reply};
-use crate::codec::DecodeError;
 use crate::timeline::evidence::{Endorsement, Evidence};
 use crate::timeline::fence::{tag, untag};
 use crate::timeline::lineage::{Fork, Position};
 use crate::timeline::record::{Founding, Record};
 use crate::timeline::{Phase, Report, Timeline, TimelineId, codec};
+use crate::wire::codec::DecodeError;
 
 /// One value per line: name, and bytes in hex.
 const GOLDEN: &str = include_str!("../../tests/golden/timeline-v1.txt");

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 
 use super::founding::Stopped;
 use crate::adapter::replay::damaged;
-use crate::cadence::Cadence;
 use crate::config::SiteBug;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
+use crate::tasks::cadence::Cadence;
 use crate::timeline::record::Record;
 use crate::timeline::{LostEntries, Phase, Report, SaveLostEntries, Timeline, TimelineId};
 use crate::wire::latest::Payload;

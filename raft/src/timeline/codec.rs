@@ -5,7 +5,7 @@ use bincode::config::{Config, standard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::DecodeError;
+use crate::wire::codec::DecodeError;
 
 const VERSION: u8 = 1;
 const WHAT: &str = "timeline data";

@@ -12,9 +12,9 @@ use conclave_storage::StateStore;
 
 use super::lineage::TimelineId;
 use super::record::{Phase, Record};
-use crate::codec::{DecodeError, WireReader, WireWriter};
 use crate::error::CallError;
 use crate::transport::{Lane, Peer, Pipe, Priority, Transport};
+use crate::wire::codec::{DecodeError, WireReader, WireWriter};
 
 /// No message starts with this version.
 const TAG: u8 = 0xfe;

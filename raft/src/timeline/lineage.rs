@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{EngineLogId, to_log_index};
+use crate::engine::types::{EngineLogId, to_log_index};
 use crate::wire::latest::LogId;
 
 /// How far the log index jumps ahead in a recovery. A promotion raises the index and the term by this much for each

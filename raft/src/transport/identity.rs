@@ -26,8 +26,8 @@ use bytes::Bytes;
 use conclave_storage::seal::Secret;
 
 use super::peer::Lane;
-use crate::codec::{WireReader, WireWriter};
 use crate::wire::DecodeError;
+use crate::wire::codec::{WireReader, WireWriter};
 
 /// Label of the TLS exporter value (RFC 8446 section 7.5).
 pub(crate) const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-node-proof";

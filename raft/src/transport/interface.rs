@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::identity::{Identity, UnverifiedIdentity};
+use super::members::Members;
 use super::peer::{Lane, Peer, PeerIdentity, Priority, RefusedPeer};
 use crate::error::CallError;
-use crate::members::Members;
 
 /// An ordered, bidirectional stream of frames. Dropping one half closes it.
 #[derive(Debug)]

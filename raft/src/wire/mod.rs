@@ -6,13 +6,15 @@
 //! that have negotiated it, and convert received messages of the old one. Never edit a released
 //! version: `tests` has its golden bytes.
 
+pub(crate) mod codec;
+pub(crate) mod node_info;
 #[cfg(test)]
 mod tests;
 pub(crate) mod v1;
 
 use std::time::Duration;
 
-pub use crate::codec::DecodeError;
+pub use self::codec::DecodeError;
 pub(crate) use v1 as latest;
 
 /// The range of protocol versions that a node supports, inclusive. The handshake of a connection

@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 
+use super::codec::DecodeError;
+use super::node_info::{KnownMember, NodeInfo, NodeRole};
 use super::v1::*;
-use crate::codec::DecodeError;
-use crate::message_kind::MessageKind;
-use crate::node_info::{KnownMember, NodeInfo, NodeRole};
+use crate::testing::message_kind::MessageKind;
 
 /// One message per line: name, and bytes in hex.
 const GOLDEN: &str = include_str!("../../tests/golden/wire-v1.txt");

@@ -9,8 +9,8 @@
 
 use bytes::Bytes;
 
-use crate::codec::{DecodeError, WireReader, WireWriter, len_u32};
-use crate::node_info::{KnownMember, NODE_INFO_BYTES_MIN, NodeInfo};
+use super::codec::{DecodeError, WireReader, WireWriter, len_u32};
+use super::node_info::{KnownMember, NODE_INFO_BYTES_MIN, NodeInfo};
 
 /// The version written by this module.
 pub(crate) const VERSION: u8 = 1;

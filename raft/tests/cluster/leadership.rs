@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_raft::{CallError, ChangeError, NodeRole, sim};
+use conclave_raft::testing::sim;
+use conclave_raft::{CallError, ChangeError, NodeRole};
 use futures::FutureExt;
 
 use crate::support::{TestCluster, next_tag};

@@ -1,6 +1,6 @@
 //! Messages between nodes: each one that decodes is encoded to the same bytes again.
 
-use conclave_raft::message_kind::MessageKind;
+use conclave_raft::testing::message_kind::MessageKind;
 use conclave_raft::{NodeInfo, NodeRole};
 
 use crate::seeds;

@@ -9,7 +9,7 @@ use conclave_api_core::metrics::RequestCounts;
 use conclave_common::clock::format_time;
 use conclave_domain::model::site::Sites;
 use conclave_domain::types::time::Timestamp;
-use conclave_raft::status::NodeStatus;
+use conclave_raft::node::status::NodeStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::cluster_history::{ClusterHistory, Election, Sample};

@@ -13,8 +13,8 @@ use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_control::{Control, SERVICE_TIME};
 use conclave_domain::model::cluster::SettingValues;
 use conclave_domain::model::command::{Command, codec};
-use conclave_raft::service::SERVICE_RETIRE;
-use conclave_raft::status::NodeState;
+use conclave_raft::node::status::NodeState;
+use conclave_raft::transport::service::SERVICE_RETIRE;
 use conclave_raft::{
     PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
 };
@@ -27,12 +27,11 @@ use super::audit_groups::{AuditGroups, Urgency};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
-use super::job_status;
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::retirement::{RetirementService, SERVICE_MAJORITY, Verdict};
 use super::scrubber::Scrubber;
-use super::site_health;
+use super::{job_status, site_health};
 use crate::admin::health::Problem;
 use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use conclave_api_core::disk_space::{DiskSpace, StorageStatus};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_raft::status::{NodeState, NodeStatus};
+use conclave_raft::node::status::{NodeState, NodeStatus};
 use metrics::gauge;
 
 use crate::process::metrics::{DISK_FREE, DISK_RESERVE, WRITES_REFUSED};

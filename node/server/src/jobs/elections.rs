@@ -7,7 +7,7 @@ use conclave_common::clock::format_time;
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_raft::Leadership;
-use conclave_raft::status::NodeState;
+use conclave_raft::node::status::NodeState;
 
 use crate::admin::cluster_history::Election;
 use crate::running_node::RunningNode;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
 use conclave_domain::types::digest::unhex;
-use conclave_raft::resume::Host as _;
+use conclave_raft::node::resume::Host as _;
 use conclave_raft::transport::{is_listening, retire_call};
 use conclave_raft::{CallError, Identity, Peer, Tls};
 use tokio::task::JoinSet;

@@ -20,7 +20,7 @@ use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::model::command::Command;
 use conclave_domain::model::records::MemberRole;
 use conclave_domain::model::site::SiteCommand;
-use conclave_raft::status::NodeStatus;
+use conclave_raft::node::status::NodeStatus;
 use conclave_raft::{NodeInfo, RaftHandle};
 
 use super::autopilot::has_pending_voter;

@@ -7,16 +7,15 @@ use std::time::Duration;
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_raft::Leadership;
-use conclave_raft::status::{NodeState, NodeStatus};
+use conclave_raft::node::status::{NodeState, NodeStatus};
 use conclave_raft::timeline::Phase;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
 use crate::admin::health::Problem;
-use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
-use crate::cluster::site_health;
+use crate::cluster::{job_status, site_health};
 use crate::cluster_ca::inventory::REPORT_TTL;
 use crate::running_node::RunningNode;
 

@@ -6,7 +6,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::types::digest::{hex, sha256, unhex_vec};
 use conclave_domain::types::time::Timestamp;
 use conclave_raft::NodeKey;
-use conclave_raft::resume::Moment;
+use conclave_raft::node::resume::Moment;
 use conclave_storage::seal::{MasterKey, Secret};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;

@@ -19,7 +19,7 @@ use conclave_operations::results::{KeysStatus, RecoveryShares, RecoveryStatus};
 use conclave_operations::{
     GetKeys, ReplaceRecoveryShares, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys,
 };
-use conclave_raft::status::NodeState;
+use conclave_raft::node::status::NodeState;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_api_core::outage::Outage;
 use conclave_control::Scope;
 use conclave_operations::{GetClusterHistory, GetStatus};
-use conclave_raft::status::{NodeState, NodeStatus};
+use conclave_raft::node::status::{NodeState, NodeStatus};
 
 use super::certificates::read_inventory;
 use super::change::NO_KEYRING;

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use conclave_common::clock::SystemClock;
 use conclave_domain::types::time::Clock as _;
-use conclave_raft::resume::{Host, Moment};
+use conclave_raft::node::resume::{Host, Moment};
 use rustix::time::{ClockId, clock_gettime};
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

@@ -16,7 +16,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::model::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_domain::types::time::Clock;
-use conclave_raft::resume::Host as _;
+use conclave_raft::node::resume::Host as _;
 use conclave_raft::transport::is_listening;
 use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};
 use conclave_storage::seal::{MasterKey, Secret};

@@ -13,9 +13,9 @@ use super::settings::{
 };
 use super::slot::ConnectionSlot;
 use super::socket::PeerSocket;
-use crate::members::Members;
 use crate::transport::identity::Identity;
 use crate::transport::interface::PeerServer;
+use crate::transport::members::Members;
 use crate::transport::peer::{Lane, Peer};
 use crate::transport::tls::{Tls, TlsError};
 use crate::wire::Versions;

@@ -6,11 +6,11 @@ use bytes::{Bytes, BytesMut};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::mpsc;
 
-use crate::codec::len_u32;
 use crate::error::CallError;
 use crate::transport::interface::Pipe;
 use crate::transport::peer::Priority;
 use crate::wire::FRAME_BYTES_MAX;
+use crate::wire::codec::len_u32;
 
 /// First byte of a stream with one request and its response.
 pub(super) const STREAM_CALL: u8 = 1;

@@ -102,9 +102,9 @@ mod tests {
 
     use super::super::endpoint::{ServedNode, code};
     use super::*;
-    use crate::members::{MemberList, Members};
     use crate::transport::identity::NodeKey;
     use crate::transport::interface::{AdmissionError, PeerServer, Pipe};
+    use crate::transport::members::{MemberList, Members};
     use crate::transport::peer::{PeerIdentity, RefusedPeer};
     use crate::transport::tls::TlsMaterial;
 

@@ -32,10 +32,10 @@ use tokio::time::Instant;
 
 use super::identity::{Identity, UnverifiedIdentity};
 use super::interface::{PathStats, PeerServer, Pipe, Question, Transport};
+use super::members::Members;
 use super::peer::{Lane, Peer, Priority};
 use super::tls::{Tls, negotiated_version};
 use crate::error::CallError;
-use crate::members::Members;
 use endpoint::{QuicEndpoint, ServedNode, code};
 use slot::SlotState;
 

@@ -1,0 +1,81 @@
+//! Detects members that came back with an old copy of their disk, which must not vote. The check itself is in
+//! `storage/src/marker.rs`; this module encodes and decodes the disk state that nodes exchange.
+
+use bytes::Bytes;
+use conclave_storage::marker::{DiskCheck, DiskState, LogProgress, StorageId};
+use conclave_storage::{LogStore, StorageError};
+
+use super::convert;
+use crate::engine::types::{EngineLogId, to_log_index};
+use crate::transport::AdmissionError;
+use crate::wire::DecodeError;
+use crate::wire::codec::{WireReader, WireWriter};
+
+const VERSION: u8 = 1;
+
+/// Encodes the disk state of this node.
+pub(crate) fn encode_disk_state(log: &LogStore) -> Result<Bytes, DecodeError> {
+    let vote_term = match log.vote() {
+        Some(bytes) => convert::term(&convert::decode_vote(&bytes)?),
+        None => 0,
+    };
+    let last = log.last().map(|(_, id)| convert::decode_log_id(&id)).transpose()?;
+    let disk_state = DiskState {
+        storage: log.storage_id(),
+        generation: log.generation(),
+        progress: log_progress(vote_term, last),
+    };
+    let mut out = WireWriter::with_capacity(64);
+    let LogProgress { vote_term, last_term, last_index } = disk_state.progress;
+    out.u8(VERSION).raw(&disk_state.storage.0).u64(disk_state.generation);
+    out.u64(vote_term).u64(last_term).u64(last_index);
+    Ok(out.finish())
+}
+
+pub(crate) fn log_progress(vote_term: u64, last: Option<EngineLogId>) -> LogProgress {
+    LogProgress {
+        vote_term,
+        last_term: last.map_or(0, |id| convert::log_id(&id).term),
+        last_index: last.map_or(0, |id| to_log_index(id.index)),
+    }
+}
+
+fn decode(bytes: Bytes) -> Result<DiskState, DecodeError> {
+    let mut input = WireReader::new(bytes);
+    match input.u8()? {
+        VERSION => {}
+        found => return Err(DecodeError::Version { what: "disk state", found, known: VERSION }),
+    }
+    let storage = StorageId(input.array()?);
+    let generation = input.u64()?;
+    let progress =
+        LogProgress { vote_term: input.u64()?, last_term: input.u64()?, last_index: input.u64()? };
+    input.finish()?;
+    Ok(DiskState { storage, generation, progress })
+}
+
+/// Checks the disk state of a peer, and saves it. Blocks on the disk.
+///
+/// # Errors
+/// If this node's own log has failed; the node must then stop.
+pub(crate) fn check_peer_disk(
+    log: &LogStore,
+    id: u64,
+    shown: &Bytes,
+) -> Result<Result<(), AdmissionError>, StorageError> {
+    let shown = match decode(shown.clone()) {
+        Ok(shown) => shown,
+        Err(error) => return Ok(Err(AdmissionError::NotChecked(error.to_string()))),
+    };
+    Ok(match log.check_peer(id, shown)? {
+        DiskCheck::Current => Ok(()),
+        DiskCheck::OldDisk { .. } => Err(AdmissionError::Disk(format!(
+            "node {id} restarted with an old copy of its disk: remove it from the cluster, \
+             empty its data directory and join it again"
+        ))),
+        DiskCheck::OtherStorage { .. } => Err(AdmissionError::Disk(format!(
+            "another data directory uses the ID of node {id}: remove it from the cluster, empty \
+             its data directory and join it again"
+        ))),
+    })
+}

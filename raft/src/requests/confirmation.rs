@@ -1,0 +1,47 @@
+//! Confirms a leader's term for reads, at less cost than a round of heartbeats: only the nearest
+//! majority is asked, and its members answer without their engines.
+//!
+//! A voter saves its vote before it grants it. So if a majority still has this term in its saved
+//! votes, no later leader had been elected when the question was sent.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use crate::adapter::convert;
+use crate::node::RaftNode;
+use crate::transport::Priority;
+use crate::transport::service::SERVICE_CONFIRM_TERM;
+use crate::wire::latest::{Refusal, Request, Response};
+
+impl RaftNode {
+    /// Whether the nearest majority confirms within a heartbeat interval that it is in `term`.
+    pub(crate) async fn confirm_term(&self, term: u64, heartbeat: Duration) -> bool {
+        let (since, round_trips) = (Instant::now(), self.transport.round_trips());
+        let body = Bytes::copy_from_slice(&term.to_be_bytes());
+        let request = Request::Service { kind: SERVICE_CONFIRM_TERM, body };
+        let request = &request;
+        let peers = self.quorum.nearest_majority(&round_trips, heartbeat * 2);
+        let calls = peers.into_iter().filter_map(|id| self.peer(id).ok()).map(|peer| async move {
+            let response = self.call_peer(&peer, Priority::High, request, heartbeat).await;
+            if matches!(response, Ok(Response::Service { .. })) {
+                self.quorum.record_ack(peer.id, term, since);
+            } else {
+                self.quorum.record_failure(peer.id);
+            }
+        });
+        join_all(calls).await;
+        self.quorum.has_quorum_since(term, since)
+    }
+
+    /// Answers [`RaftNode::confirm_term`] of a leader.
+    pub(crate) fn handle_confirm_term(&self, term: &[u8]) -> Response {
+        if self.saved_vote().is_some_and(|vote| convert::term(&vote).to_be_bytes() == term) {
+            Response::Service { body: Bytes::new() }
+        } else {
+            Response::refused(Refusal::NoLeader, "this node is not in that term")
+        }
+    }
+}

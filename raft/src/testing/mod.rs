@@ -1,0 +1,5 @@
+//! Support for simulations, tests and fuzz targets.
+
+pub mod message_kind;
+#[cfg(feature = "simulation")]
+pub mod sim;
