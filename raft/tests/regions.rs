@@ -14,7 +14,7 @@ use conclave_raft::{
     CallError, Config, KnownMember, Lane, Members, NodeInfo, NodeParts, NodeRole, Peer,
     PeerIdentity, PeerKind, PeerServer, Pipe, Priority, RaftHandle, Transport,
 };
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_domain::types::time::Timestamp;
 
-use crate::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
 use crate::seal::{CHUNK_BYTES, ChunkCipher, MasterKey, OpenedChunk, RootKey, Secret, TAG_BYTES};
 use crate::snapshot::{MANIFEST_BYTES_MAX, Manifest, SnapshotFiles};
 use crate::state::StateStore;
+use crate::util::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 
 const MAGIC: &[u8; 4] = b"CVBK";
 const VERSION: u8 = 2;
@@ -600,7 +600,7 @@ fn truncated() -> BackupError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::hex;
+    use crate::util::encoding::hex;
 
     #[test]
     fn backup_header_encoding_is_stable() {

@@ -2,12 +2,16 @@
 //! stored as one line of text in the file `format`. Older versions are upgraded step by step; newer ones are
 //! refused. The content of `node.json` is defined by the node crate.
 
+pub mod damage;
+pub mod marker;
+pub(crate) mod watched_engine;
+
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use crate::damage::DamageAlarm;
+use self::damage::DamageAlarm;
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 use crate::failpoint::FailPoints;
@@ -177,7 +181,7 @@ impl Datadir {
         self.0.root.join("snapshots")
     }
 
-    /// `marker`: see [`crate::marker`].
+    /// `marker`: see [`crate::datadir::marker`].
     pub fn marker_path(&self) -> PathBuf {
         self.0.root.join("marker")
     }

@@ -1,6 +1,8 @@
 //! The file system behind a trait. [`RealDisk`] is the operating system's; the simulated one is in
-//! [`crate::sim_disk`]. All durable writes of this crate go through this trait, so that tests can crash
+//! [`crate::disk::sim`]. All durable writes of this crate go through this trait, so that tests can crash
 //! at any of them.
+
+pub mod sim;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
@@ -8,9 +10,9 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::engine::rocks::RocksEngine;
 use crate::engine::{Engine, Profile};
 use crate::error::StorageError;
-use crate::rocks::RocksEngine;
 
 /// Bytes read at a time when a whole file is read.
 const READ_BYTES: usize = 1 << 20;
@@ -234,13 +236,13 @@ impl Disk for RealDisk {
     }
 
     fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        crate::rocks::read_key(folder, key)
+        crate::engine::rocks::read_key(folder, key)
     }
 
     fn verify_tables(&self, folder: &Path, tables: Tables<'_>) -> Result<(), StorageError> {
         match tables {
-            Tables::All => crate::table_check::verify_all(folder),
-            Tables::Named(names) => crate::table_check::verify_named(folder, names),
+            Tables::All => crate::engine::table_check::verify_all(folder),
+            Tables::Named(names) => crate::engine::table_check::verify_named(folder, names),
         }
     }
 
@@ -314,7 +316,7 @@ impl Disk for RealDisk {
     }
 
     fn fill_random(&self, buffer: &mut [u8]) -> Result<(), StorageError> {
-        crate::random::fill_random(buffer)
+        crate::util::random::fill_random(buffer)
     }
 }
 

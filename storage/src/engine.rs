@@ -1,5 +1,9 @@
 //! The key-value database behind a trait: ordered keys, atomic batches, group sync, consistent scans
-//! and checkpoints. Implemented by [`crate::rocks`] and [`crate::sim_disk`].
+//! and checkpoints. Implemented by [`crate::engine::rocks`] and [`crate::disk::sim`].
+
+mod compaction_pacer;
+pub mod rocks;
+pub(crate) mod table_check;
 
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};

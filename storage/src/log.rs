@@ -14,6 +14,8 @@
 mod format;
 mod peers;
 mod recovery;
+mod size;
+mod synced_mark;
 mod tail;
 
 use std::ops::{ControlFlow, Range};
@@ -30,15 +32,15 @@ use self::format::{
 };
 use self::peers::KnownPeers;
 use self::recovery::{RecoveredLog, open_engine, recover};
+use self::synced_mark::SyncedMark;
 pub use self::tail::CACHE_BYTES_MAX;
 use self::tail::LogTail;
 use crate::datadir::Datadir;
+use crate::datadir::marker::{DiskCheck, DiskState, LogProgress, Marker, StorageId, open_count};
+use crate::datadir::watched_engine::watched;
 use crate::engine::{Batch, Durability, Engine, EngineCounters};
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
-use crate::marker::{DiskCheck, DiskState, LogProgress, Marker, StorageId, open_count};
-use crate::synced_mark::SyncedMark;
-use crate::watched_engine::watched;
 
 /// What opening the log found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,7 +120,7 @@ impl LogStore {
         self.0.storage
     }
 
-    /// The generation of this run; see [`crate::marker`].
+    /// The generation of this run; see [`crate::datadir::marker`].
     pub fn generation(&self) -> u64 {
         self.0.generation
     }
@@ -484,7 +486,7 @@ impl LogStore {
     }
 
     /// Checks the disk state that a peer reports, and saves it if it is valid (durable on return). See
-    /// [`crate::marker`].
+    /// [`crate::datadir::marker`].
     ///
     /// # Errors
     /// [`StorageError::Database`].

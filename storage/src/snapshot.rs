@@ -10,6 +10,8 @@
 //! snapshots/<index>-<digest>/    complete: `manifest` and `data/`; only the newest is kept
 //! ```
 
+pub(crate) mod applied_mark;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -17,12 +19,12 @@ use std::sync::{Arc, PoisonError};
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_domain::types::digest::sha256;
 
-use crate::applied_mark::AppliedMark;
-use crate::background::at_low_priority;
+use self::applied_mark::AppliedMark;
 use crate::datadir::Datadir;
 use crate::disk::{Disk, DiskFile, Tables};
-use crate::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::background::at_low_priority;
+use crate::util::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
 
 /// Largest chunk read or written at a time.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;

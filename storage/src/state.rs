@@ -20,8 +20,11 @@ mod hash;
 mod history;
 mod journal;
 mod load;
+pub mod scrub;
+pub mod sites;
 mod staging;
 mod version;
+mod write_behind;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -58,15 +61,15 @@ use self::load::{load_and_check, load_state};
 pub use self::staging::Readiness;
 use self::staging::{Base, Committed, Missed, Preparation};
 pub use self::version::{StateVersion, View};
-use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
-use crate::background::at_low_priority;
 use crate::datadir::Datadir;
 use crate::engine::{Batch, Durability, Engine, EngineCounters};
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
+use crate::snapshot::applied_mark::AppliedMark;
 use crate::snapshot::{self, SnapshotFiles, SnapshotImport};
+use crate::util::background::at_low_priority;
 
 /// The state of one node. Clones share it.
 #[derive(Clone)]

@@ -11,9 +11,9 @@ use conclave_raft::node::resume::MarkFile;
 use conclave_raft::testing::sim::{self as raft_sim, Tweaks};
 use conclave_raft::{Config, KnownMember, NodeInfo, NodeParts, NodeRole, RaftHandle};
 use conclave_storage::datadir::Datadir;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::failpoint::{Action, FailPoints, POINTS};
 use conclave_storage::log::LogStore;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::state::StateStore;
 use tokio::task::JoinSet;
 

@@ -13,7 +13,7 @@ use conclave_domain::model::effect::Row;
 use conclave_domain::model::outcome;
 use conclave_domain::model::records::RequestId;
 use conclave_raft::apply_committed;
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{
     CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, LogStore, StateStore, StorageError,
 };

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, SeededBug, StateStore};
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};

@@ -1,8 +1,8 @@
 //! Detects members that came back with an old copy of their disk, which must not vote. The check itself is in
-//! `storage/src/marker.rs`; this module encodes and decodes the disk state that nodes exchange.
+//! `storage/src/datadir/marker.rs`; this module encodes and decodes the disk state that nodes exchange.
 
 use bytes::Bytes;
-use conclave_storage::marker::{DiskCheck, DiskState, LogProgress, StorageId};
+use conclave_storage::datadir::marker::{DiskCheck, DiskState, LogProgress, StorageId};
 use conclave_storage::{LogStore, StorageError};
 
 use super::convert;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use conclave_storage::sites::Sites;
+use conclave_storage::state::sites::Sites;
 use tokio::time::Instant;
 
 use crate::timeline::SaveLostEntries;

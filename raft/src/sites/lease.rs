@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_storage::sites::needs_site_lease;
+use conclave_storage::state::sites::needs_site_lease;
 
 use crate::error::ProposeError;
 use crate::handle::RaftHandle;

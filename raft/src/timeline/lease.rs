@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conclave_storage::sites::Sites;
+use conclave_storage::state::sites::Sites;
 use tokio::time::Instant;
 
 use super::report::Report;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use conclave_raft::NodeRole;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::failpoint::Action;
-use conclave_storage::sim_disk::SimDisk;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

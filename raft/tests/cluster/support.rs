@@ -17,7 +17,7 @@ use conclave_raft::{
     CommittedCommand, Config, Identity, KnownMember, NodeInfo, NodeKey, NodeParts, NodeRole,
     ProposeError, Quic, QuicError, QuicSettings, RaftHandle, Tls, TlsMaterial, Versions,
 };
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,

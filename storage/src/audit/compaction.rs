@@ -7,11 +7,11 @@ use conclave_domain::model::audit::BATCH_RECORDS_MAX;
 use super::chain::{AuditChain, decode_block};
 use super::index::{IndexWriter, OFFSETS};
 use super::page::{PageWriter, missing};
-use crate::background::at_low_priority;
 use crate::engine::Batch;
 use crate::error::StorageError;
 use crate::keys::audit::{PROGRESS_KEY, ProgressRow, put_row};
 use crate::keys::{Table, audit_key};
+use crate::util::background::at_low_priority;
 
 /// A segment is written when this many records wait for it. Searches examine each waiting record.
 pub const SEGMENT_RECORDS: u64 = 8192;

@@ -9,11 +9,11 @@ use conclave_domain::model::audit::{AuditRecord, BATCH_BYTES_MAX, chain_hash};
 use conclave_domain::types::digest::Digest;
 use zstd::bulk::{Compressor, decompress};
 
-use crate::encoding::len_u32;
 use crate::engine::Batch;
 use crate::error::StorageError;
 use crate::keys::audit::{PageRow, Run, decode_row, number_of, put_row};
 use crate::keys::{Table, audit_key};
+use crate::util::encoding::len_u32;
 
 /// A page ends with the record that fills this many bytes. Larger pages compress better, but reading one record
 /// decompresses its whole page.

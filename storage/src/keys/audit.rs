@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::{Table, audit_key};
 use super::parser::{Parser, put};
-use crate::encoding::Reader;
 use crate::engine::Batch;
 use crate::error::StorageError;
+use crate::util::encoding::Reader;
 
 const VERSION: u8 = 1;
 const WHAT: &str = "a row of the audit chain";

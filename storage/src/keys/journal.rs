@@ -11,9 +11,9 @@ use serde::Deserialize;
 use super::layout::{Table, put_key};
 use super::parser::{Parser, put};
 use super::{decode_row, put_row_value};
-use crate::encoding::{Reader, len_u32, put_bytes};
 use crate::engine::Batch;
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, len_u32, put_bytes};
 
 const VERSION: u8 = 1;
 /// A summary that is followed by its scope.

@@ -5,8 +5,8 @@ use std::ops::Range;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 
-use crate::encoding::{Reader, len_u32, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, len_u32, put_bytes, put_checksum, verify_checksum};
 
 const VERSION: u8 = 1;
 
@@ -20,7 +20,7 @@ pub(super) const COMMITTED: &[u8] = &[0x03];
 // b"\x04" | node id (u64)   last known disk state of a peer: see marker::DiskState
 pub(super) const PEER: u8 = 0x04;
 pub(super) const PEERS_END: &[u8] = &[0x05];
-// b"\x06"                   synced:    see crate::synced_mark; read from the write-ahead log only
+// b"\x06"                   synced:    see crate::log::synced_mark; read from the write-ahead log only
 pub(super) const SYNCED: &[u8] = &[0x06];
 // b"\x07"                   timeline:  version | Raft's record of timelines
 pub(super) const TIMELINE: &[u8] = &[0x07];
@@ -176,7 +176,7 @@ pub(super) fn decode_record(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::hex;
+    use crate::util::encoding::hex;
 
     fn record() -> LogRecord {
         LogRecord { index: 258, log_id: Bytes::from("id"), payload: Bytes::from("payload") }

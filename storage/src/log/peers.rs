@@ -1,12 +1,12 @@
-//! The disk states that the other nodes have reported and acknowledged; see [`crate::marker`].
+//! The disk states that the other nodes have reported and acknowledged; see [`crate::datadir::marker`].
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::format::{PEER, PEERS_END, index_of};
+use crate::datadir::marker::{DiskCheck, DiskState, LogProgress};
 use crate::engine::Engine;
 use crate::error::StorageError;
-use crate::marker::{DiskCheck, DiskState, LogProgress};
 
 /// Entries between two writes of a peer's progress.
 const ENTRIES_PER_WRITE: u64 = 1024;

@@ -8,13 +8,13 @@ use super::format::{
     PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, VOTE, decode_record, digest_of,
     index_of, key_of,
 };
+use super::synced_mark::{self, SyncedMark};
 use super::tail::LogTail;
 use crate::datadir::Datadir;
+use crate::datadir::marker::{DurableState, Marker};
 use crate::disk::Disk;
 use crate::engine::{Engine, Profile};
 use crate::error::StorageError;
-use crate::marker::{DurableState, Marker};
-use crate::synced_mark::{self, SyncedMark};
 
 /// What is in the log database.
 pub(super) struct RecoveredLog {

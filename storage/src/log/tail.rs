@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::format::{LogRecord, RecordDigest, SYNCED};
+use super::size::LogSize;
+use super::synced_mark::SyncedMark;
 use crate::engine::Batch;
-use crate::log_size::LogSize;
-use crate::synced_mark::SyncedMark;
 
 /// Maximum size of the cache of recent entries, which saves replication from reading the disk.
 pub const CACHE_BYTES_MAX: usize = 16 << 20;

@@ -12,7 +12,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use super::secret::Secret;
 use crate::error::StorageError;
-use crate::random::fill_random;
+use crate::util::random::fill_random;
 
 pub(super) const SALT_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;

@@ -18,8 +18,8 @@ use super::aead::{SealingKey, label_aad};
 use super::keyring::{Keyring, RootKey};
 use super::password::password_with_symbols;
 use super::secret::Secret;
-use crate::encoding::Reader;
 use crate::error::StorageError;
+use crate::util::encoding::Reader;
 
 const VERSION: u8 = 1;
 

@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 use super::aead::{SealingKey, label_aad, subkey};
 use super::master::MasterKey;
 use super::secret::Secret;
-use crate::encoding::{Reader, hex, len_u32};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, hex, len_u32};
 
 const VERSION: u8 = 1;
 const KEYRING_LABEL: &str = "keyring";

@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 use super::aead::{SealingKey, label_aad, subkey};
 use super::secret::Secret;
 use crate::disk::read_small_file;
-use crate::encoding::{Reader, hex};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, hex};
 
 const VERSION: u8 = 1;
 const KEY_ID_BYTES: usize = 8;

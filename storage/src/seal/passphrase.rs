@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use super::master::MasterKey;
 use super::secret::Secret;
 use crate::error::StorageError;
-use crate::random::fill_random;
+use crate::util::random::fill_random;
 
 /// Minimum length of a passphrase for a new key, because a copy of the disk allows offline guessing.
 pub const PASSPHRASE_CHARS_MIN: usize = 12;

@@ -4,7 +4,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use zeroize::Zeroizing;
 
 use crate::error::StorageError;
-use crate::random::fill_random;
+use crate::util::random::fill_random;
 
 /// Plaintext. Has neither `Debug` nor `Clone` nor `Serialize`, on purpose.
 pub struct Secret(Zeroizing<Vec<u8>>);

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use super::write_behind::WriteBehind;
 use crate::datadir::Datadir;
+use crate::datadir::watched_engine::watched;
 use crate::engine::Profile;
 use crate::error::StorageError;
 use crate::snapshot::ManifestFile;
-use crate::watched_engine::watched;
-use crate::write_behind::WriteBehind;
 
 /// An open generation. Dropping the last reference removes its directory if it is obsolete.
 pub(super) struct Generation {

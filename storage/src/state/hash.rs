@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
-use crate::encoding::len_u32;
 use crate::error::StorageError;
 use crate::keys::{self, Table};
+use crate::snapshot::applied_mark::AppliedMark;
+use crate::util::encoding::len_u32;
 
 /// A digest of every row of the state; equal on all nodes at the same index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use conclave_domain::model::records::RequestId;
 use conclave_domain::types::id::RoleId;
 use conclave_domain::types::time::Timestamp;
 
-use crate::encoding::{Reader, len_u32, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, len_u32, put_bytes, put_checksum, verify_checksum};
 
 const VERSION: u8 = 1;
 const WHAT: &str = "a history entry";
@@ -107,8 +107,8 @@ mod tests {
     use conclave_domain::types::id::AccountName;
 
     use super::*;
-    use crate::encoding::hex;
     use crate::keys;
+    use crate::util::encoding::hex;
 
     #[test]
     fn history_encoding_is_stable() {

@@ -10,10 +10,10 @@ use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
 
 use super::digest::RunningDigest;
-use crate::applied_mark::AppliedMark;
 use crate::engine::{Batch, BatchWrite, Durability, Engine};
 use crate::error::StorageError;
 use crate::keys::{self, Table};
+use crate::snapshot::applied_mark::AppliedMark;
 
 /// Bytes per batch when old rows are migrated.
 const MIGRATION_BATCH_BYTES: usize = 1 << 20;

@@ -21,13 +21,13 @@ use super::apply::{empty_trash, put_changes, put_history};
 use super::digest::checksum;
 use super::history::redate_history;
 use super::journal::Journal;
-use crate::background::spawn_at_low_priority;
+use super::write_behind::SortedBatch;
 use crate::engine::Batch;
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::journal::entry_key;
 use crate::keys::{self, Table};
-use crate::write_behind::SortedBatch;
+use crate::util::background::spawn_at_low_priority;
 
 /// Stands for the entry of the commit in the keys of a prepared batch. Like that entry, it is newer than all others.
 const PENDING: LogIndex = LogIndex(u64::MAX);

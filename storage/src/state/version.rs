@@ -12,11 +12,11 @@ use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::generation::Generation;
 use super::journal::Journal;
-use crate::applied_mark::AppliedMark;
 use crate::audit::AuditChain;
 use crate::engine::{Engine, EngineSnapshot};
 use crate::error::StorageError;
 use crate::keys;
+use crate::snapshot::applied_mark::AppliedMark;
 
 /// A consistent view of the state for the duration of one read.
 pub struct View<'a> {

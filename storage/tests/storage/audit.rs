@@ -13,9 +13,9 @@ use conclave_domain::types::digest::hex;
 use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::IdField::{Actor as ByActor, Subject};
 use conclave_storage::audit::{AuditQuery, Order};
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::{Batch, Durability, Engine, Profile};
 use conclave_storage::keys::{self, Table};
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, StateStore, StorageError};
 use serde_json::json;
 

@@ -7,8 +7,8 @@ use conclave_storage::StateStore;
 use conclave_storage::backup::{
     BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,
 };
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::seal::{MasterKey, RootKey, Secret};
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::state::StateHash;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::failpoint::{Action, POINTS};
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::state::StateHash;
 use conclave_storage::{
     CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, LogStore, SeededBug, SnapshotImport,

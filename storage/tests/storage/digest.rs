@@ -4,8 +4,8 @@ use conclave_domain::model::audit::{AuditTexts, BATCH_RECORDS_MAX};
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::STATE_DIGEST;
 use conclave_domain::model::records::Revision;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::integrity::verify_after_damage;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{AppliedMark, CommittedEntry, SeededBug, StateStore, StorageError};
 
 use crate::crash::copy_snapshot;

@@ -13,7 +13,7 @@ use conclave_domain::model::records::{
 };
 use conclave_domain::types::id::{AccountName, Id, ResourceKind};
 use conclave_domain::types::time::Timestamp;
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, StateStore};
 
 /// A data directory on a simulated disk, with its own fail points.

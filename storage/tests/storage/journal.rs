@@ -12,9 +12,9 @@ use conclave_domain::model::outcome::{self, Rejection};
 use conclave_domain::model::records::{Fingerprint, PermissionKey, Sealed, Version};
 use conclave_domain::types::id::Id;
 use conclave_domain::types::time::LogIndex;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::Profile;
 use conclave_storage::keys::Table;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, StateStore};
 
 use crate::fixtures::{

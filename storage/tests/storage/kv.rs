@@ -16,7 +16,7 @@ use conclave_domain::rules::kv;
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
 use conclave_domain::types::digest::sha256;
 use conclave_storage::StateStore;
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 
 use crate::crash::copy_snapshot;
 use crate::fixtures::{account, simulated_datadir};

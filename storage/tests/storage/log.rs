@@ -1,8 +1,8 @@
 //! The log on a simulated disk and on RocksDB: one suite for both.
 
 use bytes::Bytes;
-use conclave_storage::marker::{DiskCheck, DiskState, LogProgress};
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::datadir::marker::{DiskCheck, DiskState, LogProgress};
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, LogRecord, LogStore, StorageError};
 
 use crate::fixtures::{real_datadir, record, records, simulated_datadir};

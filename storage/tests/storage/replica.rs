@@ -8,9 +8,9 @@ use conclave_domain::model::command::{self, Actor, Command, Envelope};
 use conclave_domain::model::records::RequestId;
 use conclave_domain::types::time::Timestamp;
 use conclave_generator::{Generator, Random};
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::{Engine, Profile};
 use conclave_storage::keys::Table;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, StateStore};
 
 use crate::fixtures::simulated_datadir;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_domain::model::records::{Sealed, Version};
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, LogStore, SnapshotImport, StateStore, StorageError};
 
 use crate::crash::copy_snapshot;

@@ -23,7 +23,7 @@ use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::stage::{self, Stage};
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::time::{LogIndex, Timestamp};
-use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, Readiness, SeededBug, StateStore};
 
 use crate::crash::copy_snapshot;

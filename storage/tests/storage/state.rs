@@ -6,10 +6,9 @@ use conclave_domain::model::outcome::{self, Outcome};
 use conclave_domain::model::records::{RequestId, Sealed, Version};
 use conclave_domain::model::retention_time::Cutoff;
 use conclave_domain::types::time::Timestamp;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::{Batch, Durability, Profile};
-use conclave_storage::keys;
-use conclave_storage::sim_disk::SimDisk;
-use conclave_storage::{CommittedEntry, Datadir, EntryKind, StateStore, StorageError};
+use conclave_storage::{CommittedEntry, Datadir, EntryKind, StateStore, StorageError, keys};
 
 use crate::fixtures::{
     append_audit, create_account_and_variable, forget_history, issue_token, issue_token_with_audit,

@@ -8,9 +8,9 @@ use conclave_domain::model::effect::Row;
 use conclave_domain::model::records::{Fingerprint, SecretVersion};
 use conclave_domain::types::id::AccountName;
 use conclave_storage::disk::Disk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::{Batch, Durability, Profile};
 use conclave_storage::keys::Table;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{StateStore, View};
 
 use super::invariants::{DESTROY, STAGED, UNDO};

@@ -13,8 +13,8 @@ use conclave_domain::types::time::LogIndex;
 use conclave_server::running_node::member::Member as _;
 use conclave_storage::StorageError;
 use conclave_storage::disk::Disk;
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::Profile;
-use conclave_storage::sim_disk::SimDisk;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 

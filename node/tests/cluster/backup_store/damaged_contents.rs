@@ -7,8 +7,8 @@ use std::sync::Arc;
 use conclave_domain::types::digest::sha256;
 use conclave_server::backup_store::load_key;
 use conclave_storage::backup::{BackupKeys, BackupOrigin, BackupReader, BackupWriter};
+use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::seal::MasterKey;
-use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, FailPoints, SnapshotImport};
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_storage::marker::open_count;
+use conclave_storage::datadir::marker::open_count;
 use conclave_storage::{Datadir, LogStore, StateStore, StorageError};
 
 use super::host::Host;

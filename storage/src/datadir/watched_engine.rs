@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::damage::DamageAlarm;
+use super::damage::DamageAlarm;
 use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot, RowVisitor};
 use crate::error::StorageError;
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 
 const VERSION: u8 = 1;
 /// The row of a state that has a running digest. A row of its own would add a write to every batch.
@@ -59,7 +59,7 @@ impl AppliedMark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::hex;
+    use crate::util::encoding::hex;
 
     #[test]
     fn applied_mark_encoding_is_stable() {

@@ -26,12 +26,12 @@ use rocksdb::{
     DBRecoveryMode, Env, ErrorKind, Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
-use crate::background::at_low_priority;
-use crate::compaction_pacer::CompactionPacer;
-use crate::engine::{
+use super::compaction_pacer::CompactionPacer;
+use super::{
     Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
 };
 use crate::error::StorageError;
+use crate::util::background::at_low_priority;
 
 /// Block cache of the state database.
 const STATE_CACHE_BYTES: usize = 32 << 20;

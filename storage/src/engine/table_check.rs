@@ -5,9 +5,9 @@ use std::path::Path;
 
 use rocksdb::{DB, ReadOptions};
 
-use crate::engine::Profile;
+use super::Profile;
+use super::rocks::{options, read_error};
 use crate::error::StorageError;
-use crate::rocks::{options, read_error};
 
 /// Reads the whole database. That includes deleted and overwritten rows, because a compaction will read them too.
 pub(crate) fn verify_all(folder: &Path) -> Result<(), StorageError> {

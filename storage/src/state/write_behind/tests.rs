@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::disk::Disk;
+use crate::disk::sim::SimDisk;
 use crate::engine::{BatchWrite, Profile};
-use crate::sim_disk::SimDisk;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 

@@ -13,9 +13,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use self::overlay::Overlay;
 pub(crate) use self::sorted::SortedBatch;
-use crate::background::spawn_at_low_priority;
 use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot, RowVisitor};
 use crate::error::StorageError;
+use crate::util::background::spawn_at_low_priority;
 
 /// A batch within both limits takes about a millisecond, and is written at once.
 const INLINE_WRITES_MAX: usize = 1024;

@@ -11,8 +11,8 @@ use std::path::Path;
 use memchr::memmem::Finder;
 
 use crate::disk::Disk;
-use crate::encoding::{Reader, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, put_checksum, verify_checksum};
 
 /// Start of each mark. It is not valid UTF-8, so no client can write a mark into the log.
 const MAGIC: [u8; 8] = [0xff, 0xfe, b'c', b'v', b's', b'y', 0xfe, 0xff];
@@ -92,8 +92,8 @@ fn last_mark_in_file(disk: &dyn Disk, path: &Path) -> Result<Option<SyncedMark>,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::hex;
-    use crate::sim_disk::SimDisk;
+    use crate::disk::sim::SimDisk;
+    use crate::util::encoding::hex;
 
     #[test]
     fn synced_mark_encoding_is_stable() {

@@ -27,10 +27,10 @@
 //! progress is what the node has *acknowledged* to this peer as durable. Of the received progress only
 //! the vote term is saved, because its log may still be truncated in that term.
 
-use crate::datadir::Datadir;
+use super::Datadir;
 use crate::disk::DiskFile;
-use crate::encoding::{Reader, hex, put_checksum, verify_checksum};
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, hex, put_checksum, verify_checksum};
 
 /// Number of durable entries after which the marker is synced.
 pub const ENTRIES_PER_SYNC: u64 = 8192;

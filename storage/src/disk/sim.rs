@@ -14,12 +14,12 @@ use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::disk::{Disk, DiskFile, Tables};
-use crate::encoding::{Reader, put_bytes};
+use super::{Disk, DiskFile, Tables};
 use crate::engine::{
     Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
 };
 use crate::error::StorageError;
+use crate::util::encoding::{Reader, put_bytes};
 
 /// The only file in a checkpoint of a simulated database.
 const CHECKPOINT_FILE: &str = "DATA";
