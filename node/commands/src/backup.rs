@@ -8,7 +8,7 @@ use conclave_operations::results::{BackupList, NewBackup, StoredBackup};
 use conclave_operations::{ListBackups, StoreBackup};
 use serde_json::json;
 
-use super::connection::NodeArg;
+use crate::connection::NodeArg;
 
 /// The client's part of `backup`. The server's program has the same commands with more options.
 #[derive(Debug, Subcommand)]

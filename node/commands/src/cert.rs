@@ -12,7 +12,7 @@ use conclave_client::print_key_token;
 use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 
-use super::cluster_cert::{self, ClusterCertCommand};
+use crate::cluster::cert::{self, ClusterCertCommand};
 
 /// The subcommands of `cert`.
 #[derive(Debug, Subcommand)]
@@ -56,31 +56,31 @@ Example:
     List(LegacyListArgs),
     /// Alias of `cluster cert show`.
     #[command(hide = true)]
-    Show(cluster_cert::NameArgs),
+    Show(cert::NameArgs),
     /// Alias of `cluster cert renew`.
     #[command(hide = true)]
-    Renew(cluster_cert::RenewArgs),
+    Renew(cert::RenewArgs),
     /// Alias of `cluster cert rotate-ca`.
     #[command(hide = true)]
-    RotateCa(cluster_cert::RotateArgs),
+    RotateCa(cert::RotateArgs),
     /// Alias of `cluster cert remove-name`.
     #[command(hide = true)]
-    RemoveName(cluster_cert::RemoveNameArgs),
+    RemoveName(cert::RemoveNameArgs),
     /// Alias of `cluster cert request`.
     #[command(hide = true)]
-    Request(cluster_cert::PemOutputArgs),
+    Request(cert::PemOutputArgs),
     /// Alias of `cluster cert import`.
     #[command(hide = true)]
-    Import(cluster_cert::ImportArgs),
+    Import(cert::ImportArgs),
     /// Alias of `cluster cert remove`.
     #[command(hide = true)]
-    Remove(cluster_cert::NameArgs),
+    Remove(cert::NameArgs),
     /// Alias of `cluster cert trust`.
     #[command(hide = true)]
-    Trust(cluster_cert::TrustArgs),
+    Trust(cert::TrustArgs),
     /// Alias of `cluster cert export-ca`.
     #[command(hide = true)]
-    ExportCa(cluster_cert::PemOutputArgs),
+    ExportCa(cert::PemOutputArgs),
     /// Alias of `cert ca list`.
     #[command(hide = true)]
     CaList,
@@ -117,7 +117,7 @@ pub enum CaCommand {
 #[command(mut_group("IssuedArgs", |filters| filters.requires("issued")))]
 pub struct LegacyListArgs {
     #[command(flatten)]
-    cluster: cluster_cert::ListArgs,
+    cluster: cert::ListArgs,
     /// List the certificates issued to services instead of the cluster's certificates.
     #[arg(long)]
     issued: bool,
@@ -130,7 +130,7 @@ pub struct LegacyListArgs {
 /// # Errors
 /// As the command says.
 pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
-    let cluster = |command| cluster_cert::run(command, output);
+    let cluster = |command| cert::run(command, output);
     match command {
         CertCommand::Issue(args) => issue(args, output).await?,
         CertCommand::Issued(filters)

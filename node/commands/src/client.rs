@@ -7,8 +7,8 @@ use clap::Subcommand;
 use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 
-use super::program::{Cli, fail, install_crypto, print_usage, runtime};
-use super::{backup, cluster, commands, config, keys};
+use crate::program::{Cli, fail, install_crypto, print_usage, runtime};
+use crate::{backup, cluster, commands, config, keys};
 
 #[derive(Debug, Subcommand)]
 enum Command {

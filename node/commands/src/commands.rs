@@ -8,11 +8,12 @@ use conclave_client as client;
 use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 
-use super::audit::{self, AuditCommand};
-use super::cert::{self, CertCommand};
-use super::cluster::{self, AccountCommand};
-use super::history::{self, HistoryArgs};
-use super::{completions, site, version};
+use crate::audit::{self, AuditCommand};
+use crate::cert::{self, CertCommand};
+use crate::cluster::{self, AccountCommand};
+use crate::history::{self, HistoryArgs};
+use crate::program::{completions, version};
+use crate::site;
 
 /// A command of both programs.
 #[derive(Debug, Subcommand)]

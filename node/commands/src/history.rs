@@ -10,9 +10,9 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::HistoryItem;
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
-use super::search::{Newest, TimeRange, parse_id};
+use crate::connection::Connection;
+use crate::connection::config_arg::ConfigArg;
+use crate::search::{Newest, TimeRange, parse_id};
 
 /// Arguments of `history`.
 #[derive(Debug, Args)]

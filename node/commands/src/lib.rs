@@ -1,35 +1,26 @@
 //! The command line without the server: the arguments of all commands that work over HTTPS or an admin socket, and the
 //! output of the operator's commands. It must not know storage, Raft or the server's configuration. The server's program
 //! adds the commands that need them.
+//!
+//! [`program`] parses the command line and reports errors, [`commands`] dispatches the commands that both binaries
+//! have, and [`client`] is the binary without the server. The commands share [`connection`], which reaches a node,
+//! [`terminal`] and `search`. Every other module implements the command of its name.
 
 pub mod audit;
-mod audit_search;
 pub mod backup;
 pub mod cert;
 pub mod client;
 pub mod cluster;
-pub mod cluster_cert;
-mod cluster_haproxy;
-mod cluster_history;
-mod cluster_seed;
-mod cluster_status;
 pub mod commands;
-mod completions;
 pub mod config;
-pub mod config_arg;
-pub mod config_settings;
-pub mod confirm;
 pub mod connection;
-pub mod exposure;
-mod haproxy;
-mod help;
+mod former_paths;
 pub mod history;
 pub mod keys;
 pub mod program;
 mod search;
 mod site;
-mod site_lost;
-mod site_status;
-pub mod stdout;
-mod usage_hints;
-mod version;
+pub mod terminal;
+
+#[doc(hidden)]
+pub use former_paths::*;

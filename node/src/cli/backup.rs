@@ -32,7 +32,7 @@ use super::rehearsal;
 use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
 use conclave_commands::connection::NodeArg;
-use conclave_commands::stdout::{is_stdout, label};
+use conclave_commands::terminal::stdout::{is_stdout, label};
 
 /// What the operator does with backups.
 #[derive(Debug, Subcommand)]

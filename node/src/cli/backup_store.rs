@@ -21,7 +21,7 @@ use tokio::task::block_in_place;
 
 use super::config_arg::LoadConfig as _;
 use conclave_commands::connection::NodeArg;
-use conclave_commands::stdout::is_stdout;
+use conclave_commands::terminal::stdout::is_stdout;
 
 /// Arguments of `backup key`.
 #[derive(Debug, Args)]

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use conclave_client::terminal::output::{OutputFormat, print_note, refuse_journal};
 pub use conclave_commands::cluster::{AccountCommand, account};
-use conclave_commands::confirm::confirm_cluster_id;
+use conclave_commands::terminal::confirm::confirm_cluster_id;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_server::cluster::join;

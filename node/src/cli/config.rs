@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use conclave_client::terminal::output::{OutputFormat, print_note};
-use conclave_commands::config_settings::{ChangeArgs, change};
+use conclave_commands::config::settings::{ChangeArgs, change};
 use conclave_commands::connection::{Connection, OPERATE_HELP};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;

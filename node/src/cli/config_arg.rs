@@ -1,7 +1,7 @@
 //! Loads the configuration file that `--config` names.
 
-pub use conclave_commands::config_arg::ConfigArg;
-use conclave_commands::config_arg::LOCAL_ONLY;
+pub use conclave_commands::connection::config_arg::ConfigArg;
+use conclave_commands::connection::config_arg::LOCAL_ONLY;
 use conclave_common::exit::{Exit, Failure};
 use conclave_server::config::{Config, LoadPurpose};
 use conclave_server::operations::reload;

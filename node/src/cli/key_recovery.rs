@@ -12,9 +12,9 @@ use conclave_server::admin::protocol::{KeysStatus, MemberStatus};
 use conclave_server::config::Config;
 
 use super::config_arg::{ConfigArg, LoadConfig as _};
-use conclave_commands::confirm::confirm_yes;
 use conclave_commands::connection::Connection;
-use conclave_commands::exposure;
+use conclave_commands::keys::exposure;
+use conclave_commands::terminal::confirm::confirm_yes;
 
 const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
     `conclave keys status --wait` on any member.";

@@ -19,8 +19,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+pub use conclave_commands::cluster::cert as cluster_cert;
+pub use conclave_commands::keys::exposure;
 pub use conclave_commands::program::fail;
-pub use conclave_commands::{audit, cert, cluster_cert, exposure, history};
+pub use conclave_commands::{audit, cert, history};
 use conclave_common::exit::Failure;
 use conclave_server::runtime::lifecycle;
 
@@ -148,7 +150,9 @@ pub struct DevArgs {
 /// # Errors
 /// As the command says.
 pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
-    conclave_commands::config_arg::install_reader(|argument| Ok(argument.load()?.node.data));
+    conclave_commands::connection::config_arg::install_reader(|argument| {
+        Ok(argument.load()?.node.data)
+    });
     let output = cli.output();
     match cli.command {
         Command::Server(args) => {

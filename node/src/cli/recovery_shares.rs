@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::share_arg::ShareArg;
 use conclave_commands::connection::{Connection, NodeArg};
-use conclave_commands::stdout::is_stdout;
+use conclave_commands::terminal::stdout::is_stdout;
 
 /// Members report to the leader every few seconds.
 const COVERAGE_DEADLINE: Duration = Duration::from_secs(15);

@@ -1,6 +1,8 @@
 //! How the operator's commands reach a node: by its admin socket if there is a configuration, otherwise by HTTPS. Both
 //! take the same operations, so a command does not know which one it uses.
 
+pub mod config_arg;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use conclave_operations::results::{AdminStatus, HistoryPage};
 use conclave_operations::socket::to_bytes;
 use conclave_operations::{GetStatus, Operation, Privilege, SearchAudit, SearchHistory, find};
 
-use super::config_arg::{ConfigArg, LOCAL_ONLY};
+use self::config_arg::{ConfigArg, LOCAL_ONLY};
 
 pub(super) const CLUSTER_HELP: &str = "\
 With --config or CONCLAVE_CONFIG, this command uses the node's admin socket. Otherwise, it uses HTTPS with

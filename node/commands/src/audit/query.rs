@@ -14,9 +14,9 @@ use conclave_common::text::Text;
 use conclave_operations::TABLE;
 use serde_json::Value;
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
-use super::search::{Newest, TimeRange, parse_id};
+use crate::connection::Connection;
+use crate::connection::config_arg::ConfigArg;
+use crate::search::{Newest, TimeRange, parse_id};
 
 /// The operations that this version records, besides those in the table of the operator's operations.
 const OPERATIONS: &str = "\
@@ -90,7 +90,7 @@ pub struct QueryArgs {
     limit: u64,
 }
 
-pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), Failure> {
     let QueryArgs { config, node, times, limit, .. } = args;
     let (since, until) = times.bounds()?;
     let mut connection = Connection::open(&config).await?;
@@ -187,7 +187,7 @@ async fn node_id(connection: &mut Connection, node: &str) -> Result<u64, Failure
     })
 }
 
-pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Failure> {
     let mut connection = Connection::open(&args.config).await?;
     let last =
         connection.audit(&AuditFilter { from: u64::MAX, ..AuditFilter::default() }).await?.last;

@@ -9,13 +9,13 @@ use serde_json::json;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version and the commit.
-pub(super) fn text() -> &'static str {
+pub(crate) fn text() -> &'static str {
     static TEXT: LazyLock<String> =
         LazyLock::new(|| format!("{VERSION} (commit {})", commit().unwrap_or("unknown")));
     &TEXT
 }
 
-pub(super) fn print(output: OutputFormat) -> Result<(), Failure> {
+pub(crate) fn print(output: OutputFormat) -> Result<(), Failure> {
     output
         .show(&json!({ "version": VERSION, "commit": commit() }), || format!("conclave {}", text()))
 }

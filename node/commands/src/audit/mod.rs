@@ -1,6 +1,8 @@
 //! `conclave audit …`: verifies and exports the audit chain of a node.
 //! `verify --file` checks exports and archives without a node.
 
+mod query;
+
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
@@ -17,10 +19,10 @@ use conclave_domain::types::digest::unhex;
 use conclave_operations::ReadAudit;
 use serde_json::json;
 
-pub use super::audit_search::{QueryArgs, TailArgs};
-use super::audit_search::{query, tail};
-use super::connection::{AUDIT_HELP, Connection, NodeArg};
-use super::stdout::is_stdout;
+pub use self::query::{QueryArgs, TailArgs};
+use self::query::{query, tail};
+use crate::connection::{AUDIT_HELP, Connection, NodeArg};
+use crate::terminal::stdout::is_stdout;
 
 const CHAIN_HELP: &str = "\
 With --config or CONCLAVE_CONFIG, this command uses the node's admin socket. Otherwise, it uses HTTPS with

@@ -63,7 +63,7 @@ Create a cluster and add a second node:
   conclave cluster join --config n2.toml --seed n2.seed     # on the second machine
   conclave server --config n2.toml";
 
-pub(super) fn with_groups(command: Command) -> Command {
+pub(crate) fn with_groups(command: Command) -> Command {
     let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {

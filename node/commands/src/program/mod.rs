@@ -1,5 +1,10 @@
 //! What the client and the server's program do alike around a command: parsing, and reporting errors.
 
+pub(crate) mod completions;
+mod help;
+mod usage_hints;
+pub(crate) mod version;
+
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -9,8 +14,6 @@ use conclave_client::terminal::output::{OutputFormat, check_write, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use tokio::runtime::{Builder, Runtime};
-
-use super::{help, usage_hints, version};
 
 /// The arguments of `conclave`.
 #[derive(Debug, Parser)]

@@ -1,5 +1,7 @@
 //! `conclave config …`: reloads a node, and changes the settings of the cluster.
 
+pub mod settings;
+
 use clap::Subcommand;
 use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
@@ -7,9 +9,9 @@ use conclave_common::text::Text;
 use conclave_operations::Reload;
 use conclave_operations::settings::{ConfigChange, ReloadResult};
 
-use super::config_settings::{self, SetArgs, ShowArgs, UnsetArgs};
-use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP};
-use super::stdout::label;
+use self::settings::{SetArgs, ShowArgs, UnsetArgs};
+use crate::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP};
+use crate::terminal::stdout::label;
 
 /// The `config` commands that read no configuration file.
 #[derive(Debug, Subcommand)]
@@ -51,9 +53,9 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             }
             output.show(&reloaded, || text(&reloaded))
         }
-        ConfigCommand::Show(args) => config_settings::show(&args, output).await,
-        ConfigCommand::Set(args) => config_settings::set(args, output).await,
-        ConfigCommand::Unset(args) => config_settings::unset(args, output).await,
+        ConfigCommand::Show(args) => settings::show(&args, output).await,
+        ConfigCommand::Set(args) => settings::set(args, output).await,
+        ConfigCommand::Unset(args) => settings::unset(args, output).await,
     }
 }
 

@@ -19,9 +19,9 @@ use conclave_operations::{
 };
 use serde_json::json;
 
-use super::config_arg::ConfigArg;
-use super::connection::{CLUSTER_HELP, OPERATE_HELP, send};
-use super::stdout::{is_stdout, label};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{CLUSTER_HELP, OPERATE_HELP, send};
+use crate::terminal::stdout::{is_stdout, label};
 
 /// The exit code of `cluster cert list` when a certificate expires soon, or cannot be renewed.
 const EXPIRES_SOON: u8 = 2;

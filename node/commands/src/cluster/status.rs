@@ -11,8 +11,8 @@ use conclave_common::text::Text;
 use conclave_operations::health::{Health, Severity};
 use conclave_operations::results::{AdminStatus, MemberStatus};
 
-use super::connection::NodeArg;
-use super::stdout::label;
+use crate::connection::NodeArg;
+use crate::terminal::stdout::label;
 
 /// The exit codes of `--check` differ from every [`Exit`], so that a failed check is not taken for a verdict.
 const EXIT_WARNING: u8 = 9;
@@ -33,7 +33,7 @@ pub struct ClusterStatusArgs {
     jobs: bool,
 }
 
-pub(super) async fn show(
+pub(crate) async fn show(
     args: &ClusterStatusArgs,
     output: OutputFormat,
 ) -> Result<ExitCode, Failure> {
@@ -275,7 +275,7 @@ fn backups_text(status: &AdminStatus) -> Text {
     })))
 }
 
-pub(super) fn members_text(status: &AdminStatus) -> Text {
+pub(crate) fn members_text(status: &AdminStatus) -> Text {
     let mut rows = vec![
         ["ID", "NAME", "ROLE", "VOTES", "LAG", "STATE", "VERSION", "PEER ADDRESS", "API"]
             .map(str::to_owned)

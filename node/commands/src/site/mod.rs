@@ -1,5 +1,8 @@
 //! `conclave site …`: an active and a passive site.
 
+mod lost;
+mod status;
+
 use clap::{Args, Subcommand};
 use conclave_client::args::times;
 use conclave_client::terminal::output::{OutputFormat, print_note};
@@ -11,10 +14,9 @@ use conclave_operations::{
 };
 use serde_json::json;
 
-use super::config_arg::ConfigArg;
-use super::confirm::confirm_cluster_id;
-use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
-use super::{site_lost, site_status};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
+use crate::terminal::confirm::confirm_cluster_id;
 
 #[derive(Debug, Subcommand)]
 pub enum SiteCommand {
@@ -92,12 +94,12 @@ pub(super) async fn run(command: SiteCommand, output: OutputFormat) -> Result<()
                     .then("To add a passive site, create its seeds with `conclave cluster seed --site NAME`.")
             })
         }
-        SiteCommand::Status(target) => site_status::show(&target, output).await,
+        SiteCommand::Status(target) => status::show(&target, output).await,
         SiteCommand::Switch { config, site } => {
             send(&config, &SwitchSite { site: site.clone() }).await?;
             output.show(&json!({ "active": site }), || format!("Site {site} is active."))
         }
-        SiteCommand::Lost(config) => site_lost::lost(&config, output).await,
+        SiteCommand::Lost(config) => lost::lost(&config, output).await,
         SiteCommand::Promote(args) => promote(&args, output).await,
         SiteCommand::Lease { config, seconds } => {
             send(&config, &SetSiteLease { seconds }).await?;

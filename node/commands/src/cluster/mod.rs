@@ -1,5 +1,11 @@
 //! `conclave cluster …` and `conclave account …`: the members and the accounts of a cluster.
 
+pub mod cert;
+mod haproxy;
+mod history;
+mod seed;
+mod status;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -16,13 +22,13 @@ use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::cluster_cert::{self, ClusterCertCommand};
-use super::cluster_haproxy::{self, HaproxyArgs};
-use super::cluster_history::{self, ClusterHistoryArgs};
-use super::cluster_seed::{self, SeedArgs};
-use super::cluster_status::{self, ClusterStatusArgs, members_text};
-use super::config_arg::ConfigArg;
-use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
+use self::cert::ClusterCertCommand;
+use self::haproxy::HaproxyArgs;
+use self::history::ClusterHistoryArgs;
+use self::seed::SeedArgs;
+use self::status::{ClusterStatusArgs, members_text};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
 
 /// The `cluster` commands that a running node carries out.
 #[derive(Debug, Subcommand)]
@@ -203,15 +209,15 @@ pub struct AccountArgs {
 /// As the command says.
 pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
     let done = match command {
-        ClusterCommand::Cert(command) => return cluster_cert::run(command, output).await,
-        ClusterCommand::Seed(args) => cluster_seed::create(args, output).await,
-        ClusterCommand::Status(args) => return cluster_status::show(&args, output).await,
+        ClusterCommand::Cert(command) => return cert::run(command, output).await,
+        ClusterCommand::Seed(args) => seed::create(args, output).await,
+        ClusterCommand::Status(args) => return status::show(&args, output).await,
         ClusterCommand::Members(config) => {
             let status = send(&config, &GetStatus {}).await?;
             output.show(&status.members, || members_text(&status))
         }
-        ClusterCommand::Haproxy(args) => cluster_haproxy::show(&args, output).await,
-        ClusterCommand::History(args) => cluster_history::show(&args, output).await,
+        ClusterCommand::Haproxy(args) => haproxy::show(&args, output).await,
+        ClusterCommand::History(args) => history::show(&args, output).await,
         ClusterCommand::TransferLeader(args) => {
             let Leader { leader } =
                 send(&args.config, &TransferLeader { to: args.voter.or(args.to) }).await?;

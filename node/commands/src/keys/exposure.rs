@@ -9,8 +9,8 @@ use conclave_operations::exposure::{Filter, Group, Kind, Report, Selection};
 use conclave_operations::{DismissExposed, ListExposed, RevokeExposed};
 use serde_json::json;
 
-use super::config_arg::ConfigArg;
-use super::connection::{Connection, send};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{Connection, send};
 
 const DEFAULT_LIMIT: usize = 100;
 
@@ -73,7 +73,7 @@ fn kind_parser() -> impl TypedValueParser<Value = Kind> {
         .try_map(|name| serde_json::from_value::<Kind>(name.into()))
 }
 
-pub(super) async fn exposed(args: ExposedArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn exposed(args: ExposedArgs, output: OutputFormat) -> Result<(), Failure> {
     let limit = args.limit.unwrap_or(if args.kind.is_some() { DEFAULT_LIMIT } else { 0 });
     let filter = Filter { kind: args.kind, account: args.account };
     let report = send(&args.config, &ListExposed { filter, limit }).await?;
@@ -92,14 +92,14 @@ pub async fn summary(connection: &mut Connection) -> Text {
     }
 }
 
-pub(super) async fn dismiss(args: DismissArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn dismiss(args: DismissArgs, output: OutputFormat) -> Result<(), Failure> {
     let ScopeArgs { config, kind, account } = args.scope;
     let selection = Selection { kind, account, ids: Some(args.ids) };
     let count = send(&config, &DismissExposed { selection }).await?.count;
     output.show(&json!({ "dismissed": count }), || format!("Secrets dismissed: {count}"))
 }
 
-pub(super) async fn revoke(args: RevokeArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn revoke(args: RevokeArgs, output: OutputFormat) -> Result<(), Failure> {
     let ScopeArgs { config, kind, account } = args.scope;
     let selection = Selection { kind, account, ids: (!args.all).then_some(args.ids) };
     let count = send(&config, &RevokeExposed { selection }).await?.count;

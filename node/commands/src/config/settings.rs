@@ -9,9 +9,9 @@ use conclave_operations::settings::{
 };
 use conclave_operations::{ChangeSettings, ListSettings, PlanSettings};
 
-use super::config_arg::ConfigArg;
-use super::confirm::confirm_yes;
-use super::connection::{Connection, NodeArg};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{Connection, NodeArg};
+use crate::terminal::confirm::confirm_yes;
 
 /// Arguments of `config show`.
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ pub struct UnsetArgs {
     change: ChangeArgs,
 }
 
-pub(super) async fn show(args: &ShowArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn show(args: &ShowArgs, output: OutputFormat) -> Result<(), Failure> {
     let mut list = args.target.connect().await?.send(&ListSettings {}).await?;
     list.settings.retain(|setting| match &args.key {
         Some(key) => setting.key == *key || setting.key.starts_with(&format!("{key}.")),
@@ -105,12 +105,12 @@ fn source(setting: &SettingStatus, node: &str) -> String {
     }
 }
 
-pub(super) async fn set(args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn set(args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
     let changes = SettingChanges { set: [(args.key, args.value)].into(), unset: Vec::new() };
     change(Connection::open(&args.change.config).await?, changes, &args.change, output).await
 }
 
-pub(super) async fn unset(args: UnsetArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn unset(args: UnsetArgs, output: OutputFormat) -> Result<(), Failure> {
     let changes = SettingChanges { unset: args.keys, ..SettingChanges::default() };
     change(Connection::open(&args.change.config).await?, changes, &args.change, output).await
 }

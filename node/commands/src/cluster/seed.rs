@@ -19,9 +19,9 @@ use conclave_policy::parse_range;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
-use super::stdout::{is_stdout, label};
+use crate::connection::Connection;
+use crate::connection::config_arg::ConfigArg;
+use crate::terminal::stdout::{is_stdout, label};
 
 /// The values of `--role`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -76,7 +76,7 @@ pub struct SeedArgs {
     minutes: u32,
 }
 
-pub(super) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
     if is_stdout(&args.out) {
         refuse_journal("the seed")?;
     }

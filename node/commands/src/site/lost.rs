@@ -6,11 +6,11 @@ use conclave_common::text::Text;
 use conclave_operations::ListLostChanges;
 use conclave_operations::lost::{LostChange, LostReport, TOKEN_REVOKED};
 
-use super::config_arg::ConfigArg;
-use super::connection::send;
-use super::history::entry_text;
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::send;
+use crate::history::entry_text;
 
-pub(super) async fn lost(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn lost(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
     let report = send(config, &ListLostChanges {}).await?;
     output.show(&report, || report_text(&report))?;
     for warning in &report.warnings {

@@ -4,7 +4,7 @@ use clap::{Args, Command, ValueEnum};
 use conclave_client::terminal::output::print_bytes;
 use conclave_common::exit::Failure;
 
-pub(super) const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 The Conclave packages install these scripts. To enable completion manually in the current shell, run:
   source <(conclave completions bash)
   source <(conclave completions zsh)      # run compinit first
@@ -25,7 +25,7 @@ enum Shell {
     Fish,
 }
 
-pub(super) fn print(args: &CompletionsArgs, mut command: Command) -> Result<(), Failure> {
+pub(crate) fn print(args: &CompletionsArgs, mut command: Command) -> Result<(), Failure> {
     let shell = match args.shell {
         Shell::Bash => clap_complete::Shell::Bash,
         Shell::Zsh => clap_complete::Shell::Zsh,

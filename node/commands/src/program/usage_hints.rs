@@ -26,7 +26,7 @@ const OF_SERVER: [(&str, &str); 16] = [
 ];
 
 /// `error` is the result of parsing `args` with `definition`.
-pub(super) fn add(mut error: Error, definition: Command, args: &[OsString]) -> Error {
+pub(crate) fn add(mut error: Error, definition: Command, args: &[OsString]) -> Error {
     let is_client = definition.find_subcommand("server").is_none();
     let Ok(matches) = definition.ignore_errors(true).try_get_matches_from(args) else {
         return error;

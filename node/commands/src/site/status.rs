@@ -1,13 +1,13 @@
 //! `conclave site status`.
 
-use super::connection::NodeArg;
+use crate::connection::NodeArg;
 use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_operations::GetSites;
 use conclave_operations::sites::{Position, SiteSurvey};
 
-pub(super) async fn show(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn show(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
     let survey = target.connect().await?.send(&GetSites {}).await?;
     output.show(&survey, || summary(&survey).then("").then(tables(&survey)))
 }

@@ -1,5 +1,7 @@
 //! `conclave keys …`: manages the cluster's keys.
 
+pub mod exposure;
+
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,10 +12,10 @@ use conclave_operations::results::{KeysStatus, RecoveryShares};
 use conclave_operations::{GetKeys, RotateDataKey, RotateRootKey, RotateTokenKeys};
 use tokio::time::sleep;
 
-use super::config_arg::ConfigArg;
-use super::connection::{CLUSTER_HELP, Connection, NodeArg, OPERATE_HELP, send};
-use super::exposure::{self, DismissArgs, ExposedArgs, RevokeArgs};
-use super::stdout::label;
+use self::exposure::{DismissArgs, ExposedArgs, RevokeArgs};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{CLUSTER_HELP, Connection, NodeArg, OPERATE_HELP, send};
+use crate::terminal::stdout::label;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -9,9 +9,9 @@ use conclave_common::text::Text;
 use conclave_operations::GetClusterHistory;
 use conclave_operations::cluster_history::ClusterHistory;
 
-use super::connection::NodeArg;
-use super::search::TimeRange;
-use super::stdout::label;
+use crate::connection::NodeArg;
+use crate::search::TimeRange;
+use crate::terminal::stdout::label;
 
 /// Arguments of `cluster history`.
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub struct ClusterHistoryArgs {
     times: TimeRange,
 }
 
-pub(super) async fn show(args: &ClusterHistoryArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn show(args: &ClusterHistoryArgs, output: OutputFormat) -> Result<(), Failure> {
     let (since, until) = args.times.bounds()?;
     let is_selected = |at: &str| {
         parse_iso8601(at)

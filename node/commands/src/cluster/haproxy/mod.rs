@@ -1,9 +1,11 @@
 //! `conclave cluster haproxy`: prints the configuration of a load balancer.
 
+mod template;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::haproxy::Balancer;
+use self::template::Balancer;
 use clap::Args;
 use conclave_admin::seed::SeedRole;
 use conclave_client::terminal::output::{OutputFormat, print_note};
@@ -14,8 +16,8 @@ use conclave_operations::ListCertificates;
 use conclave_operations::results::{CertificateInfo, MemberStatus};
 use serde_json::json;
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
+use crate::connection::Connection;
+use crate::connection::config_arg::ConfigArg;
 
 /// Arguments of `cluster haproxy`.
 #[derive(Debug, Args)]
@@ -47,7 +49,7 @@ pub struct HaproxyArgs {
     site_pem: String,
 }
 
-pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(), Failure> {
     let read = |path: &PathBuf| std::fs::read(path).context(Exit::Configuration, path.display());
     let extra_roots = args.root.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     let mut connection = Connection::open(&args.config).await?;

@@ -8,9 +8,9 @@ use conclave_operations::results::{CertificateInfo, MemberStatus};
 use conclave_x509::{file, to_pem};
 use http::Uri;
 
-const VOTERS: &str = include_str!("../../deploy/haproxy/voters.cfg");
-const SITES: &str = include_str!("../../deploy/haproxy/sites.cfg");
-const FOLLOWERS: &str = include_str!("../../deploy/haproxy/followers.cfg");
+const VOTERS: &str = include_str!("../../../../deploy/haproxy/voters.cfg");
+const SITES: &str = include_str!("../../../../deploy/haproxy/sites.cfg");
+const FOLLOWERS: &str = include_str!("../../../../deploy/haproxy/followers.cfg");
 
 /// The options of a server whose name is resolved while HAProxy runs.
 const RESOLVED: &str = "resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip";

@@ -1,0 +1,4 @@
+//! Confirmations and standard output of the operator's commands.
+
+pub mod confirm;
+pub mod stdout;
