@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::calibrate::calibrate;
+use crate::benchmarks::{
+    audit, cost, delivery, events, idle, layers, paging, revocation, scale, stalls,
+};
 use crate::compare;
 use crate::compare::Timing;
-use crate::figures::{Figure, FigureReport};
+use crate::error::BenchError;
 use crate::load::OPEN_LOOP_SHARE;
+use crate::metrics::calibrate::calibrate;
+use crate::report::figures::{Figure, FigureReport};
 use crate::report::{BenchReport, Provenance, RunSettings};
-use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
 use crate::suite::Suite;
-use crate::{
-    BenchError, audit, cost, delivery, events, idle, layers, paging, revocation, scale, stalls,
-};
+use crate::util::scratch::ScratchDir;
 
 /// A round of two servers has four measurements, and tokens are valid for eight minutes.
 const COMPARED_SECONDS_MAX: u64 = 40;

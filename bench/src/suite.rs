@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::time::Instant;
 
-use crate::BenchError;
+use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
 const REPORTS: [(&str, &str); 26] = [

@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::BenchError;
-use crate::histogram::Histogram;
+use crate::error::BenchError;
+use crate::metrics::histogram::Histogram;
 use crate::wire::{Connection, Endpoint, Protocol, Request, RequestOutcome};
 
 use pacer::DueQueue;

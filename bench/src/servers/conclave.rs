@@ -17,16 +17,16 @@ use super::fleet;
 use super::jwt::{self, JwtIssuer};
 use super::ldap::{self, LdapServer};
 use super::postgres::{self, Postgres};
+use super::process::ServerProcess;
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, set_up_each,
     sum_metric, wait_ready,
 };
-use crate::BenchError;
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::scratch::ScratchDir;
-use crate::servers::process::ServerProcess;
-use crate::tls::{self, SERVER_NAME, signing_request};
-use crate::usage::ThreadTimes;
+use crate::metrics::usage::ThreadTimes;
+use crate::util::scratch::ScratchDir;
+use crate::util::tls::{self, SERVER_NAME, signing_request};
 use crate::wire::{Endpoint, Protocol, Request, SecretsApi};
 
 const NAME: &str = "conclave";

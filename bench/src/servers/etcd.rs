@@ -5,15 +5,15 @@
 
 use std::net::SocketAddr;
 
+use super::process::{self, ServerProcess, free_ports};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, MetricCounter, RunningServer, Workload, generate_value,
     request_ok, sum_metric, wait_ready,
 };
-use crate::BenchError;
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::scratch::ScratchDir;
-use crate::servers::process::{self, ServerProcess, free_ports};
-use crate::tls::{SERVER_NAME, TlsFiles};
+use crate::util::scratch::ScratchDir;
+use crate::util::tls::{SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request, put_message, range_message};
 
 const NAME: &str = "etcd";

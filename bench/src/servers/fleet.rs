@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::running::{BenchConfig, generate_value};
 use crate::load::Client;
-use crate::random::{index_at, number_at};
+use crate::util::random::{index_at, number_at};
 use crate::wire::{Endpoint, Protocol, Request, SecretRead, SecretsApi};
 
 /// Secrets in the `fleet` workload.

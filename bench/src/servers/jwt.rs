@@ -11,7 +11,7 @@ use conclave_common::clock::SystemClock;
 use conclave_domain::types::time::Clock;
 use serde_json::json;
 
-use crate::BenchError;
+use crate::error::BenchError;
 
 /// The webservice's name.
 pub(super) const SERVICE: &str = "bench";

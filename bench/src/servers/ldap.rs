@@ -7,12 +7,12 @@ use std::path::Path;
 
 use tokio::net::TcpStream;
 
+use super::process::{self, ServerProcess, free_ports};
 use super::running::{BenchConfig, PasswordHash, RunningServer, wait_ready};
-use crate::BenchError;
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::scratch::ScratchDir;
-use crate::servers::process::{self, ServerProcess, free_ports};
-use crate::tls::{self, SERVER_NAME, TlsFiles};
+use crate::util::scratch::ScratchDir;
+use crate::util::tls::{self, SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request};
 
 const NAME: &str = "slapd";

@@ -15,8 +15,8 @@ pub(crate) mod wait;
 use std::path::PathBuf;
 
 pub use self::running::{BenchConfig, PasswordHash, RunningServer, Workload};
-use crate::BenchError;
-use crate::scratch::ScratchDir;
+use crate::error::BenchError;
+use crate::util::scratch::ScratchDir;
 
 /// A server to compare with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

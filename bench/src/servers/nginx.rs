@@ -3,13 +3,14 @@
 
 use std::net::SocketAddr;
 
+use super::process::{ServerProcess, free_ports};
 use super::running::{BenchConfig, RunningServer, Workload, generate_value, wait_ready};
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::scratch::ScratchDir;
-use crate::servers::process::{ServerProcess, free_ports};
-use crate::tls::{self, SERVER_NAME, TlsFiles};
+use crate::metrics::usage;
+use crate::util::scratch::ScratchDir;
+use crate::util::tls::{self, SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request};
-use crate::{BenchError, usage};
 
 const NAME: &str = "nginx";
 

@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 
 use super::fleet;
 use super::postgres::{self, Postgres};
+use super::process::{self, ServerProcess, free_ports};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, request_ok, set_up_each, wait_ready,
 };
-use crate::BenchError;
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::scratch::ScratchDir;
-use crate::servers::process::{self, ServerProcess, free_ports};
-use crate::tls::{self, SERVER_NAME, TlsFiles, signing_request};
+use crate::util::scratch::ScratchDir;
+use crate::util::tls::{self, SERVER_NAME, TlsFiles, signing_request};
 use crate::wire::{Endpoint, Protocol, Request, SecretsApi};
 
 const NAME: &str = "openbao";

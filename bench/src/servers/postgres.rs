@@ -7,8 +7,8 @@ use tokio::process::Command;
 
 use super::process::{ServerProcess, free_ports, run_to_success};
 use super::running::wait_ready;
-use crate::BenchError;
-use crate::scratch::ScratchDir;
+use crate::error::BenchError;
+use crate::util::scratch::ScratchDir;
 
 const NAME: &str = "postgresql";
 /// The login that creates users.

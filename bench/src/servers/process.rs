@@ -10,7 +10,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
-use crate::{BenchError, usage};
+use crate::error::BenchError;
+use crate::metrics::usage;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TAIL_BYTES: usize = 1500;

@@ -7,10 +7,10 @@ use conclave::dev::DevCluster;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
-use crate::BenchError;
+use super::process::ServerProcess;
+use crate::error::BenchError;
 use crate::load::Client;
-use crate::random::index_at;
-use crate::servers::process::ServerProcess;
+use crate::util::random::index_at;
 use crate::wire::Endpoint;
 
 /// Distinct keys that each client writes or reads in turn.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use conclave::dev::DevCluster;
 use tokio::time::{Instant, sleep};
 
-use crate::BenchError;
-use crate::servers::conclave::{ApiClient, server_error};
+use super::conclave::{ApiClient, server_error};
+use crate::error::BenchError;
 
 const CHAIN_RECORDS: &str = "conclave_audit_chain_records";
 pub(crate) const UNSHIPPED_RECORDS: &str = "conclave_audit_spool_lag_records";

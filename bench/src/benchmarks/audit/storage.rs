@@ -1,0 +1,198 @@
+//! Fills the audit trail of one node by reading secrets, and measures searches and disk space.
+
+use std::path::Path;
+use std::slice;
+use std::time::Duration;
+
+use clap::value_parser;
+use conclave::dev::DevCluster;
+use conclave_common::clock::{SystemClock, format_time};
+use conclave_domain::types::time::Clock;
+use rustix::process::Signal;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::readers::{Read, ReaderSizes, Readers};
+use crate::error::BenchError;
+use crate::metrics::calibrate::to_millis;
+use crate::metrics::usage::directory_bytes;
+use crate::report::figures::Figure;
+use crate::servers::conclave::{ApiClient, encode_segment, server_error, start_node};
+use crate::servers::wait;
+use crate::util::scratch::ScratchDir;
+
+/// Reads between two chances to renew the tokens.
+const READS_PER_STEP: usize = 250_000;
+const MONTH: Duration = Duration::from_hours(30 * 24);
+
+/// How much is measured.
+#[derive(Debug, Clone, Copy, clap::Args, Serialize)]
+pub struct Sizes {
+    /// Number of reads, each of which creates an audit record.
+    #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(u32).range(100..))]
+    pub records: u32,
+    /// Number of searches of each kind, each for a random secret or host.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=20))]
+    pub rounds: u8,
+    /// Who reads what.
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub readers: ReaderSizes,
+}
+
+/// A search for the reads that have their secret or their host in common.
+struct Search {
+    /// The names of its figures: time and requests.
+    names: [&'static str; 2],
+    limit_ms: Option<f64>,
+    /// The path, from the encoded IDs of a host and a secret.
+    path: fn([String; 2]) -> String,
+    cursor: &'static str,
+    key: fn(Read) -> usize,
+    is_read: fn(&Value) -> bool,
+}
+
+const SEARCHES: [Search; 3] = [
+    Search {
+        names: [
+            "reads of a secret, /audit/records (ms)",
+            "reads of a secret, /audit/records (requests)",
+        ],
+        limit_ms: Some(1000.0),
+        path: |[_, secret]| format!("/audit/records?subject={secret}&operation=fetch"),
+        cursor: "from",
+        key: |read| read.secret,
+        is_read: |_| true,
+    },
+    Search {
+        names: [
+            "reads of a secret, /audit/resources (ms)",
+            "reads of a secret, /audit/resources (requests)",
+        ],
+        limit_ms: Some(1000.0),
+        path: |[_, secret]| format!("/audit/resources/{secret}?paged=true"),
+        cursor: "before",
+        key: |read| read.secret,
+        is_read: |record| record["msgid"] == "fetch",
+    },
+    Search {
+        names: [
+            "reads by a host, /audit/records (ms)",
+            "reads by a host, /audit/records (requests)",
+        ],
+        limit_ms: None,
+        path: |[host, _]| format!("/audit/records?user={host}&operation=fetch"),
+        cursor: "from",
+        key: |read| read.host,
+        is_read: |_| true,
+    },
+];
+
+/// Measures all figures, and reports progress through `say`.
+///
+/// # Errors
+/// Any request that fails, and any search that does not find as many reads as were made.
+pub async fn run(
+    sizes: Sizes,
+    server: Option<&Path>,
+    scratch: &ScratchDir,
+    say: impl Fn(String),
+) -> Result<Vec<Figure>, BenchError> {
+    let (cluster, node) = start_node(server, scratch).await?;
+    let mut readers = Readers::create(&cluster, &node, sizes.readers).await?;
+    let before = Stored::after_stopping(&cluster).await?;
+    cluster.launch(0).map_err(|error| server_error(&error))?;
+    wait::until("restart", async || Ok(node.log_in("admin", cluster.admin_key()).await.is_ok()))
+        .await?;
+
+    let (reads, began) = (sizes.records as usize, Instant::now());
+    for first in (0..reads).step_by(READS_PER_STEP) {
+        let count = READS_PER_STEP.min(reads - first);
+        let mut connections = readers.connect(slice::from_ref(&node)).await?;
+        readers.read(&mut connections, count).await?;
+        say(format!("{} reads after {:.0?}", first + count, began.elapsed()));
+    }
+    let reading = began.elapsed().as_secs_f64();
+    wait::for_records(&cluster).await?;
+    let mut figures = vec![
+        Figure::single("reads (1/s)", reads as f64 / reading),
+        Figure::single(
+            "wait for shipping and indexing (s)",
+            began.elapsed().as_secs_f64() - reading,
+        ),
+    ];
+
+    // Each search has its own target, so that it does not find its records in a cache.
+    let mut targets = readers.history();
+    for search in &SEARCHES {
+        let targets = targets.by_ref().take(sizes.rounds.into());
+        figures.extend(search.measure(&cluster, &node, &readers, targets).await?);
+    }
+
+    let after = Stored::after_stopping(&cluster).await?;
+    let records = after.records - before.records;
+    let state = (after.state_bytes - before.state_bytes) / records;
+    let data = (after.data_bytes - before.data_bytes) / records;
+    figures.extend([
+        Figure::single("disk per record, state directory (bytes)", state).below(150.0),
+        Figure::single("disk per record, whole data directory (bytes)", data),
+    ]);
+    Ok(figures)
+}
+
+impl Search {
+    async fn measure(
+        &self,
+        cluster: &DevCluster,
+        node: &ApiClient,
+        readers: &Readers<'_>,
+        targets: impl Iterator<Item = Read>,
+    ) -> Result<[Figure; 2], BenchError> {
+        let Self { names, limit_ms, path, cursor, key, is_read } = *self;
+        let since = format_time(SystemClock.now().before(MONTH));
+        let (mut times, mut requests) = (Vec::new(), Vec::new());
+        for target in targets {
+            let admin = node.log_in("admin", cluster.admin_key()).await?;
+            let ids = readers.ids(target).map(|id| encode_segment(&id));
+            let path = format!("{}&since={since}", path(ids));
+            let (mut found, began) = (0, Instant::now());
+            let count = |record: &Value| found += usize::from(is_read(record));
+            requests.push(node.search_audit(&admin, &path, cursor, count).await?.into());
+            times.push(to_millis(began.elapsed()));
+            let made = readers.history().filter(|read| key(*read) == key(target)).count();
+            if found != made {
+                return Err(BenchError::Usage(format!(
+                    "{path} found {found} reads, but {made} were made"
+                )));
+            }
+        }
+        Ok([
+            Figure { limit: limit_ms, ..Figure::worst(names[0], times) },
+            Figure::worst(names[1], requests),
+        ])
+    }
+}
+
+/// What the node has on disk.
+struct Stored {
+    records: f64,
+    state_bytes: f64,
+    data_bytes: f64,
+}
+
+impl Stored {
+    /// Stops the node cleanly, which flushes its database.
+    async fn after_stopping(cluster: &DevCluster) -> Result<Self, BenchError> {
+        let records = wait::for_records(cluster).await?;
+        cluster.signal(0, Signal::TERM).map_err(|error| server_error(&error))?;
+        wait::until("stop", async || Ok(cluster.pid(0).is_none())).await?;
+        let data = cluster.data_dir(0);
+        let bytes = |path: &Path| directory_bytes(path).map_err(BenchError::path("measure", path));
+        Ok(Self {
+            records,
+            state_bytes: bytes(&data.join("state"))? as f64,
+            data_bytes: bytes(&data)? as f64,
+        })
+    }
+}
