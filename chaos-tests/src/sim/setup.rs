@@ -42,7 +42,8 @@ pub(super) async fn create_cluster(
 ) -> Result<Rc<SimulationState>, String> {
     let mut shape = rng.fork("shape");
     let voters: u64 = if workload == Workload::Secrets && shape.chance(300) { 5 } else { 3 };
-    let followers = u64::from(shape.chance(400));
+    // Only a follower can have this bug.
+    let followers = u64::from(shape.chance(400) || bug == Some(Bug::AnswerBeforeCaughtUp));
     let mut machines: Vec<Machine> = (1..=voters + followers)
         .map(|id| {
             let role = if id <= voters { NodeRole::Voter } else { NodeRole::Follower };

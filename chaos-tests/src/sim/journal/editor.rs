@@ -77,6 +77,16 @@ fn draw(scenario: &Scenario, view: &View<'_>, rng: &mut Rng) -> Option<Vec<Comma
     if let Some((entry, _)) = reclaimable.filter(|_| rng.chance(200)) {
         return Some(vec![undo(*entry)]);
     }
+    // The undo of a removal must not take back a later one.
+    let is_removal =
+        |entry: &LogIndex| matches!(model.steps[entry].command, Command::RemoveMember { .. });
+    if let [.., first, _, second] = changes.as_slice()
+        && is_removal(first)
+        && is_removal(second)
+        && rng.chance(500)
+    {
+        return Some(vec![undo(*first)]);
+    }
     // Without values, deletions and undos would rarely involve the trash.
     if model.newest().rows.values().count() + trash.len() < 2 && rng.chance(700) {
         return Some(live.iter().map(|id| set(id, rng)).collect());
@@ -96,13 +106,9 @@ fn draw(scenario: &Scenario, view: &View<'_>, rng: &mut Rng) -> Option<Vec<Comma
             vec![set(variable?, rng), set(variable?, rng), plan(deletion, rng)?]
         }
         57..67 => vec![undo(*changes.last()?)],
-        // The undo of a variable's first deletion must not take back a later one.
         67..70 => {
-            let id = variable?;
-            let deletion = policies::deletion(&format!("!variable /{}", id.identifier()));
-            let (entry, _) =
-                model.steps.iter().find(|(_, step)| step.after.rows.resource(id).is_none())?;
-            vec![plan(deletion, rng)?, undo(*entry)]
+            let (add, remove) = membership_changes(scenario)?;
+            vec![add.clone(), remove.clone(), add, remove]
         }
         70..76 => vec![undo(*rng.pick(&changes)?)],
         76..82 => vec![undo(rng.pick(&trash)?.0)],
@@ -121,13 +127,8 @@ fn draw(scenario: &Scenario, view: &View<'_>, rng: &mut Rng) -> Option<Vec<Comma
             vec![Command::RotateApiKey { role, key: api_key(rng), proof: Proof::Token }]
         }
         94..96 => {
-            let id = |text| Id::parse(text, Some(scenario.admin.account())).ok();
-            let (role, member) = (id("group:app/db/users")?, id("host:reader")?);
-            vec![if rng.chance(600) {
-                Command::AddMember { role, member }
-            } else {
-                Command::RemoveMember { role, member }
-            }]
+            let (add, remove) = membership_changes(scenario)?;
+            vec![if rng.chance(600) { add } else { remove }]
         }
         96..98 => vec![Command::Journal(JournalCommand::Expire {
             deltas_through: rng.pick(&changes).copied().filter(|_| rng.chance(500)),
@@ -138,6 +139,13 @@ fn draw(scenario: &Scenario, view: &View<'_>, rng: &mut Rng) -> Option<Vec<Comma
             vec![Command::ForgetHistory { before: view.applied.0 - rng.below(8) }]
         }
     })
+}
+
+fn membership_changes(scenario: &Scenario) -> Option<(Command, Command)> {
+    let id = |text| Id::parse(text, Some(scenario.admin.account())).ok();
+    let (role, member) = (id("group:app/db/users")?, id("host:reader")?);
+    let add = Command::AddMember { role: role.clone(), member: member.clone() };
+    Some((add, Command::RemoveMember { role, member }))
 }
 
 fn set(variable: &ResourceId, rng: &mut Rng) -> Command {
