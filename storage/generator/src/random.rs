@@ -32,9 +32,8 @@ impl Random {
     }
 
     /// One of some fixed choices.
-    pub fn one_of<T: Clone, const N: usize>(&self, choices: [T; N]) -> T {
-        let position = self.below(N);
-        choices[position].clone()
+    pub fn one_of<T, const N: usize>(&self, choices: [T; N]) -> T {
+        Vec::from(choices).swap_remove(self.below(N))
     }
 
     /// One of the items, if there are any.

@@ -375,7 +375,7 @@ impl<'a> Renderer<'a> {
             let value = RenderedNode::Text(annotation.value.clone());
             match (id.kind(), name) {
                 (ResourceKind::Variable, annotation::CONJUR_KIND) => {
-                    fields.push(("kind".into(), value))
+                    fields.push(("kind".into(), value));
                 }
                 (ResourceKind::Variable, annotation::CONJUR_MIME_TYPE) => {
                     fields.push(("mime_type".into(), value));

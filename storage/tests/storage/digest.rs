@@ -62,7 +62,7 @@ fn digest_begins_at_its_level_and_never_changes_between_versions() {
     assert_eq!(store.digests(), None);
     catch_up(&store, LAST);
     assert_eq!(
-        Vec::from_iter(store.digests().unwrap().by_index.into_keys()),
+        store.digests().unwrap().by_index.into_keys().collect::<Vec<_>>(),
         [UPGRADE, 64, 72, LAST]
     );
     assert_eq!(format!("{:016x}", digest(&store)), "312cee0a0d34ce18");

@@ -251,11 +251,9 @@ impl Upload {
     }
 
     fn is_damage(&self, name: &BackupName, info: &BackupInfo, failure: &Failure) -> bool {
-        match failure.exit {
-            Exit::Failed => true,
-            Exit::Configuration => self.catalog.has_damaged_header(name, info, &self.key),
-            _ => false,
-        }
+        failure.exit == Exit::Failed
+            || failure.exit == Exit::Configuration
+                && self.catalog.has_damaged_header(name, info, &self.key)
     }
 
     fn unpack(&self, name: &BackupName, info: &BackupInfo) -> Result<Unpacked, Failure> {

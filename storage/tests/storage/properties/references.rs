@@ -107,7 +107,7 @@ fn assert_no_dangling_references(state: &State) {
             }
             Row::KvHistory(path, _) => assert!(state.account(path.account()).is_some(), "{path:?}"),
             Row::KvLifecycle(path, _) | Row::KvTrash(path, _) => {
-                assert!(state.kv_history(&path).is_some(), "{path:?}")
+                assert!(state.kv_history(&path).is_some(), "{path:?}");
             }
             Row::LoginRevocation(key, _) => {
                 resource(&key.subject);

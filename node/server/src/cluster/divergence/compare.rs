@@ -80,8 +80,8 @@ fn evidence(
 fn majority(voters: &BTreeSet<u64>, digests: &[(u64, u64)]) -> Option<u64> {
     digests.iter().map(|(_, digest)| *digest).find(|candidate| {
         let holders = || digests.iter().filter(|(_, digest)| digest == candidate);
-        let votes = holders().filter(|(member, _)| voters.contains(member)).count();
-        votes > voters.len() / 2 && holders().count() > 1
+        let support = holders().filter(|(member, _)| voters.contains(member)).count();
+        support > voters.len() / 2 && holders().count() > 1
     })
 }
 
