@@ -6,7 +6,6 @@ use conclave_control::{Condition, Control};
 use metrics::{Unit, describe_gauge, gauge};
 
 use super::metrics::AUDIT_RETENTION_FAILING;
-use crate::cluster::divergence::Divergence;
 
 const JOB_FAILING: &str = "conclave_job_failing";
 const JOB_SUCCESS_AGE: &str = "conclave_job_last_success_age_seconds";
@@ -33,7 +32,7 @@ pub(crate) fn describe() {
     describe_gauge!(RETENTION_LAG, Unit::Seconds, "Time by which deletions are behind the clocks");
 }
 
-pub(crate) fn publish(control: &Control, divergence: &Divergence) {
+pub(crate) fn publish(control: &Control, diverged_members: usize) {
     let seconds = |age: Option<Duration>| age.map_or(f64::NAN, |age| age.as_secs_f64());
     for job in control.jobs() {
         let name = job.spec.name;
@@ -45,6 +44,6 @@ pub(crate) fn publish(control: &Control, divergence: &Divergence) {
             gauge!(AUDIT_RETENTION_FAILING).set(u8::from(job.is_retrying));
         }
     }
-    gauge!(DIVERGED_MEMBERS).set(u32::try_from(divergence.problems().len()).unwrap_or(u32::MAX));
+    gauge!(DIVERGED_MEMBERS).set(u32::try_from(diverged_members).unwrap_or(u32::MAX));
     gauge!(RETENTION_LAG).set(seconds(control.clock().retention_lag()));
 }

@@ -237,7 +237,7 @@ impl RunningNode {
             let (control, peers) = (core.control.clone(), core.peer_service.clone());
             job_metrics::describe();
             let with_raft = move || {
-                job_metrics::publish(&control, &peers.divergence);
+                job_metrics::publish(&control, peers.divergence.problems().len());
                 peers.backups.publish_metrics(control.now());
                 meters.publish(&raft.status(), raft.fsync_wait());
                 site_metrics::publish(&raft);
