@@ -117,6 +117,8 @@ fn added_cycles_are_found() {
     };
     assert!(cycles_with(("b/y.rs", "#[cfg(test)] mod tests { use crate::a::y; }")).is_empty());
     assert_eq!(cycles_with(("a/x.rs", "fn f() { super::y::g(); }")), [["a::x", "a::y"]]);
+    assert_eq!(cycles_with(("a/x.rs", "m! { super::y::Item }")), [["a::x", "a::y"]]);
+    assert!(cycles_with(("a/x.rs", "m! {\n/// See [`super::y`].\nItem }")).is_empty());
     // No file is part of a cycle here, but the two directories are.
     assert_eq!(cycles_with(("b/y.rs", "use crate::a::y::Item;")), [["a", "b"]]);
 }
@@ -198,8 +200,9 @@ impl<'ast> syn::visit::Visit<'ast> for PathCollector {
         self.visit_path(&one.path);
         // The contents of macros are not parsed, so find paths in their text.
         let text = one.tokens.to_string().replace(" :: ", "::");
-        let words = text.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == ':'));
-        for word in words.filter(|word| word.contains("::")) {
+        let words = text.split(|c: char| !(c.is_alphanumeric() || "_:`".contains(c)));
+        // A path in backticks is a link in a doc comment, which is no import outside a macro either.
+        for word in words.filter(|word| word.contains("::") && !word.contains('`')) {
             let parts = word.split("::").filter(|part| !part.is_empty());
             self.found.push((false, parts.map(str::to_owned).collect()));
         }
