@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use conclave_domain::model::feature_level::NEWEST;
-use conclave_generator::RELEASED_LEVELS;
+use conclave_generator::released_levels;
 
 use super::workload::Workload;
 
@@ -12,7 +12,7 @@ const UPGRADE_EVERY: u64 = 10;
 
 /// The level is computed and not drawn, so that every range of seeds has the same share of each.
 pub(super) fn initial(workload: Workload, seed: u64) -> u32 {
-    let mut released = RELEASED_LEVELS.to_vec();
+    let mut released = released_levels();
     released.retain(|level| (workload.level_min()..NEWEST).contains(level));
     (seed / UPGRADE_EVERY)
         .checked_rem(released.len() as u64)

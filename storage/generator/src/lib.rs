@@ -23,4 +23,6 @@ pub use names::{command_name, command_names, wrapper_name};
 pub use random::Random;
 
 /// The newest feature level of each release.
-pub const RELEASED_LEVELS: [u32; 4] = [3, 8, 14, 27];
+pub fn released_levels() -> Vec<u32> {
+    conclave_domain::model::feature_level::RELEASED.iter().map(|(level, _)| *level).collect()
+}

@@ -6,7 +6,7 @@ use std::fs;
 use bytes::Bytes;
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::{LEADER_VALIDATES_COMMANDS, NEWEST};
-use conclave_generator::{Feature, Generator, RELEASED_LEVELS};
+use conclave_generator::{Feature, Generator, released_levels};
 use conclave_storage::EntryKind;
 
 use super::format::{self, Entry};
@@ -22,7 +22,7 @@ struct Plan {
 
 /// Many short logs replay faster than a few long ones, because the database is compared after each entry.
 fn plans(first_level: u32) -> Vec<Plan> {
-    let releases: BTreeSet<u32> = RELEASED_LEVELS.into_iter().chain([NEWEST]).collect();
+    let releases: BTreeSet<u32> = released_levels().into_iter().chain([NEWEST]).collect();
     let all: Vec<_> = Feature::all().into_iter().filter(|one| *one != Feature::Upgrades).collect();
     let mixed = |name, phases| Plan { name, features: all.clone(), phases };
     let upgrade = |old, new| mixed(format!("{new:02}-from-{old:02}"), vec![(old, 250), (new, 250)]);

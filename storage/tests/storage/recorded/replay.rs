@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use conclave_domain::model::command::{self, Command, Envelope};
 use conclave_domain::model::outcome;
 use conclave_domain::model::stage::StageCommand;
-use conclave_generator::{RELEASED_LEVELS, Random, command_name, wrapper_name};
+use conclave_generator::{Random, command_name, released_levels, wrapper_name};
 use conclave_storage::EntryKind;
 
 use super::format::{self, DIGEST_NAMES, Entry};
@@ -117,7 +117,7 @@ fn batches_restarts_and_prepared_stages_do_not_change_the_results() {
 
 #[test]
 fn every_released_command_is_accepted_in_a_recorded_log() {
-    let released = *RELEASED_LEVELS.last().unwrap();
+    let released = *released_levels().last().unwrap();
     let mut missing = accepted_commands().clone();
     missing.retain(|_, example| example.required_level() <= released);
     for (_, entries) in logs() {
@@ -143,5 +143,5 @@ fn every_released_command_is_accepted_in_a_recorded_log() {
 
 #[test]
 fn exactly_the_released_levels_are_recorded() {
-    assert_eq!(recorded_levels(), (0..=*RELEASED_LEVELS.last().unwrap()).collect());
+    assert_eq!(recorded_levels(), (0..=*released_levels().last().unwrap()).collect());
 }
