@@ -544,7 +544,6 @@ fn node_only_commands_from_a_role_are_rejected() {
         let operator_only = matches!(
             envelope.body,
             Command::InstallKeyring { .. }
-                | Command::IssueJoinToken { .. }
                 | Command::AdmitMember { .. }
                 | Command::RemoveMemberNode { .. }
                 | Command::SweepHostFactoryTokens
@@ -555,7 +554,6 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::Sites(_)
                 | Command::RetentionTime(_)
                 | Command::Cluster(_)
-                | Command::IssueSiteJoinToken { .. }
                 | Command::AppendAudit { .. }
                 | Command::ChainAudit { .. }
                 | Command::CheckpointAudit { .. }
@@ -573,6 +571,13 @@ fn node_only_commands_from_a_role_are_rejected() {
         let decision = decide(&history.state, LogIndex(9), &request);
         let refused = matches!(&decision, Err(Rejection::Invalid(why)) if why.is("operator_only"));
         assert_eq!(refused, operator_only, "{decision:?}");
+        if matches!(
+            request.body,
+            Command::IssueJoinToken { .. } | Command::IssueSiteJoinToken { .. }
+        ) {
+            // These need a privilege on the seed service, which is not declared.
+            assert!(matches!(decision, Err(Rejection::NotFound { .. })), "{decision:?}");
+        }
         let about_accounts =
             matches!(request.body, Command::CreateAccount { .. } | Command::DeleteAccount { .. });
         if about_accounts {
