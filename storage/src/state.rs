@@ -189,7 +189,7 @@ impl StateStore {
     /// The recent running digests; `None` below [`feature_level::STATE_DIGEST`].
     pub fn digests(&self) -> Option<DigestSamples> {
         let digest = *self.digest();
-        digest.samples()
+        digest.samples(self.current().generation.number)
     }
 
     /// Stops the store and the node for good, because the digest at this index is not that of the majority.
@@ -476,7 +476,7 @@ impl StateStore {
             return Err(StorageError::InvalidOperation(text));
         }
         snapshot.verify_hashes()?;
-        let number = self.current().generation.number + 1;
+        let number = index.max(self.current().generation.number + 1);
         let folder = generation_folder(datadir, number);
         disk.remove(&folder)?;
         disk.create_dir(&folder)?;
@@ -504,8 +504,9 @@ impl StateStore {
         points.hit("snapshot.install.pointed")?;
         self.current().generation.retire();
         (writer.state, writer.preparation) = (state.clone(), None);
-        *self.digest() = digest;
         self.publish(state, snapshot.mark().clone(), Arc::new(generation));
+        // After the generation, so that the copied digest is never reported as this node's own.
+        *self.digest() = digest;
         self.set_newest_snapshot(snapshot);
         points.hit("snapshot.install.after")
     }

@@ -34,7 +34,6 @@ pub struct DigestSamples {
 
 #[derive(Clone, Copy)]
 pub(super) struct RunningDigest {
-    since: u64,
     /// Pairs of an index and its digest, newest first; `None` below the feature level.
     samples: Option<[(u64, u64); SAMPLES]>,
 }
@@ -42,7 +41,7 @@ pub(super) struct RunningDigest {
 impl RunningDigest {
     /// Continues from a stored digest.
     pub(super) fn resume(index: u64, digest: Option<u64>) -> Self {
-        Self { since: index, samples: digest.map(|digest| [(index, digest); SAMPLES]) }
+        Self { samples: digest.map(|digest| [(index, digest); SAMPLES]) }
     }
 
     pub(super) fn value(&self) -> Option<u64> {
@@ -56,8 +55,8 @@ impl RunningDigest {
         self.samples.get_or_insert([sample; SAMPLES])[..=coarsest.min(SAMPLES - 1)].fill(sample);
     }
 
-    pub(super) fn samples(&self) -> Option<DigestSamples> {
-        Some(DigestSamples { since: self.since, by_index: self.samples?.into() })
+    pub(super) fn samples(&self, since: u64) -> Option<DigestSamples> {
+        Some(DigestSamples { since, by_index: self.samples?.into() })
     }
 }
 

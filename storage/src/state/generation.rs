@@ -14,6 +14,7 @@ use crate::snapshot::ManifestFile;
 
 /// An open generation. Dropping the last reference removes its directory if it is obsolete.
 pub(super) struct Generation {
+    /// At least the index of the snapshot that it was installed from, so this node has applied all later entries itself.
     pub(super) number: u64,
     /// The files of the last snapshot built from it. Other databases use the same names for other files.
     pub(super) hashed_files: Mutex<Vec<ManifestFile>>,

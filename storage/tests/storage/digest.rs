@@ -102,6 +102,23 @@ fn digest_continues_after_a_crash_or_a_snapshot() {
 }
 
 #[test]
+fn restart_does_not_change_which_entries_a_member_has_applied_itself() {
+    let (disk, source) = (SimDisk::new(0), store_at(40));
+    let restart_at = |store: StateStore, last| {
+        catch_up(&store, last);
+        store.sync().unwrap();
+        drop(store);
+        open(&disk)
+    };
+    let store = restart_at(open(&disk), 20);
+    assert!(store.digests().unwrap().since < UPGRADE);
+    let snapshot = source.build_snapshot().unwrap();
+    let copy = copy_snapshot(store.datadir(), &snapshot, &snapshot.manifest().encode());
+    store.install_snapshot(&copy.unwrap()).unwrap();
+    assert_eq!(restart_at(store, LAST).digests().unwrap().since, 40);
+}
+
+#[test]
 fn digest_does_not_depend_on_audit_compaction() {
     let [compacted, plain] = [LAST; 2].map(store_at);
     let (texts, mut steps) = (AuditTexts::compressed(&vec!["{}"; BATCH_RECORDS_MAX]), 0);
