@@ -29,8 +29,10 @@ pub(super) fn compare(
     voters: &BTreeSet<u64>,
     samples: &BTreeMap<u64, DigestSamples>,
 ) {
-    for (index, mut digests) in evidence(findings, samples) {
-        digests.retain(|(member, _)| !matches!(findings.get(member), Some(Finding::Outvoted(_))));
+    let indexes: BTreeSet<u64> =
+        samples.values().flat_map(|one| one.by_index.keys().copied()).collect();
+    for index in indexes {
+        let digests = evidence(findings, samples, index);
         let majority = majority(voters, &digests);
         let is_unanimous = digests.windows(2).all(|pair| pair[0].1 == pair[1].1);
         for (member, digest) in digests {
@@ -53,26 +55,29 @@ pub(super) fn compare(
     }
 }
 
-/// The members and their digests at each index. A member that may have copied its state from one side of a dispute
+/// The members and their digests at an index. A member that may have copied its state from one side of a dispute
 /// is left out, because it would outvote the other side whether or not that is wrong.
 fn evidence(
     findings: &Findings,
     samples: &BTreeMap<u64, DigestSamples>,
-) -> BTreeMap<u64, Vec<(u64, u64)>> {
+    index: u64,
+) -> Vec<(u64, u64)> {
     let disputed = findings.values().filter_map(|finding| match finding {
         Finding::Disputed(index) => Some(*index),
         Finding::Outvoted(_) => None,
     });
     let open_since = disputed.clone().min().filter(|_| disputed.count() > 1);
-    let mut evidence = BTreeMap::<_, Vec<_>>::new();
-    for (member, DigestSamples { since, by_index }) in samples {
-        if findings.contains_key(member) || open_since.is_none_or(|index| *since < index) {
-            for (index, digest) in by_index {
-                evidence.entry(*index).or_default().push((*member, *digest));
-            }
-        }
-    }
-    evidence
+    let first_in_doubt = open_since.map_or(index, |open| open.min(index));
+    let digests = samples.iter().filter_map(|(member, DigestSamples { since, by_index })| {
+        let digest = *by_index.get(&index)?;
+        let has_say = match findings.get(member) {
+            Some(Finding::Outvoted(_)) => false,
+            Some(Finding::Disputed(_)) => true,
+            None => *since < first_in_doubt,
+        };
+        has_say.then_some((*member, digest))
+    });
+    digests.collect()
 }
 
 /// The digest of a majority of the voters. A single voter is as likely to be wrong as its follower, so a second member
@@ -156,6 +161,17 @@ mod tests {
         let known = [(3, Outvoted(8))];
         assert_eq!(after(&known, 3, &[GOOD, GOOD, GOOD]), known);
         assert_eq!(after(&known, 3, &[GOOD, BAD, BAD])[..2], DISPUTE);
+    }
+
+    #[test]
+    fn copy_does_not_confirm_an_older_difference_that_is_found_only_now() {
+        let (good, bad) = ([(70, 2), (80, 6)], [(70, 3), (80, 7)]);
+        for copy in [samples(70, &bad), samples(75, &bad[1..])] {
+            let all = [(1, samples(0, &bad)), (2, samples(0, &good)), (3, copy)];
+            let mut findings = Findings::new();
+            compare(&mut findings, &[1, 2, 3].into(), &all.into());
+            assert_eq!(findings, Findings::from(DISPUTE));
+        }
     }
 
     #[test]
