@@ -184,7 +184,7 @@ fn problem(name: &str, finding: Finding) -> Problem {
             ),
             "Start any members that are down. If the problem persists, transfer leadership to the \
              voter whose data you want to keep, run `conclave cluster remove` for each other \
-             affected member, and join them again with empty data directories.",
+             affected member, move their data directories aside, and join them again.",
         ),
     };
     problem.on_member(name)
