@@ -1,8 +1,7 @@
-//! A secret ID does not outlive its host, because it would log in as the next host of that name.
+//! A secret ID does not outlive its host.
 
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::{NEWEST, SECRET_IDS_END_WITH_HOST};
-use conclave_domain::model::outcome::Rejection;
 use conclave_domain::model::secret_id::{Accessor, NewSecretIds, SecretIdDigest};
 use conclave_domain::types::time::LogIndex;
 
@@ -23,11 +22,9 @@ fn count(node: &Node) -> usize {
 }
 
 #[test]
-fn undo_removes_a_host_only_together_with_its_secret_ids() {
-    let (node, declaration) = node_with_secret_id(NEWEST);
-    assert_eq!(node.undo(declaration), Err(Rejection::UndoConflict));
-    let mut last = node.delete("host:web").unwrap();
-    for expected in [1, 0, 1] {
+fn undo_removes_a_host_together_with_its_secret_ids() {
+    let (node, mut last) = node_with_secret_id(NEWEST);
+    for expected in [0, 1, 0] {
         last = node.undo(last).unwrap();
         assert_eq!(count(&node), expected);
     }

@@ -23,7 +23,7 @@ use crate::access::rbac::{Subject, admin_role, is_allowed};
 use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
-use crate::model::feature_level::REVOCATION;
+use crate::model::feature_level::{REVOCATION, SECRET_IDS_END_WITH_HOST};
 use crate::model::issuer::issuer_policy;
 use crate::model::journal::{Attachment, JournalEvent};
 use crate::model::kv::KvEvent;
@@ -381,6 +381,8 @@ impl<'a> Planner<'a> {
             if is_own
                 || key.journaled() == Journaled::Disposable
                 || matches!(key, RowKey::Credential(_) | RowKey::PolicyVersion(..))
+                || matches!(key, RowKey::SecretId(_))
+                    && current.feature_level() >= SECRET_IDS_END_WITH_HOST
             {
                 self.write(effect);
             } else if !matches!(key, RowKey::SecretValue(..)) {
