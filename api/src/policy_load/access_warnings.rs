@@ -20,14 +20,17 @@ pub(super) fn access_warnings(
     budget: Budget<'_>,
 ) -> Result<Vec<String>, Exhausted> {
     let (mut annotated, mut warnings) = (BTreeSet::new(), Vec::new());
+    // The planner warns about these groups. It sees only the text, and one annotation at a time.
+    let mut reported = BTreeSet::new();
     let open: BTreeSet<_> =
         state.access_requests().open().map(|(_, request)| &request.terms.key.group).collect();
     for change in changes {
-        if let Event::AnnotationSet { resource, name, .. } = change
+        if let Event::AnnotationSet { resource, name, annotation: row } = change
             && resource.kind() == ResourceKind::Group
             && is_rule_annotation(state, resource, name)
         {
             annotated.insert(resource);
+            reported.extend(annotation::check(resource.kind(), name, &row.value).map(|_| resource));
         } else if let Event::RoleRemoved { role } = change
             && open.contains(role)
             && warnings.len() < GROUPS_MAX
@@ -37,15 +40,11 @@ pub(super) fn access_warnings(
     }
     if !annotated.is_empty() {
         let after = Preview::of(state, changes, budget)?.after;
-        // The planner reports what is wrong with a single annotation. What remains depends on the group's other ones.
-        annotated.retain(|group| {
-            !after.annotations(group).any(|(name, row)| {
-                is_rule_annotation(&after, group, name)
-                    && annotation::check(group.kind(), name, &row.value).is_some()
-            })
-        });
-        let mistakes = annotated.into_iter().filter_map(|group| Rules::of(&after, group).err());
-        warnings.extend(mistakes.take(GROUPS_MAX).map(|mistake| mistake.to_string()));
+        let mistakes =
+            annotated.difference(&reported).filter_map(|group| Rules::of(&after, group).err());
+        warnings.extend(mistakes.take(GROUPS_MAX).map(|mistake| {
+format!("{mistake}. To remove an annotation, load the policy without it with `conclave policy replace`.")
+}));
     }
     warnings.extend(second_factor_warning(state, account, changes));
     Ok(warnings)

@@ -417,4 +417,8 @@ async fn load_warns_about_a_wrong_annotation_and_about_deleted_requests() {
     }
     team.load(Method::PATCH, misspelled).await;
     assert_eq!(team.act("ann", "approve", &request).await, "422");
+    // An update keeps the misspelled annotation.
+    let corrected = "- !group {id: prod, annotations: {access/approvals: 3}}";
+    let reply = team.send("admin", Method::PATCH, ROOT, corrected).await;
+    assert!(reply.json()["warnings"][0].as_str().unwrap().contains("access/aprovals"));
 }
