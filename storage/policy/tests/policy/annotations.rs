@@ -23,6 +23,9 @@ fn each_mistake_is_stored_with_one_warning_that_has_a_remedy() {
         ("variable", "Rotation/ttl: P1D", "mean 'rotation/ttl'"),
         ("variable", "conjur/mime-type: x", "mean 'conjur/mime_type'"),
         ("host", "vault/auth-pth: x", "mean 'vault/auth-path'"),
+        ("host", "valut/auth-path: x", "mean 'vault/auth-path'"),
+        ("variable", "rotaton/ttl: P1D", "mean 'rotation/ttl'"),
+        ("host", "authn-cert/p/cn: x", "mean 'authn-cert/p/"),
         ("policy", "kv/verison: 2", "mean 'kv/version'"),
         ("host", "authn-k8s/prod/namspace: x", "mean 'authn-k8s/prod/namespace'"),
         ("host", "authn-k9s/namespace: x", "mean 'authn-k8s/namespace'"),
@@ -53,6 +56,7 @@ fn own_imported_and_disabled_annotations_cause_no_warning() {
         ("host", "authn/api-key: true, authn-k8s/pod: x, authn-jwt/ci/kubernetes.io/namespace: x"),
         ("host", "authn-jwt-match/ci/aud: '[\"a\"]', authn-jwt-match/ci/iss: none"),
         ("variable", "vault/team: x, vault/token-period: x, conjur/editable: true"),
+        ("host", "ci/names: x, fault/domain: x"),
         ("user", "ldap-sync/mail: x, ldap-sync/uri: x, ldap-sync/source: x"),
         ("webservice", "ca/max-ttl: P1D, ca/ttl: '', ldap-authn/typo: '', ldap-sync/port: ' 389'"),
     ] {

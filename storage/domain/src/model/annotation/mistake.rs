@@ -11,6 +11,8 @@ use crate::types::text::excerpt;
 
 /// Most edits by which a name differs from one that it resembles.
 const TYPOS_MAX: usize = 2;
+/// A shorter prefix resembles unrelated ones, as `ca/` does `ci/`.
+const CORRECTED_PREFIX_LEN_MIN: usize = 6;
 
 /// What is wrong with an annotation.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +29,9 @@ pub enum Mistake {
 
 /// Checks one annotation. This is cheap, because only [`Mistake::describe`] searches for a suggestion.
 pub fn check(kind: ResourceKind, name: &str, value: &str) -> Option<Mistake> {
-    let namespace = intended_namespace(name)?;
+    let Some(namespace) = intended_namespace(name) else {
+        return misspelled_namespace(kind, name).map(Mistake::Unknown);
+    };
     let mistake = match find(kind, name) {
         Some(row) if has_unusable_claim(row, name) => Mistake::UnusableClaim,
         Some(row) => return (!row.syntax.accepts(value)).then_some(Mistake::Malformed(row)),
@@ -75,6 +79,17 @@ fn intended_namespace(name: &str) -> Option<&'static Namespace> {
     })
 }
 
+/// The namespace in which the name would be declared, but for one typo in its prefix.
+fn misspelled_namespace(kind: ResourceKind, name: &str) -> Option<&'static Namespace> {
+    let (first, rest) = name.split_at(name.find('/')? + 1);
+    NAMESPACES.iter().find(|Namespace { prefix, .. }| {
+        prefix.len() >= CORRECTED_PREFIX_LEN_MIN
+            && prefix.len().abs_diff(first.len()) <= 1
+            && strsim::osa_distance(prefix, first) == 1
+            && find(kind, &format!("{prefix}{rest}")).is_some_and(|row| !row.is_catch_all())
+    })
+}
+
 fn has_unusable_claim(row: &Declaration, name: &str) -> bool {
     match (row.name, name.splitn(3, '/').nth(2)) {
         (JWT_MATCH_CLAIM, Some(AUDIENCE)) => false,
@@ -96,6 +111,11 @@ fn suggestion(namespace: &Namespace, kind: ResourceKind, name: &str) -> String {
     let rows = declarations(namespace.prefix).filter(|row| !row.is_catch_all());
     let (here, elsewhere): (Vec<_>, Vec<_>) = rows.partition(|row| row.applies_to(kind));
     let rows = if here.is_empty() { elsewhere } else { here };
-    let names: Vec<String> = rows.iter().map(|row| row.spelled_for(service)).collect();
+    // A name without the service would apply to all services.
+    let (scoped, general): (Vec<_>, Vec<_>) =
+        rows.iter().map(|row| row.spelled_for(service)).partition(|name| {
+            LoginBound::of(name).is_some_and(|bound| service.is_some() && bound.service == service)
+        });
+    let names = if scoped.is_empty() { general } else { scoped };
     spelling::nearest(name, names.iter().map(String::as_str)).unwrap_or_default().to_owned()
 }

@@ -87,7 +87,9 @@ const KEY_TYPES: Syntax =
     Parsed("ec-p256, ec-p384, rsa-2048, rsa-3072, rsa-4096 or ed25519", |word| {
         KeyType::parse(word).is_some()
     });
-const LEASE_SECONDS: Syntax = Number(value::LEASE_SECONDS_MIN, value::LEASE_SECONDS_MAX);
+const LEASE_SECONDS: Syntax = Parsed("a number of seconds from 5 to 2764800", |text| {
+    Number(value::LEASE_SECONDS_MIN, value::LEASE_SECONDS_MAX).accepts(text)
+});
 const LIFETIME: Syntax =
     Parsed("a duration such as P90D, up to 100 years", |text| value::ca_duration(text).is_some());
 const MEMBERSHIP_TTL: Syntax =
