@@ -61,7 +61,7 @@ class Cluster:
             self.log_in()
 
         def attempt():
-            url = (node or self.nodes[-1]).url + path
+            url = (node or next(one for one in reversed(self.nodes) if one.process)).url + path
             response = requests.request(
                 method, url, data=body, headers=self.headers, verify=self.root, timeout=PATIENCE_S
             )

@@ -213,6 +213,7 @@ def release_unseals_with_transit() -> None:
                 set_up_fails_without_the_kms(voter, transit)
                 voter.initialize()
             voter.start()
+            keys_when_ready(voter)
             set_up_fails_without_the_kms(follower, transit)
             follower.start()
             deleted_pods_return(voter, follower)
