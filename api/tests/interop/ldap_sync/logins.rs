@@ -10,8 +10,6 @@ use crate::slapd::SEARCHER_PASSWORD;
 async fn start_with_service() -> LdapSyncFixture {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     let server = &fixture.server;
-    // Admits the node, whose audit records travel with a load.
-    server.append_audit_records(&[]);
     fixture.add_profile("corp", &[]).await;
     fixture.run_sync("corp").await;
     let service = format!(

@@ -74,6 +74,8 @@ impl LdapSyncFixture {
             // The groups of the large directory form a ring.
             settings.group_depth_max = GROUP_COUNT;
         });
+        // Admits the node, whose audit records travel with a load.
+        server.append_audit_records(&[]);
         Self { server, slapd }
     }
 

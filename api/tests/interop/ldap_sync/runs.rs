@@ -14,6 +14,14 @@ use super::{BASE_LDIF, LdapSyncFixture, group_ldif, person_ldif, small_directory
 use crate::mocks::ClosedPort;
 use crate::tcp_relay::TcpRelay;
 
+/// The results of the runs whose records were committed with their changes, and then of those in the spool.
+fn audited_runs(fixture: &LdapSyncFixture) -> Vec<Value> {
+    let chain = fixture.server.state.audit_records(1, 1000, 1 << 20).unwrap();
+    let committed = chain.iter().map(|(_, one)| serde_json::from_str::<Value>(&one.text).unwrap());
+    let records = committed.chain(fixture.server.audit_records());
+    records.filter(|one| one["operation"] == "run").map(|one| one["result"].clone()).collect()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn default_guard_allows_a_few_removals_unless_nothing_would_remain() {
     let people = ["uid=ann", "uid=ben", "uid=cat", "uid=dan", "uid=eve", "uid=fay"];
@@ -192,10 +200,7 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
     let runs = fixture.history("corp").await;
     assert_eq!((&runs[0]["outcome"], &runs[0]["by"]), (&"failed".into(), &"schedule".into()));
     assert_eq!(runs[1]["outcome"], "applied");
-    let records = fixture.server.audit_records();
-    let ran: Vec<&Value> = records.iter().filter(|one| one["operation"] == "run").collect();
-    let outcomes: Vec<&str> = ran.iter().map(|one| one["result"].as_str().unwrap()).collect();
-    assert_eq!(outcomes, ["success", "failure"]);
+    assert_eq!(audited_runs(&fixture), ["success", "failure"]);
     // An invalid schedule is reported.
     fixture.set_annotations("corp", &[("schedule", "daily")]).await;
     fixture.server.clock.advance(Duration::from_hours(1));
@@ -209,8 +214,6 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_keeps_a_revocation_that_was_made_while_it_read_the_directory() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
-    // Admits the node, whose audit records travel with the load.
-    fixture.server.append_audit_records(&[]);
     fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
     fixture.run_sync("corp").await;
     let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
@@ -237,15 +240,11 @@ async fn sync_is_recorded_even_if_its_node_loses_leadership() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
     fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
     let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
-    let recorded = || -> Vec<Value> {
-        let records = fixture.server.audit_records().into_iter();
-        records.filter(|one| one["operation"] == "run").collect()
-    };
     // The node loses leadership while it reads the directory: the new leader will run the sync.
     *fixture.server.consensus.role.lock().unwrap() = RaftRole::Standby;
     run_ldap_sync(&fixture.server.app, &webservice).await;
     *fixture.server.consensus.role.lock().unwrap() = RaftRole::Leader;
-    assert_eq!((recorded(), fixture.history("corp").await), (Vec::new(), Vec::new()));
+    assert_eq!((audited_runs(&fixture), fixture.history("corp").await), (Vec::new(), Vec::new()));
     // The job is aborted after the change was committed, but before its reply arrived.
     fixture.server.consensus.lost_replies.store(u32::MAX, Ordering::SeqCst);
     let (app, due) = (fixture.server.app.clone(), webservice.clone());
@@ -257,15 +256,14 @@ async fn sync_is_recorded_even_if_its_node_loses_leadership() {
     }
     job.abort();
     assert!(job.await.unwrap_err().is_cancelled());
-    assert_eq!(recorded(), Vec::<Value>::new());
+    assert_eq!(audited_runs(&fixture), ["success"]);
     fixture.server.consensus.lost_replies.store(0, Ordering::SeqCst);
     while fixture.history("corp").await.is_empty() {
         assert!(tokio::time::Instant::now() < deadline, "the run is not in the history");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(fixture.history("corp").await[0]["outcome"], "applied");
-    let recorded = recorded();
-    assert_eq!((recorded.len(), &recorded[0]["result"]), (1, &"success".into()), "{recorded:?}");
+    assert_eq!(audited_runs(&fixture), ["success"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
