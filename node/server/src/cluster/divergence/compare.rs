@@ -1,12 +1,27 @@
 //! Decides from the members' digests which of them have diverged.
+//!
+//! A snapshot copies the digest together with the state, so a member that has installed one would repeat the mistake
+//! of its sender. It counts toward a majority only once the log is confirmed up to that snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_storage::state::DigestSamples;
 use serde::{Deserialize, Serialize};
 
-/// The findings about members, by node ID.
-pub(super) type Findings = BTreeMap<u64, Finding>;
+/// What the comparisons have established so far.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Verdict {
+    /// By node ID.
+    pub(super) findings: BTreeMap<u64, Finding>,
+    /// The index of the newest installed snapshot since which a majority, or all members, have had equal digests.
+    confirmed: u64,
+}
+
+/// The node IDs of a cluster.
+pub(super) struct Roster {
+    pub(super) members: BTreeSet<u64>,
+    pub(super) voters: BTreeSet<u64>,
+}
 
 /// A difference between a member's digest and those of others. The order is by precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -18,76 +33,87 @@ pub(super) enum Finding {
     Disputed(u64),
 }
 
-/// Adds a finding, unless the member has a graver or an earlier one.
-pub(super) fn add(findings: &mut Findings, member: u64, new: Finding) {
-    findings.entry(member).and_modify(|known| *known = new.min(*known)).or_insert(new);
+/// A member's digest at one index.
+struct Vote {
+    member: u64,
+    digest: u64,
+    /// See [`DigestSamples::since`].
+    since: u64,
 }
 
-/// Updates the findings with the digests of the members that have responded.
-pub(super) fn compare(
-    findings: &mut Findings,
-    voters: &BTreeSet<u64>,
-    samples: &BTreeMap<u64, DigestSamples>,
-) {
-    let indexes: BTreeSet<u64> =
-        samples.values().flat_map(|one| one.by_index.keys().copied()).collect();
-    for index in indexes {
-        let digests = evidence(findings, samples, index);
-        let majority = majority(voters, &digests);
-        let is_unanimous = digests.windows(2).all(|pair| pair[0].1 == pair[1].1);
-        for (member, digest) in digests {
-            match majority {
-                Some(right) if digest != right => add(findings, member, Finding::Outvoted(index)),
+impl Verdict {
+    /// Adds what another member has saved.
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.confirmed = self.confirmed.max(other.confirmed);
+        for (member, finding) in &other.findings {
+            self.add(*member, *finding);
+        }
+    }
+
+    /// Adds what follows from the digests of the members that have responded.
+    pub(super) fn compare(&mut self, roster: &Roster, samples: &BTreeMap<u64, DigestSamples>) {
+        self.findings.retain(|member, _| roster.members.contains(member));
+        let indexes: BTreeSet<u64> =
+            samples.values().flat_map(|one| one.by_index.keys().copied()).collect();
+        for index in indexes {
+            let in_service = samples.iter().filter(|(id, _)| self.outvoted_at(**id).is_none());
+            let votes = in_service.filter_map(|(member, DigestSamples { since, by_index })| {
+                Some(Vote { member: *member, digest: *by_index.get(&index)?, since: *since })
+            });
+            let votes: Vec<Vote> = votes.collect();
+            self.count(roster, index, &votes);
+        }
+        // The operator has settled the dispute by keeping one voter, which nobody may be left to confirm.
+        if roster.voters.len() == 1 && self.findings.keys().eq(&roster.voters) {
+            self.findings.retain(|_, finding| matches!(finding, Finding::Outvoted(_)));
+        }
+    }
+
+    pub(super) fn outvoted_at(&self, member: u64) -> Option<u64> {
+        let Finding::Outvoted(index) = self.findings.get(&member)? else { return None };
+        Some(*index)
+    }
+
+    fn count(&mut self, roster: &Roster, index: u64, votes: &[Vote]) {
+        let is_unanimous = votes.windows(2).all(|pair| pair[0].digest == pair[1].digest);
+        let is_complete = roster.members.iter().all(|member| {
+            self.outvoted_at(*member).is_some() || votes.iter().any(|vote| vote.member == *member)
+        });
+        let right = match votes.first() {
+            Some(vote) if is_unanimous && is_complete => Some(vote.digest),
+            _ => self.majority(&roster.voters, votes),
+        };
+        for &Vote { member, digest, since } in votes {
+            match right {
+                Some(right) if digest != right => self.add(member, Finding::Outvoted(index)),
                 Some(_) => {
-                    if matches!(findings.get(&member), Some(Finding::Disputed(at)) if *at <= index)
+                    self.confirmed = self.confirmed.max(since.min(index));
+                    if matches!(self.findings.get(&member), Some(Finding::Disputed(at)) if *at <= index)
                     {
-                        findings.remove(&member);
+                        self.findings.remove(&member);
                     }
                 }
                 None if is_unanimous => {}
-                None => add(findings, member, Finding::Disputed(index)),
+                None => self.add(member, Finding::Disputed(index)),
             }
         }
     }
-    // The operator has settled the dispute by keeping one voter, which nobody may be left to confirm.
-    if voters.len() == 1 && findings.keys().eq(voters) {
-        findings.retain(|_, finding| matches!(finding, Finding::Outvoted(_)));
+
+    /// The digest of a majority of the voters. A single voter is as likely to be wrong as its follower, so a second
+    /// member must confirm it.
+    fn majority(&self, voters: &BTreeSet<u64>, votes: &[Vote]) -> Option<u64> {
+        let independent = || votes.iter().filter(|vote| vote.since <= self.confirmed);
+        independent().map(|vote| vote.digest).find(|candidate| {
+            let holders = || independent().filter(|vote| vote.digest == *candidate);
+            let support = holders().filter(|vote| voters.contains(&vote.member)).count();
+            support > voters.len() / 2 && holders().count() > 1
+        })
     }
-}
 
-/// The members and their digests at an index. A member that may have copied its state from one side of a dispute
-/// is left out, because it would outvote the other side whether or not that is wrong.
-fn evidence(
-    findings: &Findings,
-    samples: &BTreeMap<u64, DigestSamples>,
-    index: u64,
-) -> Vec<(u64, u64)> {
-    let disputed = findings.values().filter_map(|finding| match finding {
-        Finding::Disputed(index) => Some(*index),
-        Finding::Outvoted(_) => None,
-    });
-    let open_since = disputed.clone().min().filter(|_| disputed.count() > 1);
-    let first_in_doubt = open_since.map_or(index, |open| open.min(index));
-    let digests = samples.iter().filter_map(|(member, DigestSamples { since, by_index })| {
-        let digest = *by_index.get(&index)?;
-        let has_say = match findings.get(member) {
-            Some(Finding::Outvoted(_)) => false,
-            Some(Finding::Disputed(_)) => true,
-            None => *since < first_in_doubt,
-        };
-        has_say.then_some((*member, digest))
-    });
-    digests.collect()
-}
-
-/// The digest of a majority of the voters. A single voter is as likely to be wrong as its follower, so a second member
-/// must confirm it.
-fn majority(voters: &BTreeSet<u64>, digests: &[(u64, u64)]) -> Option<u64> {
-    digests.iter().map(|(_, digest)| *digest).find(|candidate| {
-        let holders = || digests.iter().filter(|(_, digest)| digest == candidate);
-        let support = holders().filter(|(member, _)| voters.contains(member)).count();
-        support > voters.len() / 2 && holders().count() > 1
-    })
+    /// Adds a finding, unless the member has a graver or an earlier one.
+    fn add(&mut self, member: u64, new: Finding) {
+        self.findings.entry(member).and_modify(|known| *known = new.min(*known)).or_insert(new);
+    }
 }
 
 #[cfg(test)]
@@ -108,10 +134,20 @@ mod tests {
         voters: u64,
         members: &[&[(u64, u64)]],
     ) -> Vec<(u64, Finding)> {
-        let samples = members.iter().map(|digests| samples(0, digests));
-        let mut findings = known.iter().copied().collect();
-        compare(&mut findings, &(1..=voters).collect(), &(1..).zip(samples).collect());
-        findings.into_iter().collect()
+        let mut verdict = Verdict { findings: known.iter().copied().collect(), confirmed: 0 };
+        let members: Vec<_> = members.iter().map(|digests| samples(0, digests)).collect();
+        round(&mut verdict, voters, &members)
+    }
+
+    fn round(verdict: &mut Verdict, voters: u64, members: &[DigestSamples]) -> Vec<(u64, Finding)> {
+        let count = voters.max(members.len() as u64);
+        let roster = Roster { members: (1..=count).collect(), voters: (1..=voters).collect() };
+        verdict.compare(&roster, &(1..).zip(members.iter().cloned()).collect());
+        verdict.findings.clone().into_iter().collect()
+    }
+
+    fn all_disputed(index: u64) -> [(u64, Finding); 3] {
+        [1, 2, 3].map(|member| (member, Disputed(index)))
     }
 
     fn samples(since: u64, digests: &[(u64, u64)]) -> DigestSamples {
@@ -166,19 +202,41 @@ mod tests {
     #[test]
     fn copy_does_not_confirm_an_older_difference_that_is_found_only_now() {
         let (good, bad) = ([(70, 2), (80, 6)], [(70, 3), (80, 7)]);
-        for copy in [samples(70, &bad), samples(75, &bad[1..])] {
-            let all = [(1, samples(0, &bad)), (2, samples(0, &good)), (3, copy)];
-            let mut findings = Findings::new();
-            compare(&mut findings, &[1, 2, 3].into(), &all.into());
-            assert_eq!(findings, Findings::from(DISPUTE));
+        for (copy, index) in [(samples(70, &bad), 70), (samples(75, &bad[1..]), 80)] {
+            let found =
+                round(&mut Verdict::default(), 3, &[samples(0, &bad), samples(0, &good), copy]);
+            assert_eq!(found, [DISPUTE[0], DISPUTE[1], (3, Disputed(index))]);
         }
     }
 
     #[test]
     fn copy_of_one_side_does_not_decide_a_dispute() {
-        let samples = [(1, samples(0, GOOD)), (2, samples(0, BAD)), (3, samples(70, &BAD[1..]))];
-        let mut findings = Findings::from(DISPUTE);
-        compare(&mut findings, &[1, 2, 3].into(), &samples.into());
-        assert_eq!(findings, Findings::from(DISPUTE));
+        let mut verdict = Verdict { findings: DISPUTE.into(), confirmed: 0 };
+        let members = [samples(0, GOOD), samples(0, BAD), samples(70, &BAD[1..])];
+        assert_eq!(round(&mut verdict, 3, &members), all_disputed(70));
+    }
+
+    #[test]
+    fn copy_does_not_outvote_a_member_that_was_down_meanwhile() {
+        for voters in [1, 3] {
+            let (mut verdict, bad) = (Verdict::default(), [(900, 7)]);
+            let members = |second| [samples(0, &bad), samples(0, second), samples(75, &bad)];
+            assert_eq!(round(&mut verdict, voters, &members(DOWN)), []);
+            assert_eq!(round(&mut verdict, voters, &members(&[(900, 6)])), all_disputed(900));
+        }
+    }
+
+    #[test]
+    fn copy_counts_under_any_later_leader_once_a_majority_or_everybody_has_agreed() {
+        for (second_since, follower) in [(0, DOWN), (50, BEHIND)] {
+            let members = |first, others| {
+                let follower = samples(0, follower);
+                [samples(0, first), samples(second_since, others), samples(60, others), follower]
+            };
+            let (mut earlier, mut later) = (Verdict::default(), Verdict::default());
+            assert_eq!(round(&mut earlier, 3, &members(BEHIND, BEHIND)), []);
+            later.merge(&earlier);
+            assert_eq!(round(&mut later, 3, &members(&BAD[1..], &GOOD[1..])), [(1, Outvoted(70))]);
+        }
     }
 }

@@ -1,14 +1,14 @@
 //! Notices members whose state differs from that of the others.
 //!
-//! Each member's status contains its recent digests. The leader compares them, and sends its findings to every member
-//! that has other ones. A member that is outvoted stops through the damage alarm.
+//! Each member's status contains its recent digests. The leader compares them, and sends its verdict to every member
+//! that has another one. A member that is outvoted stops through the damage alarm.
 //!
-//! The findings do not go through the log, because the state machine is what they put in doubt. Instead, each member
-//! keeps them in a file, and a new leader collects them from the voters.
+//! The verdict does not go through the log, because the state machine is what it puts in doubt. Instead, each member
+//! keeps it in a file, and a new leader collects it from the voters.
 
 mod compare;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use self::compare::{Finding, Findings, add, compare};
+use self::compare::{Finding, Roster, Verdict};
 use crate::admin::health::Problem;
 
-/// Tells a member the leader's findings. Body: JSON. The response is empty.
+/// Tells a member the leader's verdict. Body: JSON. The response is empty.
 pub const SERVICE_DIVERGENCE: u8 = 21;
 
 /// The code of the problem of a member that is outvoted.
@@ -38,54 +38,57 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestReport {
     samples: DigestSamples,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    findings: Findings,
+    verdict: Verdict,
 }
 
 /// What one node knows about diverged members.
 pub struct Divergence {
     control: Control,
-    findings: ArcSwap<Findings>,
+    verdict: ArcSwap<Verdict>,
     file_lock: Mutex<()>,
 }
 
 impl Divergence {
-    /// Reads the saved findings. If that fails, the leader sends them again.
+    /// Reads the saved verdict. If that fails, the leader sends it again.
     pub fn open(control: Control) -> Self {
-        let findings = load(&control).unwrap_or_else(|error| {
+        let verdict = load(&control).unwrap_or_else(|error| {
             tracing::warn!(%error, "divergence.load");
-            Findings::new()
+            Verdict::default()
         });
-        Self { control, findings: ArcSwap::from_pointee(findings), file_lock: Mutex::new(()) }
+        Self { control, verdict: ArcSwap::from_pointee(verdict), file_lock: Mutex::new(()) }
     }
 
     /// `None` below the feature level.
     pub fn report(&self) -> Option<DigestReport> {
         let samples = self.control.state().digests()?;
-        Some(DigestReport { samples, findings: Findings::clone(&self.findings.load()) })
+        Some(DigestReport { samples, verdict: Verdict::clone(&self.verdict.load()) })
     }
 
     /// One problem for each affected member.
     pub fn problems(&self) -> Vec<Problem> {
-        let (list, findings) = (self.control.raft().members(), self.findings.load());
+        let (list, verdict) = (self.control.raft().members(), self.verdict.load());
         let name = |id: &u64| list.members.get(id).map(|member| &member.info.name);
-        findings.iter().filter_map(|(id, finding)| Some(problem(name(id)?, *finding))).collect()
+        verdict
+            .findings
+            .iter()
+            .filter_map(|(id, finding)| Some(problem(name(id)?, *finding)))
+            .collect()
     }
 
     /// Compares the members' reports, including that of this node, which leads.
     pub(crate) async fn review(&self, reports: BTreeMap<u64, DigestReport>) -> Result<(), Failure> {
-        let findings = self.judge(&reports);
-        self.record(&findings).await;
+        let verdict = self.judge(&reports);
+        self.record(&verdict).await;
         let (raft, me) = (self.control.raft(), self.control.node_id());
-        let body = serde_json::to_vec(&findings).context(Exit::Fault, "divergence")?;
+        let body = serde_json::to_vec(&verdict).context(Exit::Fault, "divergence")?;
         let calls: Vec<_> = reports
             .iter()
-            .filter(|(id, report)| **id != me && report.findings != findings)
+            .filter(|(id, report)| **id != me && report.verdict != verdict)
             .map(|(id, _)| raft.call(*id, SERVICE_DIVERGENCE, body.clone(), CALL_TIMEOUT))
             .collect();
         // The next round repeats a call that fails. The others are told first, so that they can report this node.
         join_all(calls).await;
-        self.stop_if_outvoted(&findings).await
+        self.stop_if_outvoted(&verdict).await
     }
 
     /// Responds to [`SERVICE_DIVERGENCE`].
@@ -96,64 +99,58 @@ impl Divergence {
         if self.control.raft().leader() != Some(caller) {
             return Err(ServiceError(format!("node {caller} is not the leader")));
         }
-        let findings: Findings =
+        let verdict: Verdict =
             serde_json::from_slice(body).map_err(|error| ServiceError(error.to_string()))?;
-        // First, because the leader no longer repeats findings that this node reports.
-        self.stop_if_outvoted(&findings).await.map_err(|error| ServiceError(error.message))?;
-        self.record(&findings).await;
+        // First, because the leader no longer repeats a verdict that this node reports.
+        self.stop_if_outvoted(&verdict).await.map_err(|error| ServiceError(error.message))?;
+        self.record(&verdict).await;
         Ok(Vec::new())
     }
 
-    fn judge(&self, reports: &BTreeMap<u64, DigestReport>) -> Findings {
+    fn judge(&self, reports: &BTreeMap<u64, DigestReport>) -> Verdict {
         let list = self.control.raft().members();
-        let voters: BTreeSet<u64> =
-            list.members.values().filter(|one| one.voter).map(|one| one.id).collect();
+        let roster = Roster {
+            members: list.members.keys().copied().collect(),
+            voters: list.members.values().filter(|one| one.voter).map(|one| one.id).collect(),
+        };
         // A member that waits for the snapshot of a promoted site may have applied other entries before this index.
         let first_index = self.control.raft().timeline_report().timeline.first_index;
-        let (mut findings, mut samples) = (Findings::clone(&self.findings.load()), BTreeMap::new());
+        let (mut verdict, mut samples) = (Verdict::clone(&self.verdict.load()), BTreeMap::new());
         for (id, report) in reports {
             // A follower must not be able to stop another member.
-            if voters.contains(id) {
-                for (member, finding) in &report.findings {
-                    add(&mut findings, *member, *finding);
-                }
+            if roster.voters.contains(id) {
+                verdict.merge(&report.verdict);
             }
             let mut current = report.samples.clone();
             current.by_index.retain(|index, _| *index >= first_index);
             samples.insert(*id, current);
         }
-        findings.retain(|id, _| list.members.contains_key(id));
-        compare(&mut findings, &voters, &samples);
-        findings
+        verdict.compare(&roster, &samples);
+        verdict
     }
 
-    async fn record(&self, findings: &Findings) {
+    async fn record(&self, verdict: &Verdict) {
         let _one_at_a_time = self.file_lock.lock().await;
-        let mut findings = findings.clone();
+        let mut verdict = verdict.clone();
         // The damage alarm keeps this one.
-        if self.outvoted_at(&findings).is_some() {
-            findings.remove(&self.control.node_id());
+        if verdict.outvoted_at(self.control.node_id()).is_some() {
+            verdict.findings.remove(&self.control.node_id());
         }
-        if **self.findings.load() == findings {
+        if **self.verdict.load() == verdict {
             return;
         }
-        let (control, saved) = (self.control.clone(), findings.clone());
+        let (control, saved) = (self.control.clone(), verdict.clone());
         if let Err(error) = self.control.blocking(move || save(&control, &saved)).await {
             tracing::warn!(%error, "divergence.save");
         }
-        self.findings.store(findings.into());
+        self.verdict.store(verdict.into());
         for Problem { code, message, .. } in self.problems() {
             tracing::error!(code, problem = message, "divergence.found");
         }
     }
 
-    fn outvoted_at(&self, findings: &Findings) -> Option<u64> {
-        let Finding::Outvoted(index) = findings.get(&self.control.node_id())? else { return None };
-        Some(*index)
-    }
-
-    async fn stop_if_outvoted(&self, findings: &Findings) -> Result<(), Failure> {
-        let Some(index) = self.outvoted_at(findings) else { return Ok(()) };
+    async fn stop_if_outvoted(&self, verdict: &Verdict) -> Result<(), Failure> {
+        let Some(index) = verdict.outvoted_at(self.control.node_id()) else { return Ok(()) };
         let state = self.control.state().clone();
         let stop = move || {
             state.stop_as_diverged(index);
@@ -194,14 +191,14 @@ fn path(control: &Control) -> PathBuf {
     control.state().datadir().root().join(FILE)
 }
 
-fn load(control: &Control) -> Result<Findings, Failure> {
+fn load(control: &Control) -> Result<Verdict, Failure> {
     let bytes = control.state().datadir().disk().read_file(&path(control), FILE_BYTES_MAX);
-    let Some(bytes) = bytes.context(Exit::Failed, FILE)? else { return Ok(Findings::new()) };
+    let Some(bytes) = bytes.context(Exit::Failed, FILE)? else { return Ok(Verdict::default()) };
     serde_json::from_slice(&bytes).context(Exit::Failed, FILE)
 }
 
-fn save(control: &Control, findings: &Findings) -> Result<(), Failure> {
-    let bytes = serde_json::to_vec(findings).context(Exit::Failed, FILE)?;
+fn save(control: &Control, verdict: &Verdict) -> Result<(), Failure> {
+    let bytes = serde_json::to_vec(verdict).context(Exit::Failed, FILE)?;
     let disk = control.state().datadir().disk();
     disk.replace_file(&path(control), &bytes).context(Exit::Failed, FILE)
 }
