@@ -79,11 +79,11 @@ fn granting_row(change: &Event) -> Option<(RowKey, &Id)> {
 fn reverts(planned: &Event, other: &RowChange) -> bool {
     match (planned, other.before.as_deref()) {
         // Any other value may be less strict.
-        (Event::AnnotationSet { name, .. } | Event::AnnotationRemoved { name, .. }, _)
-            if annotation::affects_access(name) =>
-        {
-            other.is_significant()
-        }
+        (
+            Event::AnnotationSet { resource, name, .. }
+            | Event::AnnotationRemoved { resource, name },
+            _,
+        ) if annotation::bearing(resource.kind(), name).affects_access() => other.is_significant(),
         // A third value, such as the next build number, takes nothing back.
         (Event::AnnotationSet { annotation, .. }, Some(Row::Annotation(_, _, before))) => {
             annotation.value == before.value

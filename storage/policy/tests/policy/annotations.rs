@@ -103,11 +103,14 @@ fn unknown_names_affect_access_if_their_prefix_does() {
     let declared = ["mfa/trusted", "ca/names", "ca/max-ttl", "vault/role-id", "authn-jwt/ci/sub"];
     let unknown = ["vault/new", "authn-new/x", "authn/new", "ldap-sync/new", "access/new"];
     for name in declared.into_iter().chain(unknown) {
-        assert!(annotation::affects_access(name), "{name}");
+        for kind in [ResourceKind::Host, ResourceKind::Webservice] {
+            assert!(annotation::bearing(kind, name).affects_access(), "{name}");
+        }
     }
-    for name in ["", "description", "build/number", "authn/api-key", "conjur/new", "ca/keep"] {
-        assert!(!annotation::affects_access(name), "{name}");
+    for name in ["", "description", "build/number", "authn/api-key", "conjur/new"] {
+        assert_eq!(annotation::bearing(ResourceKind::Host, name), Bearing::Neutral, "{name}");
     }
+    assert_eq!(annotation::bearing(ResourceKind::Webservice, "ca/keep"), Bearing::Neutral);
     assert_eq!(annotation::bearing(ResourceKind::Variable, "vault/team"), Bearing::Neutral);
     assert_eq!(annotation::bearing(ResourceKind::Host, "vault/team"), Bearing::Login);
 }

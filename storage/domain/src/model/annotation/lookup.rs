@@ -16,14 +16,6 @@ pub fn find(kind: ResourceKind, name: &str) -> Option<&'static Declaration> {
     matching(name).find(|row| row.applies_to(kind))
 }
 
-/// Whether setting, changing or removing an annotation can give access or take it away, on any kind of record.
-/// An unknown name counts if its prefix is relevant to security. If the record is known, [`bearing`] is more exact.
-pub fn affects_access(name: &str) -> bool {
-    let rows = matching(name).filter(|row| !row.is_catch_all());
-    let declared = rows.map(|row| row.bearing.affects_access()).max();
-    declared.unwrap_or_else(|| assumed_bearing(name).affects_access())
-}
-
 /// What an annotation affects on this kind of record. A name that is not declared there has the bearing of its prefix.
 pub fn bearing(kind: ResourceKind, name: &str) -> Bearing {
     find(kind, name).map_or_else(|| assumed_bearing(name), |row| row.bearing)

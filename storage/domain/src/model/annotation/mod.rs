@@ -18,7 +18,7 @@ pub mod value;
 
 pub use self::declaration::{Bearing, Declaration, Namespace, Place, Unknown, short_name};
 pub use self::login_bound::LoginBound;
-pub use self::lookup::{affects_access, bearing, declarations, find, privileged_on_host};
+pub use self::lookup::{bearing, declarations, find, privileged_on_host};
 pub use self::mistake::{Mistake, check};
 pub use self::syntax::Syntax;
 pub use self::table::*;
