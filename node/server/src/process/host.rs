@@ -9,7 +9,7 @@ use std::{fs, io};
 use conclave_common::clock::SystemClock;
 use conclave_domain::types::time::Clock as _;
 use conclave_raft::node::resume::{Host, Moment};
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::{ClockId, clock_gettime};
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -18,7 +18,7 @@ pub struct SystemHost;
 
 impl Host for SystemHost {
     fn now(&self) -> io::Result<Moment> {
-        let uptime = clock_gettime(ClockId::Boottime).try_into().map_err(io::Error::other)?;
+        let uptime = clock_gettime(ClockId::CLOCK_BOOTTIME)?.into();
         let wall_ms = u64::try_from(SystemClock.now().0).map_err(io::Error::other)?;
         Ok(Moment { boot_id: boot_id()?, uptime, wall: Duration::from_millis(wall_ms) })
     }
