@@ -1,7 +1,7 @@
 //! Decides from the members' digests which of them have diverged.
 //!
 //! A snapshot copies the digest together with the state, so a member that has installed one would repeat the mistake
-//! of its sender. It counts toward a majority only once the log is confirmed up to that snapshot.
+//! of its sender. It counts toward a majority only once others have confirmed its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Verdict {
     /// By node ID.
     pub(super) findings: BTreeMap<u64, Finding>,
-    /// The index of the newest installed snapshot since which a majority, or all members, have had equal digests.
-    confirmed: u64,
+    /// By node ID, the index of the member's last snapshot that has been confirmed.
+    confirmed: BTreeMap<u64, u64>,
 }
 
 /// The node IDs of a cluster.
@@ -44,7 +44,9 @@ struct Vote {
 impl Verdict {
     /// Adds what another member has saved.
     pub(super) fn merge(&mut self, other: &Self) {
-        self.confirmed = self.confirmed.max(other.confirmed);
+        for (member, since) in &other.confirmed {
+            self.confirm(*member, *since);
+        }
         for (member, finding) in &other.findings {
             self.add(*member, *finding);
         }
@@ -53,6 +55,7 @@ impl Verdict {
     /// Adds what follows from the digests of the members that have responded.
     pub(super) fn compare(&mut self, roster: &Roster, samples: &BTreeMap<u64, DigestSamples>) {
         self.findings.retain(|member, _| roster.members.contains(member));
+        self.confirmed.retain(|member, _| roster.members.contains(member));
         let indexes: BTreeSet<u64> =
             samples.values().flat_map(|one| one.by_index.keys().copied()).collect();
         for index in indexes {
@@ -76,37 +79,55 @@ impl Verdict {
 
     fn count(&mut self, roster: &Roster, index: u64, votes: &[Vote]) {
         let is_unanimous = votes.windows(2).all(|pair| pair[0].digest == pair[1].digest);
-        let is_complete = roster.members.iter().all(|member| {
-            self.outvoted_at(*member).is_some() || votes.iter().any(|vote| vote.member == *member)
-        });
-        let right = match votes.first() {
-            Some(vote) if is_unanimous && is_complete => Some(vote.digest),
-            _ => self.majority(&roster.voters, votes),
-        };
+        let majority = self.majority(roster, votes);
+        let is_uncontested = is_unanimous && self.are_all_present(roster, votes);
         for &Vote { member, digest, since } in votes {
-            match right {
-                Some(right) if digest != right => self.add(member, Finding::Outvoted(index)),
-                Some(_) => {
-                    self.confirmed = self.confirmed.max(since.min(index));
-                    if matches!(self.findings.get(&member), Some(Finding::Disputed(at)) if *at <= index)
-                    {
-                        self.findings.remove(&member);
-                    }
+            // A snapshot that has overwritten one side of a dispute does not show that this side was wrong.
+            let is_overwritten = self.disputed_at(member).is_some_and(|at| at <= since);
+            if majority.is_some_and(|right| right != digest) {
+                self.add(member, Finding::Outvoted(index));
+            } else if majority.is_some() || is_uncontested && !is_overwritten {
+                self.confirm(member, since.min(index));
+                if self.disputed_at(member).is_some_and(|at| at <= index) {
+                    self.findings.remove(&member);
                 }
-                None if is_unanimous => {}
-                None => self.add(member, Finding::Disputed(index)),
+            } else if !is_unanimous {
+                self.add(member, Finding::Disputed(index));
             }
+        }
+    }
+
+    /// Whether everybody who could contradict a copy has a vote. Only its followers can contradict a single voter.
+    fn are_all_present(&self, roster: &Roster, votes: &[Vote]) -> bool {
+        let needed = if roster.voters.len() == 1 { &roster.members } else { &roster.voters };
+        needed.iter().chain(self.findings.keys()).all(|member| {
+            self.outvoted_at(*member).is_some() || votes.iter().any(|vote| vote.member == *member)
+        })
+    }
+
+    fn disputed_at(&self, member: u64) -> Option<u64> {
+        let Finding::Disputed(index) = self.findings.get(&member)? else { return None };
+        Some(*index)
+    }
+
+    fn is_confirmed(&self, member: u64, since: u64) -> bool {
+        since <= self.confirmed.get(&member).copied().unwrap_or(0)
+    }
+
+    fn confirm(&mut self, member: u64, since: u64) {
+        if !self.is_confirmed(member, since) {
+            self.confirmed.insert(member, since);
         }
     }
 
     /// The digest of a majority of the voters. A single voter is as likely to be wrong as its follower, so a second
     /// member must confirm it.
-    fn majority(&self, voters: &BTreeSet<u64>, votes: &[Vote]) -> Option<u64> {
-        let independent = || votes.iter().filter(|vote| vote.since <= self.confirmed);
+    fn majority(&self, roster: &Roster, votes: &[Vote]) -> Option<u64> {
+        let independent = || votes.iter().filter(|vote| self.is_confirmed(vote.member, vote.since));
         independent().map(|vote| vote.digest).find(|candidate| {
             let holders = || independent().filter(|vote| vote.digest == *candidate);
-            let support = holders().filter(|vote| voters.contains(&vote.member)).count();
-            support > voters.len() / 2 && holders().count() > 1
+            let support = holders().filter(|vote| roster.voters.contains(&vote.member)).count();
+            support > roster.voters.len() / 2 && holders().count() > 1
         })
     }
 
@@ -134,7 +155,8 @@ mod tests {
         voters: u64,
         members: &[&[(u64, u64)]],
     ) -> Vec<(u64, Finding)> {
-        let mut verdict = Verdict { findings: known.iter().copied().collect(), confirmed: 0 };
+        let mut verdict =
+            Verdict { findings: known.iter().copied().collect(), ..Verdict::default() };
         let members: Vec<_> = members.iter().map(|digests| samples(0, digests)).collect();
         round(&mut verdict, voters, &members)
     }
@@ -211,7 +233,7 @@ mod tests {
 
     #[test]
     fn copy_of_one_side_does_not_decide_a_dispute() {
-        let mut verdict = Verdict { findings: DISPUTE.into(), confirmed: 0 };
+        let mut verdict = Verdict { findings: DISPUTE.into(), ..Verdict::default() };
         let members = [samples(0, GOOD), samples(0, BAD), samples(70, &BAD[1..])];
         assert_eq!(round(&mut verdict, 3, &members), all_disputed(70));
     }
@@ -227,16 +249,32 @@ mod tests {
     }
 
     #[test]
-    fn copy_counts_under_any_later_leader_once_a_majority_or_everybody_has_agreed() {
-        for (second_since, follower) in [(0, DOWN), (50, BEHIND)] {
+    fn copy_counts_under_any_later_leader_once_the_voters_have_confirmed_it() {
+        for since in [0, 50] {
             let members = |first, others| {
-                let follower = samples(0, follower);
-                [samples(0, first), samples(second_since, others), samples(60, others), follower]
+                [samples(0, first), samples(since, others), samples(60, others), samples(0, DOWN)]
             };
             let (mut earlier, mut later) = (Verdict::default(), Verdict::default());
             assert_eq!(round(&mut earlier, 3, &members(BEHIND, BEHIND)), []);
             later.merge(&earlier);
-            assert_eq!(round(&mut later, 3, &members(&BAD[1..], &GOOD[1..])), [(1, Outvoted(70))]);
+            assert_eq!(round(&mut later, 3, &members(BAD, GOOD)), [(1, Outvoted(70))]);
         }
+    }
+
+    #[test]
+    fn confirming_one_copy_does_not_confirm_an_older_one() {
+        let mut verdict = Verdict::default();
+        let members = |first, older, newer| {
+            [samples(0, first), samples(0, &GOOD[1..]), samples(50, older), samples(60, newer)]
+        };
+        assert_eq!(round(&mut verdict, 2, &members(GOOD, DOWN, GOOD)), []);
+        assert_eq!(round(&mut verdict, 3, &members(BAD, BAD, DOWN)), all_disputed(70));
+    }
+
+    #[test]
+    fn snapshot_that_overwrites_one_side_does_not_end_a_dispute() {
+        let mut verdict = Verdict { findings: DISPUTE.into(), ..Verdict::default() };
+        let members = [0, 800].map(|since| samples(since, &[(832, 6), (900, 7)]));
+        assert_eq!(round(&mut verdict, 2, &members), DISPUTE[1..]);
     }
 }
