@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use conclave_domain::model::command::{self, Command, Envelope};
+use conclave_domain::model::feature_level::STATE_DIGEST;
 use conclave_domain::model::outcome;
 use conclave_domain::model::stage::StageCommand;
 use conclave_generator::{Random, command_name, released_levels, wrapper_name};
@@ -62,6 +63,9 @@ pub(super) fn replay(log: &str, entries: &[Entry]) {
             writes.iter().map(|(key, _)| format!("\n  {}", key.escape_ascii())).collect::<String>(),
         );
     }
+    // The recordings omit the applied mark, which earlier releases cannot read if it contains a digest.
+    let level = replica.store.read(|view| view.state.feature_level());
+    assert_eq!(replica.store.digests().is_some(), level >= STATE_DIGEST, "{log}");
 }
 
 /// Applies batches of random sizes, with restarts and the preparation of stages between them.
