@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_storage::state::DigestSamples;
 use serde::{Deserialize, Serialize};
 
+/// The [`DigestSamples::since`] of a member that has never installed a snapshot.
+const NO_SNAPSHOT: u64 = 1;
+
 /// What the comparisons have established so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Verdict {
@@ -111,7 +114,7 @@ impl Verdict {
     }
 
     fn is_confirmed(&self, member: u64, since: u64) -> bool {
-        since <= self.confirmed.get(&member).copied().unwrap_or(0)
+        since <= self.confirmed.get(&member).copied().unwrap_or(NO_SNAPSHOT)
     }
 
     fn confirm(&mut self, member: u64, since: u64) {
@@ -157,7 +160,7 @@ mod tests {
     ) -> Vec<(u64, Finding)> {
         let mut verdict =
             Verdict { findings: known.iter().copied().collect(), ..Verdict::default() };
-        let members: Vec<_> = members.iter().map(|digests| samples(0, digests)).collect();
+        let members: Vec<_> = members.iter().map(|digests| samples(NO_SNAPSHOT, digests)).collect();
         round(&mut verdict, voters, &members)
     }
 
@@ -225,8 +228,11 @@ mod tests {
     fn copy_does_not_confirm_an_older_difference_that_is_found_only_now() {
         let (good, bad) = ([(70, 2), (80, 6)], [(70, 3), (80, 7)]);
         for (copy, index) in [(samples(70, &bad), 70), (samples(75, &bad[1..]), 80)] {
-            let found =
-                round(&mut Verdict::default(), 3, &[samples(0, &bad), samples(0, &good), copy]);
+            let found = round(
+                &mut Verdict::default(),
+                3,
+                &[samples(NO_SNAPSHOT, &bad), samples(NO_SNAPSHOT, &good), copy],
+            );
             assert_eq!(found, [DISPUTE[0], DISPUTE[1], (3, Disputed(index))]);
         }
     }
@@ -234,7 +240,8 @@ mod tests {
     #[test]
     fn copy_of_one_side_does_not_decide_a_dispute() {
         let mut verdict = Verdict { findings: DISPUTE.into(), ..Verdict::default() };
-        let members = [samples(0, GOOD), samples(0, BAD), samples(70, &BAD[1..])];
+        let members =
+            [samples(NO_SNAPSHOT, GOOD), samples(NO_SNAPSHOT, BAD), samples(70, &BAD[1..])];
         assert_eq!(round(&mut verdict, 3, &members), all_disputed(70));
     }
 
@@ -242,7 +249,9 @@ mod tests {
     fn copy_does_not_outvote_a_member_that_was_down_meanwhile() {
         for voters in [1, 3] {
             let (mut verdict, bad) = (Verdict::default(), [(900, 7)]);
-            let members = |second| [samples(0, &bad), samples(0, second), samples(75, &bad)];
+            let members = |second| {
+                [samples(NO_SNAPSHOT, &bad), samples(NO_SNAPSHOT, second), samples(75, &bad)]
+            };
             assert_eq!(round(&mut verdict, voters, &members(DOWN)), []);
             assert_eq!(round(&mut verdict, voters, &members(&[(900, 6)])), all_disputed(900));
         }
@@ -250,9 +259,14 @@ mod tests {
 
     #[test]
     fn copy_counts_under_any_later_leader_once_the_voters_have_confirmed_it() {
-        for since in [0, 50] {
+        for since in [NO_SNAPSHOT, 50] {
             let members = |first, others| {
-                [samples(0, first), samples(since, others), samples(60, others), samples(0, DOWN)]
+                [
+                    samples(NO_SNAPSHOT, first),
+                    samples(since, others),
+                    samples(60, others),
+                    samples(NO_SNAPSHOT, DOWN),
+                ]
             };
             let (mut earlier, mut later) = (Verdict::default(), Verdict::default());
             assert_eq!(round(&mut earlier, 3, &members(BEHIND, BEHIND)), []);
@@ -265,7 +279,12 @@ mod tests {
     fn confirming_one_copy_does_not_confirm_an_older_one() {
         let mut verdict = Verdict::default();
         let members = |first, older, newer| {
-            [samples(0, first), samples(0, &GOOD[1..]), samples(50, older), samples(60, newer)]
+            [
+                samples(NO_SNAPSHOT, first),
+                samples(NO_SNAPSHOT, &GOOD[1..]),
+                samples(50, older),
+                samples(60, newer),
+            ]
         };
         assert_eq!(round(&mut verdict, 2, &members(GOOD, DOWN, GOOD)), []);
         assert_eq!(round(&mut verdict, 3, &members(BAD, BAD, DOWN)), all_disputed(70));
@@ -274,7 +293,7 @@ mod tests {
     #[test]
     fn snapshot_that_overwrites_one_side_does_not_end_a_dispute() {
         let mut verdict = Verdict { findings: DISPUTE.into(), ..Verdict::default() };
-        let members = [0, 800].map(|since| samples(since, &[(832, 6), (900, 7)]));
+        let members = [NO_SNAPSHOT, 800].map(|since| samples(since, &[(832, 6), (900, 7)]));
         assert_eq!(round(&mut verdict, 2, &members), DISPUTE[1..]);
     }
 }
