@@ -127,7 +127,7 @@ function Details({ address, profile }) {
 const summary = ({ created, updated, removed }) => `${created} created, ${updated} updated, ${removed} removed`;
 
 /** @param {SyncPreview} props */
-function Preview({ people, groups, guard, created, updated, removed, skipped, changes }) {
+function Preview({ people, groups, guard, created, updated, removed, skipped, notes = [], changes }) {
   const gone = new Set(removed);
   /** @param {string[]} ids @param {'good' | 'plain' | 'bad'} tone @param {string} text */
   const rows = (ids, tone, text) => ids.map((id) => [split(id).join(' '), h(Tag, { tone }, text)]);
@@ -135,6 +135,7 @@ function Preview({ people, groups, guard, created, updated, removed, skipped, ch
     ...rows(removed, 'bad', 'removed'),
     ...rows(created, 'good', 'created'),
     ...rows(updated.filter((id) => !gone.has(id)), 'plain', 'updated'),
+    ...notes.map(({ what, reason }) => [split(what).join(' '), html`${h(Tag, { tone: 'plain' }, 'note')} ${reason}`]),
     ...skipped.map(({ what, reason }) => [what, html`${h(Tag, { tone: 'warn' }, 'skipped')} ${reason}`]),
   ];
   const { some, more } = useFirst(all, 'rows', PAGE);

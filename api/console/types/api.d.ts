@@ -232,6 +232,7 @@ interface SyncPreview {
   deleted: string[];
   removed: string[];
   skipped: { what: string; reason: string }[];
+  notes?: { what: string; reason: string }[];
   guard?: string;
 }
 

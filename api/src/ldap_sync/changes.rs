@@ -8,12 +8,16 @@ use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::model::annotation;
 use conclave_domain::model::records::{MembershipKey, NO_ADDRESS};
 use conclave_domain::state::State;
-use conclave_domain::types::id::{Id, IdError, ResourceId, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
+use conclave_outbound::ldap::binding::Binding;
 use ipnet::IpNet;
 
-use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot, MemberId};
+use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot};
 use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
 use crate::ldap_sync::ssh_keys;
+use crate::ldap_sync::synced::{
+    MemberId, PolicyBranch, SyncedRecord, SyncedRecords, annotation_text,
+};
 
 const ANY_ADDRESS: &str = "any";
 /// How many names the guard lists.
@@ -22,14 +26,20 @@ const GUARD_NAMES_MAX: usize = 20;
 const GUARD_PERCENT: u32 = 10;
 /// In a small team, a single person who leaves exceeds any useful percentage.
 const GUARD_FEW: usize = 3;
+/// Further users wait for the next load. The rest of a policy's size limit is for groups and removals.
+const USER_BYTES_MAX: usize = 3 << 20;
 
 /// What a run would change.
 #[derive(Debug, Default)]
 pub(super) struct SyncChanges {
     /// The policy of the whole directory.
     pub(super) policy: String,
-    /// The policy of the changes; empty if there are none.
+    /// The policy of the next load; empty if there are no changes.
     pub(super) changes: String,
+    /// Records that a later load of the run creates.
+    pub(super) created_later: Vec<ResourceId>,
+    /// Records that a later load of the run updates.
+    pub(super) updated_later: Vec<ResourceId>,
     pub(super) people: usize,
     pub(super) groups: usize,
     /// Records to disable or delete.
@@ -37,61 +47,10 @@ pub(super) struct SyncChanges {
     /// Memberships to revoke.
     pub(super) revoked: usize,
     pub(super) skipped: Vec<SkippedEntry>,
+    pub(super) notes: Vec<SkippedEntry>,
     pub(super) unknown_members: usize,
     /// Why the run needs confirmation; `None` if it does not.
     pub(super) guard: Option<String>,
-}
-
-/// Converts ids of the directory to ids in the policy that a profile writes to, and back.
-struct PolicyBranch<'a>(&'a ResourceId);
-
-impl PolicyBranch<'_> {
-    fn id(&self, kind: ResourceKind, id: &str) -> Result<ResourceId, IdError> {
-        let identifier = match (self.0.identifier(), kind) {
-            ("root", _) => id.to_owned(),
-            (branch, ResourceKind::User) => format!("{id}@{}", branch.replace('/', "-")),
-            (branch, _) => format!("{branch}/{id}"),
-        };
-        Id::new(self.0.account().clone(), kind, &identifier)
-    }
-
-    /// The directory's id for a policy id; `None` if that is outside the branch.
-    fn name(&self, id: &ResourceId) -> Option<String> {
-        let branch = self.0.identifier();
-        let name = if branch == "root" {
-            Some(id.identifier())
-        } else if id.kind() == ResourceKind::User {
-            id.identifier().strip_suffix(&format!("@{}", branch.replace('/', "-")))
-        } else {
-            id.identifier().strip_prefix(&format!("{branch}/"))
-        };
-        name.map(str::to_owned)
-    }
-}
-
-/// An existing record that this profile created.
-struct SyncedRecord {
-    id: ResourceId,
-    disabled: bool,
-}
-
-fn synced_records(state: &State, profile: &SyncProfile) -> BTreeMap<MemberId, SyncedRecord> {
-    let branch = PolicyBranch(&profile.branch);
-    let declared = state.declared_by(&profile.branch).resources.into_iter();
-    let records = declared.filter_map(|id| {
-        if !matches!(id.kind(), ResourceKind::User | ResourceKind::Group)
-            || annotation(state, &id, annotation::SYNC_PROFILE) != Some(&profile.name)
-        {
-            return None;
-        }
-        let disabled = annotation(state, &id, annotation::SYNC_DISABLED) == Some("true");
-        Some(((id.kind(), branch.name(&id)?), SyncedRecord { id, disabled }))
-    });
-    records.collect()
-}
-
-fn annotation<'a>(state: &'a State, id: &ResourceId, name: &str) -> Option<&'a str> {
-    state.annotation(id, name).map(|annotation| annotation.value.as_str())
 }
 
 /// Compares the content of a directory with the current policy.
@@ -99,17 +58,28 @@ pub(super) fn compute_changes(
     state: &State,
     profile: &SyncProfile,
     snapshot: &DirectorySnapshot,
+    known: &SyncedRecords,
 ) -> SyncChanges {
     let branch = PolicyBranch(&profile.branch);
-    let known = synced_records(state, profile);
+    let is_held = |member: &MemberId| snapshot.report.held.contains_key(member);
+    let removal = |member: &MemberId| {
+        if snapshot.report.replaced.contains(member) {
+            RemovalPolicy::Delete
+        } else {
+            profile.removal
+        }
+    };
     let mut proposal = SyncChanges {
-        skipped: snapshot.skipped.clone(),
+        skipped: snapshot.report.skipped.clone(),
+        notes: snapshot.report.notes.clone(),
         unknown_members: snapshot.unknown_members,
         ..SyncChanges::default()
     };
     let (mut whole, mut part) = (PolicyText::default(), PolicyText::default());
     let mut desired: BTreeMap<MemberId, ResourceId> = BTreeMap::new();
     let mut spare_keys: Vec<(&str, String)> = Vec::new();
+    let (mut postponed, mut without_primary) = (BTreeSet::new(), BTreeSet::new());
+    let mut deactivated = Vec::new();
     let users = snapshot.users.iter().map(|(id, record)| (ResourceKind::User, id, record));
     let groups = snapshot.groups.iter().map(|(id, record)| (ResourceKind::Group, id, record));
     for (kind, name, record) in users.chain(groups) {
@@ -128,13 +98,30 @@ pub(super) fn compute_changes(
             }
         };
         let was_disabled = known.get(&member).is_some_and(|known| known.disabled);
-        let stated = desired_record(state, profile, &id, record, was_disabled);
+        let mut stated = desired_record(state, profile, (&id, name), record, was_disabled);
+        if kind == ResourceKind::Group && omits_primary_members(state, snapshot, known, &member) {
+            stated
+                .annotations
+                .insert(annotation::SYNC_PRIMARY_MEMBERS.to_owned(), "false".to_owned());
+            let reason = format!(
+                "the users who have it as their primary group are not added; to add them, set its annotation {} to true",
+                annotation::SYNC_PRIMARY_MEMBERS
+            );
+            proposal.notes.push(SkippedEntry { what: id.to_string(), reason });
+            without_primary.insert(name);
+        }
         whole.record(kind, name, &stated);
-        if !known.contains_key(&member)
-            || was_disabled
-            || !is_up_to_date(state, profile, &id, &stated)
-        {
-            part.record(kind, name, &stated);
+        let is_deactivated = record.is_inactive && !was_disabled;
+        deactivated.extend(is_deactivated.then(|| id.clone()));
+        if !known.contains_key(&member) || !is_up_to_date(state, profile, &id, &stated) {
+            if kind == ResourceKind::Group || is_deactivated || part.0.len() < USER_BYTES_MAX {
+                part.record(kind, name, &stated);
+            } else if known.contains_key(&member) {
+                proposal.updated_later.push(id.clone());
+            } else {
+                proposal.created_later.push(id.clone());
+                postponed.insert(member.clone());
+            }
         }
         if let Some(keys) = &stated.ssh_keys {
             for key in
@@ -147,14 +134,34 @@ pub(super) fn compute_changes(
             1;
         desired.insert(member, id);
     }
+    let held = known.iter().filter(|(member, _)| is_held(member));
+    desired.extend(held.map(|(member, one)| (member.clone(), one.id.clone())));
     let absent: Vec<(&MemberId, &SyncedRecord)> =
         known.iter().filter(|(member, _)| !desired.contains_key(*member)).collect();
-    if profile.removal == RemovalPolicy::Disable {
-        for ((kind, name), one) in absent.iter().filter(|(_, one)| !one.disabled) {
-            part.record(*kind, name, &disabled_record(state, &one.id));
-            // Other systems may trust the published keys, so a disabled user must not keep any.
-            let keys = synced_ssh_keys(state, profile, &one.id).into_iter();
-            spare_keys.extend(keys.map(|key| (name.as_str(), key)));
+    for (member @ (kind, name), one) in &absent {
+        let mut marks = marks_of_absent(snapshot, name, one);
+        // Other systems may trust the published keys, and a later user of this name would inherit them.
+        let keys = match removal(member) {
+            RemovalPolicy::Delete => declared_ssh_keys(state, profile, &one.id),
+            RemovalPolicy::Disable if !one.disabled => {
+                marks.insert(annotation::SYNC_DISABLED.to_owned(), "true".to_owned());
+                synced_ssh_keys(state, profile, &one.id)
+            }
+            RemovalPolicy::Disable | RemovalPolicy::Keep => BTreeSet::new(),
+        };
+        spare_keys.extend(keys.into_iter().map(|key| (name.as_str(), key)));
+        let is_disabled_now = marks.contains_key(annotation::SYNC_DISABLED);
+        if removal(member) == RemovalPolicy::Delete || is_disabled_now {
+            proposal.removed.push(one.id.clone());
+        }
+        if removal(member) != RemovalPolicy::Delete && !marks.is_empty() {
+            let restricted_to = restrictions(state, &one.id);
+            let mut stated =
+                PolicyRecord { number: None, annotations: marks, restricted_to, ssh_keys: None };
+            if is_disabled_now && *kind == ResourceKind::User {
+                stated.disable();
+            }
+            part.record(*kind, name, &stated);
         }
     }
     for (name, key) in &spare_keys {
@@ -171,9 +178,9 @@ pub(super) fn compute_changes(
         .chain(desired.iter().filter(|(member, _)| !known.contains_key(*member)))
     {
         let (ResourceKind::Group, group) = member else { continue };
-        let current = current_members(state, profile, &known, id);
+        let current = current_members(state, profile, known, id);
         current_count += current.len();
-        let required = match (desired.contains_key(member), profile.removal) {
+        let required = match (desired.contains_key(member), removal(member)) {
             (true, _) => snapshot.members.get(group).unwrap_or(&nobody),
             (false, RemovalPolicy::Disable) => &nobody,
             (false, RemovalPolicy::Keep) => continue,
@@ -182,14 +189,23 @@ pub(super) fn compute_changes(
                 continue;
             }
         };
-        let required = required.iter().filter(|member| desired.contains_key(*member));
-        let expected: BTreeSet<&MemberId> = required.collect();
+        let primary = snapshot.primary_members.get(group).filter(|_| desired.contains_key(member));
+        let primary = primary
+            .into_iter()
+            .flatten()
+            .filter(|one| !without_primary.contains(group) || current.contains(*one));
+        let required =
+            required.iter().chain(primary).filter(|member| desired.contains_key(*member));
+        let expected: BTreeSet<&MemberId> = required
+            .filter(|one| current.contains(*one) || !(is_held(member) || is_held(one)))
+            .collect();
         expected_count += expected.len();
         whole.grant(group, expected.iter().copied());
-        part.grant(group, expected.iter().copied().filter(|member| !current.contains(*member)));
+        let is_added = |one: &&MemberId| !current.contains(*one) && !postponed.contains(*one);
+        part.grant(group, expected.iter().copied().filter(is_added));
         for removed in current.into_iter().filter(|member| !expected.contains(member)) {
             // A deleted record loses its memberships anyway.
-            if desired.contains_key(&removed) || profile.removal != RemovalPolicy::Delete {
+            if desired.contains_key(&removed) || removal(&removed) != RemovalPolicy::Delete {
                 revoked.push((group, removed));
             }
         }
@@ -198,18 +214,17 @@ pub(super) fn compute_changes(
         part.revoke(group, member);
     }
     proposal.revoked = revoked.len();
-    if profile.removal == RemovalPolicy::Delete {
-        for ((kind, name), _) in &absent {
+    for (member @ (kind, name), one) in &absent {
+        if removal(member) == RemovalPolicy::Delete {
             part.delete(*kind, name);
         }
+        // One load cannot delete a record and declare it again.
+        if snapshot.report.replaced.contains(*member) {
+            proposal.created_later.push(one.id.clone());
+        }
     }
-    if profile.removal != RemovalPolicy::Keep {
-        let removed = absent
-            .iter()
-            .filter(|(_, one)| !one.disabled || profile.removal == RemovalPolicy::Delete);
-        proposal.removed = removed.map(|(_, one)| one.id.clone()).collect();
-    }
-    let guard = Guard { profile, known: &known, desired: &desired };
+    let guard =
+        Guard { profile, known, desired: &desired, replaces: !snapshot.report.replaced.is_empty() };
     let mut lost: Vec<MemberId> = revoked.into_iter().map(|(_, member)| member).collect();
     // An explicit percentage applies to deleted groups only as groups.
     if profile.guard_percent.is_none() {
@@ -217,15 +232,55 @@ pub(super) fn compute_changes(
     }
     let memberships = guard.membership_loss(&lost, current_count, expected_count);
     proposal.guard = guard.reason(&proposal.removed, &memberships);
+    // No wrong filter can cause these, so the guard does not count them.
+    proposal.removed.append(&mut deactivated);
     (proposal.policy, proposal.changes) = (whole.0, part.0);
     proposal
+}
+
+/// Whether a group does without its primary members. One that was imported without them must not give them access
+/// until an administrator says so.
+fn omits_primary_members(
+    state: &State,
+    snapshot: &DirectorySnapshot,
+    known: &SyncedRecords,
+    group: &MemberId,
+) -> bool {
+    let record = known.get(group).filter(|_| snapshot.primary_members.contains_key(&group.1));
+    record.is_some_and(|record| {
+        match annotation_text(state, &record.id, annotation::SYNC_PRIMARY_MEMBERS) {
+            Some(flag) => flag != "true",
+            None => !matches!(record.binding, Binding::Id(_)),
+        }
+    })
+}
+
+/// The annotations that keep another entry from passing for a record whose own entry is gone.
+fn marks_of_absent(
+    snapshot: &DirectorySnapshot,
+    name: &str,
+    record: &SyncedRecord,
+) -> BTreeMap<String, String> {
+    let mut marks = BTreeMap::new();
+    if record.binding == Binding::Unbound {
+        marks.insert(annotation::SYNC_UPSTREAM_ID.to_owned(), annotation::value::NONE.to_owned());
+    }
+    if record.id.kind() == ResourceKind::User
+        && record
+            .renamed_to
+            .as_ref()
+            .is_some_and(|new| new != name && snapshot.usernames.contains(new))
+    {
+        marks.insert(annotation::SYNC_UPSTREAM_NAME.to_owned(), name.to_owned());
+    }
+    marks
 }
 
 /// The members of a group that this profile added.
 fn current_members(
     state: &State,
     profile: &SyncProfile,
-    known: &BTreeMap<MemberId, SyncedRecord>,
+    known: &SyncedRecords,
     group: &ResourceId,
 ) -> BTreeSet<MemberId> {
     let branch = PolicyBranch(&profile.branch);
@@ -247,14 +302,31 @@ struct PolicyRecord {
     ssh_keys: Option<BTreeMap<String, String>>,
 }
 
+impl PolicyRecord {
+    /// Keeps a user from logging in, and saves the address restrictions for the user's return.
+    fn disable(&mut self) {
+        let before = std::mem::replace(&mut self.restricted_to, vec![NO_ADDRESS.to_owned()]);
+        let before = if before.is_empty() { ANY_ADDRESS.to_owned() } else { before.join(" ") };
+        self.annotations.insert(annotation::SYNC_RESTRICTED_TO.to_owned(), before);
+        self.annotations.insert(annotation::SYNC_DISABLED.to_owned(), "true".to_owned());
+    }
+}
+
 /// The names of a user's SSH keys that came from the profile's directory.
 fn synced_ssh_keys(state: &State, profile: &SyncProfile, id: &ResourceId) -> BTreeSet<String> {
+    let mut keys = declared_ssh_keys(state, profile, id);
+    keys.retain(|name| ssh_keys::is_from_directory(name));
+    keys
+}
+
+/// The names of a user's SSH keys that the profile's branch declares.
+fn declared_ssh_keys(state: &State, profile: &SyncProfile, id: &ResourceId) -> BTreeSet<String> {
     let prefix = format!("{}/{}/", id.kind(), id.identifier());
     let below = state.resources_with_prefix(id.account(), &prefix).filter_map(|(key, record)| {
         let is_ours = key.kind() == ResourceKind::PublicKey
             && record.policy.as_ref() == Some(&profile.branch);
         let name = key.identifier().strip_prefix(&prefix)?;
-        (is_ours && ssh_keys::is_from_directory(name)).then(|| name.to_owned())
+        is_ours.then(|| name.to_owned())
     });
     below.collect()
 }
@@ -262,7 +334,7 @@ fn synced_ssh_keys(state: &State, profile: &SyncProfile, id: &ResourceId) -> BTr
 fn desired_record(
     state: &State,
     profile: &SyncProfile,
-    id: &ResourceId,
+    (id, name): (&ResourceId, &str),
     record: &DirectoryRecord,
     was_disabled: bool,
 ) -> PolicyRecord {
@@ -274,37 +346,35 @@ fn desired_record(
     ] {
         annotations.insert(name.to_owned(), value);
     }
+    annotations
+        .extend(record.stable_id.clone().map(|id| (annotation::SYNC_UPSTREAM_ID.to_owned(), id)));
+    // An update cannot remove the annotation once the entry has its first name again.
+    if record.name != name || state.annotation(id, annotation::SYNC_UPSTREAM_NAME).is_some() {
+        annotations.insert(annotation::SYNC_UPSTREAM_NAME.to_owned(), record.name.clone());
+    }
     let restricted_to = if was_disabled {
         annotations.insert(annotation::SYNC_DISABLED.to_owned(), "false".to_owned());
-        let before =
-            annotation(state, id, annotation::SYNC_RESTRICTED_TO).unwrap_or(ANY_ADDRESS).split(' ');
+        let before = annotation_text(state, id, annotation::SYNC_RESTRICTED_TO)
+            .unwrap_or(ANY_ADDRESS)
+            .split(' ');
         before.filter(|text| text.parse::<IpNet>().is_ok()).map(str::to_owned).collect()
     } else {
         restrictions(state, id)
     };
     let name = if id.kind() == ResourceKind::User { "uidnumber" } else { "gidnumber" };
     let number = record.number.map(|number| (name, number));
-    PolicyRecord { number, annotations, restricted_to, ssh_keys: record.ssh_keys.clone() }
+    let mut stated =
+        PolicyRecord { number, annotations, restricted_to, ssh_keys: record.ssh_keys.clone() };
+    if record.is_inactive {
+        stated.disable();
+    }
+    stated
 }
 
 /// The current address restrictions of a user. A policy load without them would lift them.
 fn restrictions(state: &State, id: &ResourceId) -> Vec<String> {
     let restricted = state.credential(id).map(|one| &one.restricted_to);
     restricted.into_iter().flatten().map(ToString::to_string).collect()
-}
-
-/// A disabled record: a user who cannot log in, or a group that is marked as gone.
-fn disabled_record(state: &State, id: &ResourceId) -> PolicyRecord {
-    let mut annotations =
-        BTreeMap::from([(annotation::SYNC_DISABLED.to_owned(), "true".to_owned())]);
-    let mut restricted_to = Vec::new();
-    if id.kind() == ResourceKind::User {
-        let before = restrictions(state, id);
-        let before = if before.is_empty() { ANY_ADDRESS.to_owned() } else { before.join(" ") };
-        annotations.insert(annotation::SYNC_RESTRICTED_TO.to_owned(), before);
-        restricted_to.push(NO_ADDRESS.to_owned());
-    }
-    PolicyRecord { number: None, annotations, restricted_to, ssh_keys: None }
 }
 
 /// Whether a record already is as it must be.
@@ -315,14 +385,15 @@ fn is_up_to_date(
     stated: &PolicyRecord,
 ) -> bool {
     let number = stated.number.is_none_or(|(name, number)| {
-        annotation(state, id, &format!("conjur/{name}")) == Some(number.to_string().as_str())
+        annotation_text(state, id, &format!("conjur/{name}")) == Some(number.to_string().as_str())
     });
     // A key's name contains its digest.
     let keys = stated.ssh_keys.as_ref().is_none_or(|keys| {
         let there = synced_ssh_keys(state, profile, id);
         keys.keys().all(|name| there.contains(name))
     });
-    let is_said = |(name, value): (&String, &String)| annotation(state, id, name) == Some(value);
+    let is_said =
+        |(name, value): (&String, &String)| annotation_text(state, id, name) == Some(value);
     number && keys && stated.annotations.iter().all(is_said)
 }
 
@@ -339,13 +410,20 @@ struct Loss {
 /// Decides whether a run removes so much that it needs confirmation.
 struct Guard<'a> {
     profile: &'a SyncProfile,
-    known: &'a BTreeMap<MemberId, SyncedRecord>,
+    known: &'a SyncedRecords,
     desired: &'a BTreeMap<MemberId, ResourceId>,
+    replaces: bool,
 }
 
 impl Guard<'_> {
     fn reason(&self, removed: &[ResourceId], memberships: &Loss) -> Option<String> {
-        let verb = if self.profile.removal == RemovalPolicy::Delete { "delete" } else { "disable" };
+        let verb = match self.profile.removal {
+            RemovalPolicy::Delete | RemovalPolicy::Keep => "delete",
+            RemovalPolicy::Disable if self.replaces => "disable or delete",
+            RemovalPolicy::Disable => "disable",
+        };
+        let advice =
+            if self.replaces { ", or `--rebind` if the same people have new entries" } else { "" };
         let mut reasons = Vec::new();
         for (kind, what) in [(ResourceKind::User, "users"), (ResourceKind::Group, "groups")] {
             let names: Vec<&str> =
@@ -375,7 +453,7 @@ impl Guard<'_> {
             };
             format!(
                 "the run would {}, which exceeds {limit}; to run it anyway, use `conclave \
-                 ldap-sync apply {} --force`",
+                 ldap-sync apply {} --force`{advice}",
                 reasons.join(" and "),
                 self.profile.name
             )

@@ -5,35 +5,31 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::types::id::ResourceKind;
+use conclave_outbound::ldap::account::STATE_ATTRIBUTES;
 use conclave_outbound::ldap::dn;
+use conclave_outbound::ldap::entry::{CREATED_ATTRIBUTE, DirectoryEntry, ID_ATTRIBUTES};
 
+use crate::ldap_sync::matching::{Baseline, Matcher, Report, name_of, validate_value};
 use crate::ldap_sync::profile::AttributeMapping;
 use crate::ldap_sync::ssh_keys;
+use crate::ldap_sync::synced::{MemberId, SyncedRecords, bound_attributes};
 
 /// Attributes with the members of a group: the first two by DN, the last by `uid`.
 pub(super) const MEMBER_ATTRIBUTES: [&str; 2] = ["member", "uniquemember"];
 pub(super) const MEMBER_UID_ATTRIBUTE: &str = "memberuid";
-/// Longest accepted id, and longest value of an annotation, in bytes.
-const ID_BYTES_MAX: usize = 200;
-const VALUE_BYTES_MAX: usize = 4096;
-
-/// An LDAP entry, with attribute names in lower case.
-#[derive(Debug, Clone, Default)]
-pub(super) struct DirectoryEntry {
-    pub(super) dn: String,
-    pub(super) attributes: HashMap<String, Vec<String>>,
-}
-
-impl DirectoryEntry {
-    fn values(&self, name: &str) -> &[String] {
-        self.attributes.get(&name.to_lowercase()).map_or(&[], Vec::as_slice)
-    }
-}
+/// Active Directory does not list a user among the members of the user's primary group.
+const PRIMARY_GROUP_ATTRIBUTE: &str = "primaryGroupID";
+const SID_ATTRIBUTE: &str = "objectSid";
 
 /// A user or a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DirectoryRecord {
     pub(super) dn: String,
+    /// Its name in the directory, which differs from that of its record after a rename.
+    pub(super) name: String,
+    pub(super) stable_id: Option<String>,
+    /// Whether its account is disabled or has expired.
+    pub(super) is_inactive: bool,
     /// Its `uidnumber` or `gidnumber`.
     pub(super) number: Option<u64>,
     /// Further annotations, by name.
@@ -42,9 +38,6 @@ pub(super) struct DirectoryRecord {
     pub(super) ssh_keys: Option<BTreeMap<String, String>>,
 }
 
-/// A user or a group by its id within the branch.
-pub(super) type MemberId = (ResourceKind, String);
-
 /// The content of a directory.
 #[derive(Debug, Default)]
 pub(super) struct DirectorySnapshot {
@@ -52,45 +45,67 @@ pub(super) struct DirectorySnapshot {
     pub(super) groups: BTreeMap<String, DirectoryRecord>,
     /// The direct members of each group.
     pub(super) members: BTreeMap<String, BTreeSet<MemberId>>,
-    pub(super) skipped: Vec<SkippedEntry>,
+    /// The users who have each group as their primary one.
+    pub(super) primary_members: BTreeMap<String, BTreeSet<MemberId>>,
+    /// The names of the users in the directory.
+    pub(super) usernames: BTreeSet<String>,
+    pub(super) report: Report,
     /// Members of groups that are neither synchronized users nor groups.
     pub(super) unknown_members: usize,
 }
 
 impl DirectorySnapshot {
+    /// The attributes to request for users, and for groups.
+    pub(super) fn attributes(
+        mapping: &AttributeMapping,
+        known: &SyncedRecords,
+    ) -> [Vec<String>; 2] {
+        let mut people = vec!["uid", PRIMARY_GROUP_ATTRIBUTE, &mapping.user_id];
+        people.extend(STATE_ATTRIBUTES);
+        people.extend(mapping.user_number.as_deref());
+        people.extend(mapping.user_ssh_keys.as_deref());
+        people.extend(mapping.user_annotations.values().map(String::as_str));
+        let mut groups = vec!["member", "uniqueMember", "memberUid", &mapping.group_id];
+        groups.extend(mapping.group_number.as_deref());
+        [people, groups].map(|mut names| {
+            names.extend([SID_ATTRIBUTE, CREATED_ATTRIBUTE]);
+            names.extend(mapping.stable_id.as_deref().into_iter().chain(ID_ATTRIBUTES));
+            names.extend(bound_attributes(known));
+            names.sort_unstable();
+            names.dedup();
+            names.into_iter().map(str::to_owned).collect()
+        })
+    }
+
     /// Reads the entries of a directory.
     pub(super) fn from_entries(
         mapping: &AttributeMapping,
+        baseline: Baseline<'_>,
         people: &[DirectoryEntry],
         groups: &[DirectoryEntry],
     ) -> Self {
         let mut snapshot = Self::default();
-        let skipped = &mut snapshot.skipped;
-        let user_number = mapping.user_number.as_deref();
-        let mut users = records_by_id(
-            people,
-            &mapping.user_id,
-            user_number,
-            &mapping.user_annotations,
-            skipped,
-        );
-        let group_number = mapping.group_number.as_deref();
-        let found =
-            records_by_id(groups, &mapping.group_id, group_number, &BTreeMap::new(), skipped);
+        let report = &mut snapshot.report;
+        let mut users = read_records(ResourceKind::User, people, mapping, baseline, report);
+        let found = read_records(ResourceKind::Group, groups, mapping, baseline, report);
+        snapshot.usernames = users.values().map(|(_, record)| record.name.clone()).collect();
         if let Some(attribute) = &mapping.user_ssh_keys {
             for (entry, record) in users.values_mut() {
                 let (keys, others) = ssh_keys::parse_keys(entry.values(attribute));
                 record.ssh_keys = Some(keys);
                 let what = &entry.dn;
-                skipped.extend(others.into_iter().map(|reason| SkippedEntry {
+                report.skipped.extend(others.into_iter().map(|reason| SkippedEntry {
                     what: what.clone(),
                     reason: format!("a value of {attribute} was skipped: {reason}"),
                 }));
             }
         }
+        let people = with_held(ResourceKind::User, &users, report);
+        let groups = with_held(ResourceKind::Group, &found, report);
+        snapshot.primary_members = primary_members(&people, &groups);
         let mut by_name: HashMap<String, MemberId> = HashMap::new();
         let mut by_uid: HashMap<&str, MemberId> = HashMap::new();
-        for (id, (entry, _)) in &users {
+        for &(id, entry) in &people {
             by_name.extend(
                 dn::normalize(&entry.dn).map(|name| (name, (ResourceKind::User, id.clone()))),
             );
@@ -98,17 +113,17 @@ impl DirectorySnapshot {
                 by_uid.insert(uid, (ResourceKind::User, id.clone()));
             }
         }
-        for (id, (entry, _)) in &found {
+        for &(id, entry) in &groups {
             by_name.extend(
                 dn::normalize(&entry.dn).map(|name| (name, (ResourceKind::Group, id.clone()))),
             );
         }
-        for (id, (entry, _)) in &found {
+        for &(id, entry) in &groups {
             let names = MEMBER_ATTRIBUTES.iter().flat_map(|attribute| entry.values(attribute));
             let names = names.map(|name| dn::normalize(name).and_then(|name| by_name.get(&name)));
             let uids =
                 entry.values(MEMBER_UID_ATTRIBUTE).iter().map(|uid| by_uid.get(uid.as_str()));
-            let mut members = BTreeSet::new();
+            let members = snapshot.members.entry(id.clone()).or_default();
             for member in names.chain(uids) {
                 match member {
                     // A group that contains itself means nothing.
@@ -119,58 +134,76 @@ impl DirectorySnapshot {
                     None => snapshot.unknown_members += 1,
                 }
             }
-            snapshot.members.insert(id.clone(), members);
         }
-        let strip = |records: BTreeMap<String, (&DirectoryEntry, DirectoryRecord)>| {
+        let strip = |records: Records<'_>| {
             records.into_iter().map(|(id, (_, record))| (id, record)).collect()
         };
         (snapshot.users, snapshot.groups) = (strip(users), strip(found));
-        break_cycles(&mut snapshot.members, &mut snapshot.skipped);
+        break_cycles(&mut snapshot.members, &mut snapshot.report.skipped);
         snapshot
     }
 }
 
-/// Converts entries to records, by id. If several entries have the same id, all are skipped.
-fn records_by_id<'e>(
+type Records<'e> = BTreeMap<String, (&'e DirectoryEntry, DirectoryRecord)>;
+
+/// All entries that stand for a record, or may.
+fn with_held<'a>(
+    kind: ResourceKind,
+    records: &'a Records<'_>,
+    report: &'a Report,
+) -> Vec<(&'a String, &'a DirectoryEntry)> {
+    let held = report.held.iter().filter(|(member, _)| member.0 == kind);
+    let held = held.flat_map(|((_, id), entries)| entries.iter().map(move |entry| (id, entry)));
+    held.chain(records.iter().map(|(id, (entry, _))| (id, *entry))).collect()
+}
+
+/// Converts entries to records, by id.
+fn read_records<'e>(
+    kind: ResourceKind,
     entries: &'e [DirectoryEntry],
-    id_attribute: &str,
-    number_attribute: Option<&str>,
-    values: &BTreeMap<String, String>,
-    skipped: &mut Vec<SkippedEntry>,
-) -> BTreeMap<String, (&'e DirectoryEntry, DirectoryRecord)> {
-    let mut by_id: BTreeMap<&str, Vec<&DirectoryEntry>> = BTreeMap::new();
-    for entry in entries {
-        let checked_id = match entry.values(id_attribute) {
-            [id] => validate_id(id).map_or(Ok(id.as_str()), Err),
-            [] => Err(format!("the entry has no {id_attribute} attribute")),
-            several => Err(format!(
-                "the entry has {} values for {id_attribute}; exactly one is required",
-                several.len()
-            )),
-        };
-        let checked_id = checked_id.and_then(|id| validate_value(&entry.dn).map_or(Ok(id), Err));
-        match checked_id {
-            Ok(id) => by_id.entry(id).or_default().push(entry),
-            Err(reason) => skipped.push(SkippedEntry { what: entry.dn.clone(), reason }),
-        }
+    mapping: &AttributeMapping,
+    baseline: Baseline<'_>,
+    report: &mut Report,
+) -> Records<'e> {
+    let (name_attribute, number_attribute, values) = if kind == ResourceKind::User {
+        (&mapping.user_id, mapping.user_number.as_deref(), Some(&mapping.user_annotations))
+    } else {
+        (&mapping.group_id, mapping.group_number.as_deref(), None)
+    };
+    let id_attribute = mapping.stable_id.as_deref();
+    let matched = Matcher { kind, name_attribute, baseline, report }.run(entries);
+    let mut bearers = HashMap::<&str, usize>::new();
+    for name in matched.values().copied().flat_map(|entry| name_of(entry, name_attribute)) {
+        *bearers.entry(name).or_default() += 1;
     }
     let mut records = BTreeMap::new();
-    for (id, entries) in by_id {
-        let [entry] = entries[..] else {
-            let reason = format!("{} entries have the {id_attribute} {id:?}", entries.len());
-            skipped.extend(
-                entries
-                    .iter()
-                    .map(|entry| SkippedEntry { what: entry.dn.clone(), reason: reason.clone() }),
-            );
-            continue;
+    for (id, entry) in matched {
+        let known = baseline.known.get(&(kind, id.clone()));
+        // A rename must not divert the logins of another user.
+        let named = name_of(entry, name_attribute).and_then(|name| {
+            if name == id || bearers[name] == 1 {
+                Ok(name)
+            } else {
+                Err(format!("its entry shares the name {name:?} with another"))
+            }
+        });
+        if let Some(known) = known.filter(|_| named != Ok(id.as_str())) {
+            let change = named
+                .clone()
+                .map_or_else(|why| why, |name| format!("its entry is now named {name:?}"));
+            let reason = format!("it keeps its ID, although {change}");
+            report.notes.push(SkippedEntry { what: known.id.to_string(), reason });
+        }
+        let (name, dn) = match (named, known) {
+            (Err(_), Some(known)) => (known.renamed_to.as_deref().unwrap_or(&id), &known.dn),
+            (named, _) => (named.unwrap_or(&id), &entry.dn),
         };
         let number = number_attribute.and_then(|attribute| match entry.values(attribute) {
             [number] => number.parse().ok(),
             _ => None,
         });
         let mut annotations = BTreeMap::new();
-        for (name, attribute) in values {
+        for (name, attribute) in values.into_iter().flatten() {
             // Skip attributes with several values, and values that policy cannot hold.
             if let [value] = entry.values(attribute)
                 && !value.trim().is_empty()
@@ -179,45 +212,39 @@ fn records_by_id<'e>(
                 annotations.insert(name.clone(), value.clone());
             }
         }
-        let record = DirectoryRecord { dn: entry.dn.clone(), number, annotations, ssh_keys: None };
-        records.insert(id.to_owned(), (entry, record));
+        let record = DirectoryRecord {
+            dn: dn.clone(),
+            name: name.to_owned(),
+            stable_id: entry.ids(id_attribute).next(),
+            is_inactive: baseline.inactivity(entry).is_some(),
+            number,
+            annotations,
+            ssh_keys: None,
+        };
+        records.insert(id, (entry, record));
     }
     records
 }
 
-/// Why an id is not valid; `None` if it is.
-fn validate_id(id: &str) -> Option<String> {
-    let reason = if id.trim().is_empty() {
-        "it is empty"
-    } else if id.trim() != id {
-        "it begins or ends with a space"
-    } else if id.len() > ID_BYTES_MAX {
-        "it is longer than 200 bytes"
-    } else if id.chars().any(char::is_control) {
-        "it contains a control character"
-    } else if id.contains(['/', ':']) {
-        "it contains a reserved character ('/' or ':')"
-    } else if matches!(id, "." | "..") {
-        "'.' and '..' are reserved"
-    } else {
-        return None;
+/// A user names only the last number of its primary group's SID. The rest is the domain, as in the user's own SID.
+fn primary_members(
+    users: &[(&String, &DirectoryEntry)],
+    groups: &[(&String, &DirectoryEntry)],
+) -> BTreeMap<String, BTreeSet<MemberId>> {
+    let by_sid: HashMap<&[u8], &String> =
+        groups.iter().filter_map(|&(id, entry)| Some((entry.bytes(SID_ATTRIBUTE)?, id))).collect();
+    let group_of = |user: &DirectoryEntry| {
+        let (domain, _) = user.bytes(SID_ATTRIBUTE)?.split_last_chunk::<4>()?;
+        let number = u32::try_from(user.number(PRIMARY_GROUP_ATTRIBUTE)?).ok()?;
+        by_sid.get([domain, &number.to_le_bytes()].concat().as_slice()).copied()
     };
-    let shown: String = id.chars().take(64).collect();
-    Some(format!("{shown:?} is not a valid ID: {reason}"))
-}
-
-/// Why a text cannot be the value of an annotation; `None` if it can.
-fn validate_value(value: &str) -> Option<String> {
-    if value.len() > VALUE_BYTES_MAX {
-        Some(format!("its name or value is longer than {VALUE_BYTES_MAX} bytes"))
-    } else if value.contains('\0') {
-        Some("its name or value contains a NUL character".to_owned())
-    } else if value.split('/').any(|part| part == "..") {
-        // Policy would read that as a path, and store another text.
-        Some("its name or value contains a '..' path segment".to_owned())
-    } else {
-        None
+    let mut members = BTreeMap::<_, BTreeSet<_>>::new();
+    for &(id, entry) in users {
+        if let Some(group) = group_of(entry) {
+            members.entry(group.clone()).or_default().insert((ResourceKind::User, id.clone()));
+        }
     }
+    members
 }
 
 /// Removes the memberships that close a cycle of groups, and reports them. Which ones depends only
@@ -271,6 +298,8 @@ fn break_cycles(
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::types::time::Timestamp;
+
     use super::*;
 
     fn entry(dn: &str, attributes: &[(&str, &str)]) -> DirectoryEntry {
@@ -281,12 +310,18 @@ mod tests {
         entry
     }
 
+    fn read(people: &[DirectoryEntry], groups: &[DirectoryEntry]) -> DirectorySnapshot {
+        let baseline = Baseline { known: &BTreeMap::new(), rebind: false, now: Timestamp(0) };
+        DirectorySnapshot::from_entries(&mapping(), baseline, people, groups)
+    }
+
     fn mapping() -> AttributeMapping {
         AttributeMapping {
             user_id: "uid".to_owned(),
             group_id: "cn".to_owned(),
             user_number: Some("uidNumber".to_owned()),
             group_number: None,
+            stable_id: None,
             user_ssh_keys: None,
             user_annotations: BTreeMap::from([("ldap-sync/mail".to_owned(), "mail".to_owned())]),
         }
@@ -309,7 +344,7 @@ mod tests {
             entry("cn=a/../k,dc=x", &[("uid", "k")]),
             entry("cn=l,dc=x", &[("uid", &"l".repeat(201))]),
         ];
-        let snapshot = DirectorySnapshot::from_entries(&mapping(), &people, &[]);
+        let snapshot = read(&people, &[]);
         assert_eq!(snapshot.users.keys().collect::<Vec<_>>(), ["jane.doe", "star*"]);
         let jane = &snapshot.users["jane.doe"];
         assert_eq!(
@@ -317,7 +352,7 @@ mod tests {
             (Some(7), "j@example.org")
         );
         assert!(snapshot.users["star*"].annotations.is_empty());
-        assert_eq!(snapshot.skipped.len(), 10);
+        assert_eq!(snapshot.report.skipped.len(), 10);
         for (at, part) in [
             "the entry has no uid",
             "2 values for uid",
@@ -333,7 +368,7 @@ mod tests {
         .iter()
         .enumerate()
         {
-            let reason = &snapshot.skipped[at].reason;
+            let reason = &snapshot.report.skipped[at].reason;
             assert!(reason.contains(part), "{reason} {part}");
         }
     }
@@ -357,7 +392,7 @@ mod tests {
             ),
             entry("cn=own,dc=x", &[("cn", "own"), ("member", "cn=own,dc=x")]),
         ];
-        let snapshot = DirectorySnapshot::from_entries(&mapping(), &people, &groups);
+        let snapshot = read(&people, &groups);
         let of = |group: &str| -> Vec<String> {
             snapshot.members[group].iter().map(|(kind, id)| format!("{kind} {id}")).collect()
         };
@@ -366,14 +401,14 @@ mod tests {
         assert!(of("three").is_empty());
         assert!(of("own").is_empty());
         assert_eq!(snapshot.unknown_members, 1);
-        assert_eq!(snapshot.skipped.len(), 1, "{:?}", snapshot.skipped);
+        assert_eq!(snapshot.report.skipped.len(), 1, "{:?}", snapshot.report.skipped);
         assert!(
-            snapshot.skipped[0]
+            snapshot.report.skipped[0]
                 .reason
                 .contains("\"one\" was skipped because it would create a cycle")
         );
         let turned: Vec<DirectoryEntry> = groups.iter().rev().cloned().collect();
-        let again = DirectorySnapshot::from_entries(&mapping(), &people, &turned);
+        let again = read(&people, &turned);
         assert_eq!(again.members, snapshot.members);
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn check_login(
 /// The groups that contain a user, directly or through other groups.
 fn groups_of(snapshot: &DirectorySnapshot, user: &str) -> Vec<String> {
     let mut parents: HashMap<(ResourceKind, &str), Vec<&str>> = HashMap::new();
-    for (group, members) in &snapshot.members {
+    for (group, members) in snapshot.members.iter().chain(&snapshot.primary_members) {
         for (kind, name) in members {
             parents.entry((*kind, name.as_str())).or_default().push(group);
         }
@@ -75,7 +75,8 @@ fn groups_of(snapshot: &DirectorySnapshot, user: &str) -> Vec<String> {
 }
 
 pub(super) fn summarize(snapshot: DirectorySnapshot, user: Option<LdapTestUser>) -> LdapTestResult {
-    let DirectorySnapshot { users, groups, mut skipped, .. } = snapshot;
+    let DirectorySnapshot { users, groups, report, .. } = snapshot;
+    let mut skipped = report.skipped;
     let skipped_count = skipped.len();
     skipped.truncate(ITEMS_MAX);
     for entry in &mut skipped {

@@ -5,9 +5,9 @@
 //! profile (policy) → directory, in pages → its content → the changes, as policy text
 //!   → planned like any load → guard → loaded with the owner's permissions → run saved
 //! ```
-//! The whole directory is read before anything changes, and one policy load makes all changes, so a
-//! run that fails changes nothing. Any node can run it at any time; of two runs at once, the second
-//! finds nothing to do.
+//! The whole directory is read before anything changes, and the first policy load makes all removals. Further loads
+//! follow only to create a replaced record again, or if the users do not fit into one. Any node can run it at any time;
+//! of two runs at once, the second finds nothing to do.
 //!
 //! Past runs are versions of the profile's variable `runs`, so every leader knows when the next one
 //! is due. A scheduled run is written to the audit log before it is saved there.
@@ -16,9 +16,11 @@ mod changes;
 mod directory_snapshot;
 mod dry_run;
 mod error;
+mod matching;
 mod profile;
 mod runs;
 mod ssh_keys;
+mod synced;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ use conclave_api_types::ldap_sync::{
 use conclave_domain::access::rbac;
 use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::model::event::Event;
-use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::model::records::RequestId;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
@@ -54,12 +56,15 @@ use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::types::digest::{hex, sha256};
 use conclave_outbound::ldap::client::DirectoryError;
+use conclave_outbound::ldap::entry::DirectoryEntry;
 
 use crate::ldap_sync::changes::SyncChanges;
-use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot};
+use crate::ldap_sync::directory_snapshot::DirectorySnapshot;
+use crate::ldap_sync::matching::Baseline;
+use crate::ldap_sync::synced::{SyncedRecords, synced_records};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
-use crate::policy_load::overtaken::check_overtaken;
+use crate::policy_load::overtaken::check_overtaken_except;
 use crate::policy_load::plan::{PlanError, plan_load};
 use error::LdapSyncError;
 
@@ -67,6 +72,8 @@ use error::LdapSyncError;
 const RUN_TIME_MAX: Duration = Duration::from_mins(5);
 /// How often a run is planned again when others change the account at the same time.
 const ATTEMPTS_MAX: usize = 8;
+/// Most loads of one run.
+const LOADS_MAX: usize = 100;
 
 /// What a run would do, planned on the current state.
 pub(crate) struct SyncPlan {
@@ -122,14 +129,15 @@ impl SyncPlan {
             ok: true,
             policy: proposal.policy.clone(),
             changes: if self.plan.is_some() { proposal.changes.clone() } else { String::new() },
-            created: names(&self.created),
-            updated: names(&self.updated),
+            created: [names(&self.created), names(&proposal.created_later)].concat(),
+            updated: [names(&self.updated), names(&proposal.updated_later)].concat(),
             deleted: names(&self.deleted),
             removed: names(&proposal.removed),
             revoked: proposal.revoked,
             people: proposal.people,
             groups: proposal.groups,
             skipped: proposal.skipped.clone(),
+            notes: proposal.notes.clone(),
             unknown_members: proposal.unknown_members,
             guard: proposal.guard.clone(),
         }
@@ -160,8 +168,9 @@ pub(crate) fn webservice(account: &AccountName, name: &str) -> Option<ResourceId
 /// A profile, and the content of its directory.
 pub(crate) struct FetchedDirectory {
     profile: Arc<SyncProfile>,
-    snapshot: Arc<DirectorySnapshot>,
-    /// The applied index before the directory was read. The snapshot may be older than any later change.
+    /// The users and the groups.
+    entries: Arc<[Vec<DirectoryEntry>; 2]>,
+    /// The applied index before the directory was read. The entries may be older than any later change.
     began: LogIndex,
 }
 
@@ -183,19 +192,20 @@ async fn fetch_by_profile(
     deadline: Instant,
 ) -> Result<FetchedDirectory, LdapSyncError> {
     let (profile, began) = (Arc::new(profile), services.state.read(|view| view.applied));
-    let fetched = tokio::time::timeout_at(deadline, fetch_snapshot(services, &profile)).await;
-    let snapshot = Arc::new(fetched.unwrap_or_else(|_elapsed| {
+    let fetched = tokio::time::timeout_at(deadline, fetch_entries(services, &profile)).await;
+    let entries = Arc::new(fetched.unwrap_or_else(|_elapsed| {
         let reason = "the search timed out before all entries were returned".to_owned();
         Err(LdapSyncError::Directory(DirectoryError::timeout(reason)))
     })?);
-    Ok(FetchedDirectory { profile, snapshot, began })
+    Ok(FetchedDirectory { profile, entries, began })
 }
 
-/// Filters to try in place of those of a profile.
+/// What a preview tries: other filters than those of the profile, and rebinding.
 #[derive(Debug, Default)]
-pub(crate) struct TrialFilters {
+pub(crate) struct Trial {
     pub(crate) users: Option<String>,
     pub(crate) groups: Option<String>,
+    pub(crate) rebind: bool,
 }
 
 /// What a run would do now.
@@ -205,15 +215,13 @@ pub(crate) struct TrialFilters {
 pub(crate) async fn preview(
     services: &Arc<Services>,
     webservice: &ResourceId,
-    trial: TrialFilters,
+    trial: Trial,
     deadline: Instant,
 ) -> Result<SyncPlan, LdapSyncError> {
     let mut profile = SyncProfile::read(services, webservice)?;
     profile.people.1 = trial.users.unwrap_or(profile.people.1);
     profile.groups.1 = trial.groups.unwrap_or(profile.groups.1);
-    let FetchedDirectory { profile, snapshot, .. } =
-        fetch_by_profile(services, profile, deadline).await?;
-    plan_sync(services, &profile, &snapshot).await
+    plan_sync(services, &fetch_by_profile(services, profile, deadline).await?, trial.rebind).await
 }
 
 /// Tests a profile that is not in policy.
@@ -231,7 +239,10 @@ pub(crate) async fn test_unsaved(
         dry_run::check_servers(services, profile).await?;
         return Ok(LdapTestResult::default());
     }
-    let snapshot = fetch_snapshot(services, &profile).await?;
+    let [people, groups] = fetch_entries(services, &profile).await?;
+    let baseline =
+        Baseline { known: &SyncedRecords::new(), rebind: false, now: services.clock.now() };
+    let snapshot = DirectorySnapshot::from_entries(&profile.mapping, baseline, &people, &groups);
     let user = match &request.login {
         Some(login) => Some(dry_run::check_login(services, profile, &snapshot, login).await?),
         None => None,
@@ -239,42 +250,46 @@ pub(crate) async fn test_unsaved(
     Ok(dry_run::summarize(snapshot, user))
 }
 
-/// Reads the directory.
-async fn fetch_snapshot(
+/// Reads the users and the groups.
+async fn fetch_entries(
     services: &Services,
     profile: &SyncProfile,
-) -> Result<DirectorySnapshot, LdapSyncError> {
+) -> Result<[Vec<DirectoryEntry>; 2], LdapSyncError> {
     let outbound = &services.lookups;
     let mut session = profile.directory.open(outbound).await.map_err(LdapSyncError::Directory)?;
-    let (of_people, of_groups) = profile.attributes();
+    let known = off_runtime(|| synced_records(services.state.current().view().state, profile));
+    let [of_people, of_groups] = DirectorySnapshot::attributes(&profile.mapping, &known);
     let mut found = Vec::with_capacity(2);
     for ((base, filter), attributes) in [(&profile.people, of_people), (&profile.groups, of_groups)]
     {
         let listing =
             session.search_all(outbound, base, filter, &attributes, profile.page_size).await;
         let entries =
-            listing.map_err(LdapSyncError::Directory)?.into_iter().map(|found| DirectoryEntry {
-                attributes: found
-                    .attrs
-                    .into_iter()
-                    .map(|(name, all)| (name.to_lowercase(), all))
-                    .collect(),
-                dn: found.dn,
-            });
+            listing.map_err(LdapSyncError::Directory)?.into_iter().map(DirectoryEntry::from);
         found.push(entries.collect::<Vec<_>>());
     }
     let groups = found.pop().unwrap_or_default();
     let people = found.pop().unwrap_or_default();
-    Ok(DirectorySnapshot::from_entries(&profile.mapping, &people, &groups))
+    if let Some(name) = &profile.mapping.stable_id
+        && !people.is_empty()
+        && people.iter().all(|entry| entry.id(name).is_none())
+    {
+        return Err(LdapSyncError::Invalid(format!(
+            "ldap-sync/id_attribute is {name:?}, but no user has exactly one value for it; name an attribute that the bind user can read"
+        )));
+    }
+    Ok([people, groups])
 }
 
 /// Compares the content of the directory with the current state.
 async fn plan_sync(
     services: &Arc<Services>,
-    profile: &Arc<SyncProfile>,
-    snapshot: &Arc<DirectorySnapshot>,
+    found: &FetchedDirectory,
+    rebind: bool,
 ) -> Result<SyncPlan, LdapSyncError> {
-    let (state, profile, snapshot) = (services.state.clone(), profile.clone(), snapshot.clone());
+    let (state, profile, entries) =
+        (services.state.clone(), found.profile.clone(), found.entries.clone());
+    let now = services.clock.now();
     let rules = services.settings().rules_for_policies();
     let depth_max = services.settings().group_depth_max;
     let work = move || {
@@ -295,7 +310,11 @@ async fn plan_sync(
                     profile.owner, profile.branch
                 )));
             }
-            changes::compute_changes(state, &profile, &snapshot)
+            let (known, [people, groups]) = (synced_records(state, &profile), &*entries);
+            let baseline = Baseline { known: &known, rebind, now };
+            let snapshot =
+                DirectorySnapshot::from_entries(&profile.mapping, baseline, people, groups);
+            changes::compute_changes(state, &profile, &snapshot, &known)
         };
         let plan = if proposal.changes.is_empty() {
             None
@@ -371,12 +390,38 @@ async fn apply_changes(
     run: &mut SyncRun,
     pending_events: &mut Vec<AuditEvent>,
 ) -> Result<(), LdapSyncError> {
-    let FetchedDirectory { profile, snapshot, began } = found;
+    let mut deleted = BTreeSet::new();
+    for _ in 0..LOADS_MAX {
+        if load_next(services, order, found, &mut deleted, run, pending_events).await? {
+            run.outcome = if run.policy_version.is_some() {
+                SyncOutcome::Applied
+            } else {
+                SyncOutcome::Unchanged
+            };
+            return Ok(());
+        }
+    }
+    Err(LdapSyncError::Invalid(format!(
+        "changes remain after {LOADS_MAX} policy loads; run the profile again"
+    )))
+}
+
+/// Makes one load, and returns whether the run is complete. `deleted` collects what its loads have deleted.
+async fn load_next(
+    services: &Arc<Services>,
+    order: &SyncRequest,
+    found: &FetchedDirectory,
+    deleted: &mut BTreeSet<ResourceId>,
+    run: &mut SyncRun,
+    pending_events: &mut Vec<AuditEvent>,
+) -> Result<bool, LdapSyncError> {
+    let FetchedDirectory { profile, began, .. } = found;
+    let run_event = order.run_event.as_ref().filter(|_| run.policy_version.is_none());
     let mut deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
     for conflicts in 0..ATTEMPTS_MAX {
         services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
         let cipher = services.cipher()?;
-        let draft = plan_sync(services, profile, snapshot).await?;
+        let draft = plan_sync(services, found, order.rebind).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);
         run.skipped = proposal.skipped.len();
@@ -391,12 +436,12 @@ async fn apply_changes(
                  preview the changes again"
             )));
         }
-        let SyncPlan { sync_changes: proposal, plan, .. } = draft;
-        let Some(plan) = plan else {
-            run.outcome = SyncOutcome::Unchanged;
-            return Ok(());
-        };
-        off_runtime(|| check_overtaken(&services.state.current().view(), *began, &plan))?;
+        let SyncPlan { sync_changes: proposal, plan, deleted: deleted_now, .. } = draft;
+        let Some(plan) = plan else { return Ok(true) };
+        let is_last = proposal.created_later.is_empty() && proposal.updated_later.is_empty();
+        off_runtime(|| {
+            check_overtaken_except(&services.state.current().view(), *began, &plan, deleted)
+        })?;
         let based_on = plan.based_on;
         let (changes, _keys) = complete_plan(services, &cipher, plan).await?;
         let newest = services.state.read(|view| {
@@ -415,7 +460,7 @@ async fn apply_changes(
         let record = |event: &AuditEvent| {
             event.clone().into_record(order.at, &order.request_id, &order.client_ip, None)
         };
-        let records: Vec<_> = order.run_event.iter().chain(&events_of_next).map(record).collect();
+        let records: Vec<_> = run_event.into_iter().chain(&events_of_next).map(record).collect();
         let command = Command::LoadPolicy {
             policy: profile.branch.clone(),
             mode: LoadMode::Update,
@@ -427,19 +472,22 @@ async fn apply_changes(
         let node = services.proposer.status().node_id;
         let (command, is_recorded) = with_audit(&services.state, node, &records, command);
         let (pace, started) = (Pace::after_conflicts(conflicts), Instant::now());
-        match propose(services, order, profile, command, pace, deadline).await? {
+        let reply = propose(services, order, profile, command, pace, deadline).await?;
+        match reply {
             Ok(Outcome::PolicyLoaded { version }) => {
                 if !is_recorded {
-                    pending_events.extend(order.run_event.clone());
+                    pending_events.extend(run_event.cloned());
                 }
                 // A load without changes may have taken the number: the records name the right one.
                 if !is_recorded || version != next_version {
                     pending_events.extend(events(version));
                 }
-                run.outcome = SyncOutcome::Applied;
-                (run.created, run.updated, run.removed) = (created, updated, removed);
+                run.created += created;
+                run.updated += updated;
+                run.removed += removed;
                 run.policy_version = Some(version);
-                return Ok(());
+                deleted.extend(deleted_now);
+                return Ok(is_last);
             }
             Ok(other) => {
                 return Err(ApiError::Internal(format!(
@@ -462,7 +510,7 @@ async fn propose(
     body: Command,
     pace: Pace,
     deadline: Instant,
-) -> Result<conclave_domain::model::outcome::Reply, LdapSyncError> {
+) -> Result<Reply, LdapSyncError> {
     let mut id = [0_u8; 16];
     fill_random(&mut id).map_err(ApiError::from)?;
     let envelope = Envelope {
@@ -536,6 +584,7 @@ pub async fn run_ldap_sync(services: &Arc<Services>, webservice: &ResourceId) {
     let order = SyncRequest {
         webservice: webservice.clone(),
         force: false,
+        rebind: false,
         removed_max: None,
         by: "schedule".to_owned(),
         request_id: String::new(),

@@ -38,6 +38,8 @@ const RUNS_VARIABLE: &str = "runs";
 pub(super) struct AttributeMapping {
     pub(super) user_id: String,
     pub(super) group_id: String,
+    /// The attribute that identifies entries, in place of the ID that the server assigns.
+    pub(super) stable_id: Option<String>,
     pub(super) user_number: Option<String>,
     pub(super) group_number: Option<String>,
     /// The attribute with the SSH keys of users.
@@ -347,6 +349,7 @@ impl ProfileBuilder<'_> {
         Ok(AttributeMapping {
             user_id: of(annotation::SYNC_USER_NAME, "uid"),
             group_id: of(annotation::SYNC_GROUP_NAME, "cn"),
+            stable_id: self.annotation(annotation::SYNC_ID_ATTRIBUTE),
             user_number: required(
                 annotation::SYNC_IMPORT_UID_NUMBERS,
                 annotation::SYNC_USER_UID,
@@ -382,21 +385,6 @@ impl ProfileBuilder<'_> {
 }
 
 impl SyncProfile {
-    /// The attributes to request for users, and for groups.
-    pub(super) fn attributes(&self) -> (Vec<String>, Vec<String>) {
-        let mapping = &self.mapping;
-        let mut people = vec!["uid".to_owned(), mapping.user_id.clone()];
-        people.extend(mapping.user_number.clone());
-        people.extend(mapping.user_ssh_keys.clone());
-        people.extend(mapping.user_annotations.values().cloned());
-        let mut groups = vec![mapping.group_id.clone(), "memberUid".to_owned()];
-        groups.extend(["member", "uniqueMember"].map(str::to_owned));
-        groups.extend(mapping.group_number.clone());
-        people.sort_unstable();
-        people.dedup();
-        (people, groups)
-    }
-
     /// The server that records name as their source.
     pub(super) fn source(&self) -> String {
         self.directory.servers.first().map_or_else(String::new, ToString::to_string)

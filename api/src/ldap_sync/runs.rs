@@ -30,6 +30,8 @@ pub(crate) struct SyncRequest {
     pub(crate) webservice: ResourceId,
     /// Whether it may remove more than the guard allows.
     pub(crate) force: bool,
+    /// Whether a record whose entry is gone goes to another entry of its name.
+    pub(crate) rebind: bool,
     /// How many removals the caller has seen in a preview.
     pub(crate) removed_max: Option<u32>,
     /// As it is shown in audit records.

@@ -1,7 +1,7 @@
 //! Keeps a load from taking back a revocation that was committed while the load was on its way.
 #![expect(clippy::wildcard_enum_match_arm, reason = "the other changes give no access")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
@@ -21,6 +21,16 @@ pub(crate) fn check_overtaken(
     began: LogIndex,
     plan: &Plan,
 ) -> Result<(), ApiError> {
+    check_overtaken_except(view, began, plan, &BTreeSet::new())
+}
+
+/// As [`check_overtaken`], for a caller that has itself deleted some records in order to create them again.
+pub(crate) fn check_overtaken_except(
+    view: &View<'_>,
+    began: LogIndex,
+    plan: &Plan,
+    deleted: &BTreeSet<Id>,
+) -> Result<(), ApiError> {
     let Some(retention) = view.state.retention().filter(|_| began < view.applied) else {
         return Ok(());
     };
@@ -38,6 +48,10 @@ pub(crate) fn check_overtaken(
         .changes
         .iter()
         .filter_map(|change| granting_row(change).map(|(key, id)| (key, (id, change))))
+        .filter(|(key, (id, _))| {
+            !deleted.contains(*id)
+                && !matches!(key, RowKey::Membership(key) if deleted.contains(&key.member))
+        })
         .collect();
     if began < retention.deltas_after && !rows.is_empty() {
         return Err(conflict("the changes since this load began are no longer known"));

@@ -11,13 +11,14 @@ use conclave_api_core::wire::json as wire;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::ldap_sync::LdapTestRequest;
 use conclave_domain::access::rbac;
+use conclave_domain::state::State;
 use conclave_domain::types::id::ResourceId;
 use conclave_outbound::ldap::client::{compact_filter, is_valid_filter};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
-use crate::ldap_sync::{self, SyncRequest, TrialFilters};
+use crate::ldap_sync::{self, SyncRequest, Trial};
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 const TEST_BYTES_MAX: usize = 64 * 1024;
@@ -26,6 +27,10 @@ const AUDITED_CHARS_MAX: usize = 2048;
 fn webservice_in_path(call: &RequestContext) -> Result<ResourceId, ApiError> {
     let name = call.params.name.as_deref().unwrap_or_default();
     ldap_sync::webservice(call.account()?, name).ok_or(ApiError::NOT_FOUND)
+}
+
+fn owns(state: &State, subject: rbac::Subject<'_>, webservice: &ResourceId) -> bool {
+    state.resource(webservice).is_some_and(|one| rbac::holds(state, subject, &one.owner))
 }
 
 fn add_audit_event(call: &mut RequestContext, operation: &'static str, webservice: &ResourceId) {
@@ -50,18 +55,19 @@ fn trial_filter(call: &mut RequestContext, name: &'static str) -> Result<Option<
     Ok(Some(filter))
 }
 
-/// `GET /ldap-sync/{account}/{profile}[?user_filter=…&group_filter=…]`.
+/// `GET /ldap-sync/{account}/{profile}[?user_filter=…&group_filter=…&rebind=true]`.
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let webservice = webservice_in_path(call)?;
     add_audit_event(call, "show", &webservice);
     let is_owner = call.with_view(|view, caller| {
         let (state, subject) = (view.state, caller.as_subject());
         let _permit = authorize::require_privilege(state, subject, "execute", &webservice)?;
-        Ok(state.resource(&webservice).is_some_and(|one| rbac::holds(state, subject, &one.owner)))
+        Ok(owns(state, subject, &webservice))
     })?;
-    let trial = TrialFilters {
+    let trial = Trial {
         users: trial_filter(call, "user_filter")?,
         groups: trial_filter(call, "group_filter")?,
+        rebind: call.boolean("rebind")?,
     };
     // A filter can ask about every attribute that the profile's account in the directory may read.
     if !is_owner && (trial.users.is_some() || trial.groups.is_some()) {
@@ -74,7 +80,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     Ok(ApiResponse::json(&draft.to_draft()))
 }
 
-/// `POST /ldap-sync/{account}/{profile}[?force=true&removed_max=N]`.
+/// `POST /ldap-sync/{account}/{profile}[?force=true&rebind=true&removed_max=N]`.
 pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let webservice = webservice_in_path(call)?;
     let user = call.user();
@@ -84,10 +90,22 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
             authorize::require_privilege(view.state, caller.as_subject(), "update", &webservice)
         })
         .await?;
+    let rebind = call.boolean("rebind")?;
+    if rebind {
+        if let Some(event) = call.audit_events.first_mut() {
+            event.subject.push(("rebind".into(), "true".to_owned()));
+        }
+        // It gives the access of one entry to another.
+        if !call.with_view(|view, caller| Ok(owns(view.state, caller.as_subject(), &webservice)))? {
+            let text = format!("only the owner of {webservice} can rebind its users and groups");
+            return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
+        }
+    }
     let force = call.query.value("force").is_some_and(|value| value.trim() == "true");
     let order = SyncRequest {
         webservice: webservice.clone(),
         force,
+        rebind,
         removed_max: call.number("removed_max", 0..=u32::MAX)?,
         by: user,
         request_id: call.request_id.clone(),
@@ -190,7 +208,7 @@ pub(crate) async fn policy(call: &mut RequestContext) -> Result<ApiResponse, Api
         json!({"timestamp": timestamp, "severity": severity, "message": message})
     };
     event(&log("info", &format!("querying the directory of {webservice}")));
-    match ldap_sync::preview(&services, &webservice, TrialFilters::default(), call.deadline).await {
+    match ldap_sync::preview(&services, &webservice, Trial::default(), call.deadline).await {
         Ok(draft) => {
             for skipped in draft.skipped() {
                 event(&log("warn", &format!("{}: {}", skipped.what, skipped.reason)));

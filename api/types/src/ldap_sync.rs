@@ -10,7 +10,7 @@ use crate::field::SecretText;
 /// A preview of an LDAP Sync run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LdapSyncDraft {
-    /// A policy with only the changes.
+    /// A policy with only the changes. If the run needs several loads, this is the first.
     pub changes: String,
     /// The records that would be created.
     pub created: Vec<String>,
@@ -21,6 +21,9 @@ pub struct LdapSyncDraft {
     /// The reason that the run would be blocked unless `force` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guard: Option<String>,
+    /// The records that are renamed, replaced, rebound or incomplete.
+    #[serde(default)]
+    pub notes: Vec<SkippedEntry>,
     /// Always true.
     pub ok: bool,
     /// The number of users in the directory.
@@ -39,10 +42,10 @@ pub struct LdapSyncDraft {
     pub updated: Vec<String>,
 }
 
-/// A directory entry that was skipped.
+/// A directory entry that was skipped, or a note about a record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SkippedEntry {
-    /// The reason that the entry was skipped.
+    /// The reason that the entry was skipped, or the note.
     pub reason: String,
     /// The DN of the entry, or the ID of the record.
     pub what: String,
@@ -58,7 +61,7 @@ pub enum SyncOutcome {
     Unchanged,
     /// The run exceeded the removal limit. No changes were applied.
     Stopped,
-    /// The run failed. Either no changes were applied or the result is unknown.
+    /// The run failed. Its last load was not applied, or the result is unknown.
     Failed,
 }
 

@@ -81,11 +81,7 @@ fn user_id_suffix(state: &State, webservice: &ResourceId) -> String {
 }
 
 /// A typed login without the suffix of the service's branch.
-pub(super) fn without_suffix<'a>(
-    state: &State,
-    webservice: &ResourceId,
-    login: &'a str,
-) -> &'a str {
+fn without_suffix<'a>(state: &State, webservice: &ResourceId, login: &'a str) -> &'a str {
     let short = login.strip_suffix(&user_id_suffix(state, webservice));
     short.filter(|short| is_valid_login(short)).unwrap_or(login)
 }
@@ -97,7 +93,27 @@ pub(super) fn directory_login(
     role: &RoleId,
 ) -> Option<String> {
     let login = role.identifier().strip_suffix(&user_id_suffix(state, webservice))?;
-    Some(login.to_owned()).filter(|login| !login.is_empty())
+    let renamed = state.annotation(role, annotation::SYNC_UPSTREAM_NAME);
+    let renamed = renamed.filter(|_| is_imported(state, webservice, role));
+    Some(renamed.map_or(login, |name| &name.value).to_owned()).filter(|login| !login.is_empty())
+}
+
+/// The imported user whose entry has been renamed to this name.
+fn renamed_user(state: &State, webservice: &ResourceId, name: &str) -> Option<RoleId> {
+    let is_own = |role: &&RoleId| {
+        role.account() == webservice.account() && is_imported(state, webservice, role)
+    };
+    // A user who has the name as its ID comes last, because its entry may be gone.
+    let mut users = state.users_renamed_to(name).filter(is_own);
+    users.find(|role| without_suffix(state, webservice, role.identifier()) != name).cloned()
+}
+
+/// What to search for if an attribute holds the username. The ID of a renamed user stands for the new name.
+pub(super) fn search_term(state: &State, webservice: &ResourceId, login: &str) -> String {
+    user_from_login(state, webservice, login)
+        .filter(|role| state.annotation(role, annotation::SYNC_UPSTREAM_NAME).is_some())
+        .and_then(|role| directory_login(state, webservice, &role))
+        .unwrap_or_else(|| without_suffix(state, webservice, login).to_owned())
 }
 
 /// The user that a typed login names: the name in the directory, or the full ID with the suffix of the
@@ -110,7 +126,7 @@ pub(crate) fn user_from_login(
     let role = Id::from_login(webservice.account(), login).ok();
     let role = role.filter(|role| role.kind() == ResourceKind::User)?;
     if directory_login(state, webservice, &role).is_some() {
-        return Some(role);
+        return renamed_user(state, webservice, role.identifier()).or(Some(role));
     }
     user_from_directory(state, webservice, role.identifier())
 }
@@ -126,7 +142,8 @@ pub(super) fn user_from_directory(
         return None;
     }
     let id = format!("{value}{}", user_id_suffix(state, webservice));
-    Id::new(webservice.account().clone(), ResourceKind::User, &id).ok()
+    renamed_user(state, webservice, value)
+        .or_else(|| Id::new(webservice.account().clone(), ResourceKind::User, &id).ok())
 }
 
 /// Characters that directories ignore at the ends of logins, and in passwords with nothing else.

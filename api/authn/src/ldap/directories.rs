@@ -7,8 +7,9 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::setting_version;
 use conclave_api_core::settings::LdapDefaults;
 use conclave_domain::model::annotation::{self, short_name};
-use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
+use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
+use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::client::{
     DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, SearchUser, compact_filter,
     servers_from_annotations, validate_login_attribute, validate_template,
@@ -51,6 +52,19 @@ impl Directories {
         }
     }
 
+    /// Searches for the entry of a user, whose account must be active. `name` is the user's name in the directory.
+    pub(super) async fn find_user(
+        &self,
+        call: &mut RequestContext,
+        service: &ResourceId,
+        role: &RoleId,
+        name: &str,
+    ) -> Result<QueryOutcome, Denied> {
+        let (directory, binding) = (read_client(call, service)?, &binding_of(call, role));
+        let question = DirectoryQuery::FindUser { name, binding, now: call.now };
+        self.query(service, &directory, &question).await
+    }
+
     /// Sends a query to the directory of a service.
     pub(super) async fn query(
         &self,
@@ -77,6 +91,10 @@ impl Directories {
             Denied::new(directory_unavailable(&error)).or_outage(Some(outage))
         })
     }
+}
+
+pub(super) fn binding_of(call: &mut RequestContext, role: &RoleId) -> Binding {
+    Binding::of(call.version().view().state, role)
 }
 
 pub(super) fn directory_unavailable(error: &DirectoryError) -> String {

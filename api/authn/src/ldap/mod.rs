@@ -33,6 +33,7 @@ use conclave_api_core::credentials::api_keys::{looks_like_api_key, matches_diges
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_outbound::client::OutboundClient;
+use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::client::{
     DirectoryQuery, LdapClient, QueryOutcome, compact_filter, validate_template,
 };
@@ -42,7 +43,9 @@ use self::annotations::{
     GROUP_BASE_DN_ANNOTATION, LOGIN_ATTRIBUTE_ANNOTATION, directory_login, group_base_dn, is_blank,
     is_valid_login, user_from_directory, validate_annotations,
 };
-use self::directories::{Directories, INVALID_CONFIG, directory_unavailable, read_client};
+use self::directories::{
+    Directories, INVALID_CONFIG, binding_of, directory_unavailable, read_client,
+};
 use self::recheck::UserRecheck;
 use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
@@ -79,10 +82,8 @@ impl LdapAuthenticator {
         let name = call
             .with_unauthenticated_view(|view| Ok(directory_login(view.state, webservice, role)))?;
         let name = name.ok_or(Denied::new(INVALID_CREDENTIALS))?;
-        let directory = read_client(call, webservice)?;
-        let question = DirectoryQuery::FindUser { name: &name };
         if let QueryOutcome::Rejected(why) =
-            self.directories.query(webservice, &directory, &question).await?
+            self.directories.find_user(call, webservice, role, &name).await?
         {
             return Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")));
         }
@@ -258,13 +259,16 @@ impl LdapAuthenticator {
             return Ok(person.role);
         }
         let directory = read_client(call, &webservice)?;
+        let binding = &binding_of(call, &person.role);
         let question = if person.denied_reason.is_none() && refuse_api_key(password).is_ok() {
-            DirectoryQuery::CheckPassword { login: &name, password: text }
+            DirectoryQuery::CheckPassword { login: &name, password: text, binding }
         } else {
             DirectoryQuery::FindLogin { login: &name }
         };
         let answer = self.directories.query(&webservice, &directory, &question).await?;
-        if let Some(role) = find_canonical_user(call, &webservice, &name, &answer)? {
+        if let Some(role) = find_canonical_user(call, &webservice, &name, &answer)?
+            && role != person.role
+        {
             let person = LdapUser::read(call, role)?;
             return self.verify_canonical_login(call, &webservice, person, password, answer).await;
         }
@@ -287,7 +291,8 @@ impl LdapAuthenticator {
         })?;
         let Some((base, name)) = base.zip(name) else { return Ok(()) };
         let directory = read_client(call, &webservice)?;
-        let question = DirectoryQuery::FindGroups { name: &name, base: &base };
+        let (binding, now) = (&binding_of(call, role), call.now);
+        let question = DirectoryQuery::FindGroups { name: &name, base: &base, binding, now };
         match self.directories.query(&webservice, &directory, &question).await? {
             QueryOutcome::Groups(groups) => {
                 let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
@@ -317,12 +322,14 @@ impl LdapAuthenticator {
         }
         let (has_totp, role) = (person.has_totp, person.into_role()?);
         refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
-        // The password was already checked if policy also has a user with the typed name.
-        let QueryOutcome::Found(Some(login)) = answer else {
+        // If policy also has a user with the typed name, the password was checked only against that user's binding.
+        let (QueryOutcome::Found(Some(login)) | QueryOutcome::Authenticated(Some(login))) = answer
+        else {
             return self.role_from_outcome(call, webservice, role, answer);
         };
         let text = validate_credentials(&login, without_code(call, has_totp, password))?;
-        let question = DirectoryQuery::CheckPassword { login: &login, password: text };
+        let binding = &binding_of(call, &role);
+        let question = DirectoryQuery::CheckPassword { login: &login, password: text, binding };
         let directory = read_client(call, webservice)?;
         let answer = self.directories.query(webservice, &directory, &question).await?;
         self.role_from_outcome(call, webservice, role, answer)
@@ -347,7 +354,7 @@ impl LdapAuthenticator {
                 return Ok(person.role);
             }
         }
-        let login = annotations::without_suffix(call.version().view().state, webservice, login);
+        let login = &annotations::search_term(call.version().view().state, webservice, login);
         let directory = read_client(call, webservice)?;
         let found = match self
             .directories
@@ -376,7 +383,8 @@ impl LdapAuthenticator {
         let text = validate_credentials(login, without_code(call, person.has_totp, password))?;
         let role = person.into_role()?;
         refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
-        let question = DirectoryQuery::CheckPassword { login, password: text };
+        let binding = &binding_of(call, &role);
+        let question = DirectoryQuery::CheckPassword { login, password: text, binding };
         let answer = self.directories.query(webservice, &directory, &question).await?;
         // Between the two requests the entry may have been given to another user.
         if matches!(&answer, QueryOutcome::Authenticated(again) if again.as_deref() != Some(found.as_str()))
@@ -428,7 +436,7 @@ pub async fn test_ldap_password(
     let password = refuse_api_key(password.as_bytes())
         .and_then(|()| validate_credentials(login, password.as_bytes()))
         .map_err(|denied| denied.reason.into_owned())?;
-    let query = DirectoryQuery::CheckPassword { login, password };
+    let query = DirectoryQuery::CheckPassword { login, password, binding: &Binding::Unbound };
     let (_, outcome) = directory.query(outbound, &ConnectionPool::default(), 0, &query).await;
     match outcome.map_err(|error| directory_unavailable(&error))? {
         QueryOutcome::Authenticated(name) => Ok(name.unwrap_or_else(|| login.to_owned())),

@@ -11,13 +11,13 @@ use conclave_domain::access::rbac;
 use conclave_domain::model::records::LoginKey;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
-use conclave_outbound::ldap::client::{DirectoryQuery, QueryOutcome};
+use conclave_outbound::ldap::client::QueryOutcome;
 
 use super::annotations::{
     LOCAL_USERS_ANNOTATION, RECHECK_ANNOTATION, directory_login, is_imported, is_local_user,
     parse_recheck,
 };
-use super::directories::{Directories, INVALID_CONFIG, read_client};
+use super::directories::{Directories, INVALID_CONFIG};
 use crate::attempt::Denied;
 
 /// Limit of cached checks; beyond it the cache is cleared.
@@ -92,12 +92,7 @@ impl UserRecheck {
         if checked_at.is_some_and(|checked_at| is_recent(checked_at, call.now.seconds(), recheck)) {
             return Ok(());
         }
-        let directory = read_client(call, webservice)?;
-        match self
-            .directories
-            .query(webservice, &directory, &DirectoryQuery::FindUser { name: login })
-            .await?
-        {
+        match self.directories.find_user(call, webservice, role, login).await? {
             QueryOutcome::Found(_) | QueryOutcome::Authenticated(_) | QueryOutcome::Groups(_) => {
                 self.cache_user(webservice, role, call.now.seconds());
                 Ok(())

@@ -10,6 +10,7 @@ pub use crate::ldap::connection::{
 };
 pub use crate::ldap::search_user::SearchUser;
 use conclave_domain::types::digest::sha256;
+use conclave_domain::types::time::Timestamp;
 use ldap3::adapters::PagedResults;
 use ldap3::{
     DerefAliases, Ldap, LdapError, LdapResult, Scope, SearchEntry, SearchOptions, ldap_escape,
@@ -19,7 +20,10 @@ use rustls::ClientConfig;
 use tokio::time::Instant;
 
 use crate::client::OutboundClient;
+use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, bind_refusal};
+use crate::ldap::binding::Binding;
 use crate::ldap::connection::{connect, with_deadline};
+use crate::ldap::entry::DirectoryEntry;
 use crate::ldap::groups::find_groups;
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
 use crate::ldap::{password_policy, ranged_attributes};
@@ -179,6 +183,7 @@ enum SearchMatch {
     Several,
 }
 
+const OTHER_ENTRY: &str = "the user was imported from another directory entry of this name; see `conclave ldap-sync show`";
 const SEVERAL_ENTRIES: &str = "the directory has multiple entries for the user";
 
 /// A query to a directory.
@@ -189,6 +194,8 @@ pub enum DirectoryQuery<'a> {
         login: &'a str,
         /// Its password.
         password: &'a str,
+        /// The entry that may get the password.
+        binding: &'a Binding,
     },
     /// Only searches for a login. Also done for unknown users, so that response times do not reveal
     /// them and nobody's entry gets locked.
@@ -200,14 +207,52 @@ pub enum DirectoryQuery<'a> {
     FindUser {
         /// The name of the user.
         name: &'a str,
+        /// The entry that the user stands for.
+        binding: &'a Binding,
+        /// The time at which its account must be active.
+        now: Timestamp,
     },
     /// Finds the groups of a user below a DN.
     FindGroups {
         /// The name of the user.
         name: &'a str,
+        /// The entry that the user stands for.
+        binding: &'a Binding,
+        /// The time at which its account must be active.
+        now: Timestamp,
         /// The DN below which to search.
         base: &'a str,
     },
+}
+
+impl DirectoryQuery<'_> {
+    /// The attributes that [`Self::refusal`] reads.
+    fn attributes(&self) -> Vec<&str> {
+        match self {
+            Self::FindLogin { .. } => Vec::new(),
+            Self::CheckPassword { binding, .. } => binding.attributes(),
+            Self::FindUser { binding, .. } | Self::FindGroups { binding, .. } => {
+                binding.attributes().into_iter().chain(STATE_ATTRIBUTES).collect()
+            }
+        }
+    }
+
+    /// Why the entry that was found does not count. With a password, the server itself checks the account's state.
+    fn refusal(&self, entry: &DirectoryEntry) -> Option<&'static str> {
+        match self {
+            Self::CheckPassword { binding, .. }
+            | Self::FindUser { binding, .. }
+            | Self::FindGroups { binding, .. }
+                if !binding.admits(entry) =>
+            {
+                Some(OTHER_ENTRY)
+            }
+            Self::FindUser { now, .. } | Self::FindGroups { now, .. } => {
+                AccountState::of(entry, *now).refusal()
+            }
+            Self::CheckPassword { .. } | Self::FindLogin { .. } => None,
+        }
+    }
 }
 
 impl LdapConnection {
@@ -405,7 +450,11 @@ impl LdapClient {
             0 => QueryOutcome::Authenticated(called),
             // Wrong password, entry gone, account locked or expired, or login not allowed.
             code @ (19 | 32 | 34 | 48 | 49 | 50 | 53) => {
-                QueryOutcome::Rejected(format!("the directory rejected the password ({code})"))
+                let detail =
+                    bind_refusal(&bound.text).map_or_else(String::new, |why| format!(": {why}"));
+                QueryOutcome::Rejected(format!(
+                    "the directory rejected the password ({code}){detail}"
+                ))
             }
             code => {
                 return Err(DirectoryError::new(format!(
@@ -494,12 +543,12 @@ impl LdapClient {
                 _,
             )
             | (
-                DirectoryQuery::FindUser { name: login }
+                DirectoryQuery::FindUser { name: login, .. }
                 | DirectoryQuery::FindGroups { name: login, .. },
                 None,
             ) => login_filter(&self.filter_template, login),
             (
-                DirectoryQuery::FindUser { name } | DirectoryQuery::FindGroups { name, .. },
+                DirectoryQuery::FindUser { name, .. } | DirectoryQuery::FindGroups { name, .. },
                 Some(attribute),
             ) => attribute_filter(&self.filter_template, attribute, name),
         }
@@ -527,14 +576,11 @@ impl LdapClient {
         let is_for_groups = matches!(request, DirectoryQuery::FindGroups { .. });
         let attribute = if is_for_groups { Some("uid") } else { self.login_attribute.as_deref() };
         let required = attribute.or(spelling.as_ref().map(|(spelling, _)| spelling.attribute));
+        let mut attributes = request.attributes();
+        attributes.extend(required.or(attributes.is_empty().then_some("1.1")));
         let mut search = ldap
             .with_search_options(options)
-            .streaming_search(
-                &self.base_dn,
-                Scope::Subtree,
-                filter,
-                vec![required.unwrap_or("1.1")],
-            )
+            .streaming_search(&self.base_dn, Scope::Subtree, filter, attributes)
             .await?;
         let mut names = Vec::new();
         while let Some(entry) = search.next().await? {
@@ -547,6 +593,10 @@ impl LdapClient {
             }
         }
         let ended = search.finish().await;
+        let refusal = names.first().and_then(|entry| request.refusal(&entry.clone().into()));
+        if let (0, Some(reason)) = (ended.rc, refusal) {
+            return Ok(Ok(SearchMatch::NoMatch(reason.to_owned())));
+        }
         Ok(match ended.rc {
             0 => Ok(match names.pop() {
                 // With an empty DN, servers would accept any password, as an anonymous login.

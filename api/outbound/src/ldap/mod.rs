@@ -1,8 +1,11 @@
 //! LDAP directories: connections, a pool of them, and searches.
 
+pub mod account;
+pub mod binding;
 pub mod client;
 pub mod connection;
 pub mod dn;
+pub mod entry;
 mod groups;
 mod password_policy;
 pub mod pool;

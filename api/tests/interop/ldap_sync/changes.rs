@@ -13,14 +13,14 @@ use crate::harness::basic_header;
 use crate::slapd::{GROUP_COUNT, NUMBERED_USERS};
 
 /// An Ed25519 SSH key with a comment.
-fn ssh_key(body: &str, comment: &str) -> String {
+pub(super) fn ssh_key(body: &str, comment: &str) -> String {
     let bytes = [&11_u32.to_be_bytes(), &b"ssh-ed25519"[..], body.as_bytes()].concat();
     format!("ssh-ed25519 {} {comment}", base64::engine::general_purpose::STANDARD.encode(bytes))
 }
 
 impl LdapSyncFixture {
     /// Replaces the SSH keys of a user in the directory.
-    async fn set_directory_ssh_keys(&self, person: &str, keys: &[&str]) {
+    pub(super) async fn set_directory_ssh_keys(&self, person: &str, keys: &[&str]) {
         let dn = format!("uid={person},dc=example,dc=org");
         let class = ldap3::Mod::Add("objectClass", HashSet::from(["extensibleObject"]));
         let mut root = self.slapd.connect_as_root().await;
@@ -31,7 +31,7 @@ impl LdapSyncFixture {
     }
 
     /// The public keys of a user as anybody can read them, without the suffixes that the sync adds.
-    async fn public_keys(&self, user: &str) -> Vec<String> {
+    pub(super) async fn public_keys(&self, user: &str) -> Vec<String> {
         let user = utf8_percent_encode(user, NON_ALPHANUMERIC);
         let reply = self.send(&Method::GET, &format!("/public_keys/demo/user/{user}"), "").await;
         let text = reply.text();
@@ -196,10 +196,13 @@ async fn user_gone_from_the_directory_is_kept_disabled_or_deleted_as_configured(
         (reply.status, reply.text())
     };
     assert_eq!(whoami().await.0, StatusCode::OK);
-    // In the directory: dan is removed, ops is renamed to sre, and in devs ben is replaced by cat.
+    // In the directory: dan is removed, ops is replaced by sre, and in devs ben is replaced by cat.
     fixture.set_directory_members("ops", &["uid=ann"]).await;
     fixture.delete_entry("uid=dan").await;
-    fixture.rename_entry("cn=ops", "cn=sre").await;
+    fixture.delete_entry("cn=ops").await;
+    let sre: &[(&str, &[&str])] =
+        &[("objectClass", &["groupOfNames"]), ("member", &["uid=ann,dc=example,dc=org"])];
+    fixture.add_entry("cn=sre", sre).await;
     fixture.set_directory_members("devs", &["uid=ann", "uid=cat", "cn=leads"]).await;
     let kept = fixture.run_sync("kept").await;
     assert_eq!((kept["created"].as_u64(), kept["removed"].as_u64()), (Some(1), Some(0)), "{kept}");
@@ -225,7 +228,7 @@ async fn user_gone_from_the_directory_is_kept_disabled_or_deleted_as_configured(
     assert_eq!(fixture.annotations("group", "ldap-sync/gone/ops").await, None);
     assert_eq!(fixture.group_members("ldap-sync/gone/sre").await, ["user:ann@ldap-sync-gone"]);
     assert_eq!(fixture.run_sync("gone").await["outcome"], "unchanged");
-    // dan returns and can log in again.
+    // dan returns with a new entry, and can log in again once the user is bound to it.
     let person: &[(&str, &[&str])] = &[
         ("objectClass", &["inetOrgPerson", "posixAccount"]),
         ("uid", &["dan"]),
@@ -236,7 +239,8 @@ async fn user_gone_from_the_directory_is_kept_disabled_or_deleted_as_configured(
         ("homeDirectory", &["/"]),
     ];
     fixture.add_entry("uid=dan", person).await;
-    assert_eq!(fixture.run_sync("off").await["outcome"], "applied");
+    let run = fixture.send_for_json(&Method::POST, "/ldap-sync/demo/off?rebind=true").await;
+    assert_eq!(run["outcome"], "applied");
     assert_eq!((dan().await, login().await), (StatusCode::OK, StatusCode::OK));
     assert_eq!(fixture.run_sync("off").await["outcome"], "unchanged");
 }

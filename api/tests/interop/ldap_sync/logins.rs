@@ -7,11 +7,16 @@ use crate::harness::TestServer;
 use crate::slapd::SEARCHER_PASSWORD;
 
 /// The members of `ops` may log in.
-async fn start_with_service() -> LdapSyncFixture {
+pub(super) async fn start_with_service() -> LdapSyncFixture {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
-    let server = &fixture.server;
     fixture.add_profile("corp", &[]).await;
     fixture.run_sync("corp").await;
+    add_service(&fixture).await;
+    fixture
+}
+
+pub(super) async fn add_service(fixture: &LdapSyncFixture) {
+    let server = &fixture.server;
     let service = format!(
         "- !policy
   id: conjur/authn-ldap/corp
@@ -33,7 +38,6 @@ async fn start_with_service() -> LdapSyncFixture {
     server.set_variable("conjur/authn-ldap/corp/bind-password", SEARCHER_PASSWORD).await;
     server.set_variable("conjur/authn-ldap/corp/tls-ca-cert", &fixture.slapd.ca_pem).await;
     fixture.send(&Method::PATCH, "/authn-ldap/corp/demo", "enabled=true").await;
-    fixture
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
-//! LDAP Sync with a real OpenLDAP server.
+//! LDAP Sync with real directory servers.
 
 mod changes;
+mod identity;
 mod logins;
 mod runs;
 

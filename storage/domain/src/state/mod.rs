@@ -101,6 +101,8 @@ pub struct State {
     with_rotator: Set<ResourceId>,
     /// Policies with a [`CERTIFICATE_ANNOTATION`].
     with_certificate: Set<ResourceId>,
+    /// Imported users whose directory entries have been renamed, by their new name.
+    renamed_users: InlineMap<Arc<str>, Set<RoleId>>,
     stored_replies: StoredReplies,
     host_factory_tokens: Map<Digest, HostFactoryToken>,
     /// The keys of `host_factory_tokens`, by factory.
@@ -252,6 +254,14 @@ impl State {
     /// Resources with the annotation [`ROTATOR_ANNOTATION`], sorted by id.
     pub fn resources_with_rotator(&self) -> impl Iterator<Item = &ResourceId> {
         self.with_rotator.iter()
+    }
+
+    /// The imported users of all accounts whose directory entries have been renamed to this name.
+    pub fn users_renamed_to<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a RoleId> + use<'a> {
+        self.renamed_users.get(name).into_iter().flat_map(Set::iter)
     }
 
     /// Policies that declare a certificate, sorted by id.

@@ -8,6 +8,7 @@ use super::{
     CERTIFICATE_ANNOTATION, KV_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position,
 };
 use crate::model::access_request::{TemporaryKey, TemporaryMembership};
+use crate::model::annotation::SYNC_UPSTREAM_NAME;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
@@ -347,6 +348,9 @@ impl State {
         if name == CERTIFICATE_ANNOTATION && id.kind() == ResourceKind::Policy {
             self.with_certificate.insert(id.clone());
         }
+        if name == SYNC_UPSTREAM_NAME && id.kind() == ResourceKind::User {
+            self.renamed_users.get_or_default(annotation.value.as_str().into()).insert(id.clone());
+        }
         if name == KV_ANNOTATION && id.kind() == ResourceKind::Policy {
             self.kv_mounts.insert(id.clone());
         }
@@ -377,6 +381,15 @@ impl State {
         }
         if &*name == CERTIFICATE_ANNOTATION {
             self.with_certificate.remove(id);
+        }
+        if &*name == SYNC_UPSTREAM_NAME {
+            let value: Arc<str> = record.value.as_str().into();
+            if let Some(users) = self.renamed_users.get_mut(&value) {
+                users.remove(id);
+                if users.is_empty() {
+                    self.renamed_users.remove(&value);
+                }
+            }
         }
         if &*name == KV_ANNOTATION {
             self.kv_mounts.remove(id);

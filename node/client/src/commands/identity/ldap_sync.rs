@@ -50,6 +50,9 @@ pub struct LdapSyncShowArgs {
     /// Override the group filter for this preview. You must own the profile.
     #[arg(long, value_name = "FILTER")]
     group_filter: Option<String>,
+    /// Preview `apply --rebind`.
+    #[arg(long)]
+    rebind: bool,
 }
 
 /// Arguments of `ldap-sync apply`.
@@ -60,6 +63,10 @@ pub struct LdapSyncApplyArgs {
     /// Apply the changes even if they exceed the profile's removal limit.
     #[arg(long)]
     force: bool,
+    /// Give the users and groups whose entries are gone to new entries of the same name, with all their access. Use
+    /// this after a move to a new directory. You must own the profile.
+    #[arg(long)]
+    rebind: bool,
 }
 
 impl LdapSyncArgs {
@@ -79,6 +86,7 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
                 Ok(ClientRequest::new(Method::GET, args.profile.path(api))
                     .query_opt("user_filter", args.user_filter.as_ref())
                     .query_opt("group_filter", args.group_filter.as_ref())
+                    .query_opt("rebind", args.rebind.then_some("true"))
                     .timeout(TIMEOUT))
             })
             .await?
@@ -90,6 +98,7 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
         LdapSyncCommand::Apply(args) => {
             let answer = session::send(|api| {
                 let ask = ClientRequest::new(Method::POST, args.profile.path(api))
+                    .query_opt("rebind", args.rebind.then_some("true"))
                     .timeout(TIMEOUT + LARGE_CHANGE_DEADLINE);
                 Ok(ask.query_opt("force", args.force.then_some("true")))
             })
@@ -136,6 +145,7 @@ fn draft_text(draft: &LdapSyncDraft, whole: bool) -> Text {
     comments.extend(
         draft.skipped.iter().map(|one| format!("# left out: {}: {}", one.what, one.reason)),
     );
+    comments.extend(draft.notes.iter().map(|one| format!("# note: {}: {}", one.what, one.reason)));
     comments.push(format!(
         "# {}; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
         totals(draft.people, draft.groups),

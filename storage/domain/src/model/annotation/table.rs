@@ -315,6 +315,9 @@ annotations! {
         SYNC_IMPORT_GID_NUMBERS = "ldap-sync/import_gid_numbers", SYNC, OrBlank(&FLAG), Neutral, 28;
         /// Whether to import the SSH keys of users (default: `false`).
         SYNC_IMPORT_PUBLIC_KEYS = "ldap-sync/import_public_keys", SYNC, OrBlank(&FLAG), Access, 28;
+        /// The attribute that identifies an entry for good (default, also for entries without it: `objectGUID`,
+        /// `ipaUniqueID`, `nsUniqueId` or `entryUUID`).
+        SYNC_ID_ATTRIBUTE = "ldap-sync/id_attribute", SYNC, Text, Login, 28;
         /// The policy that receives the users and groups (default: `ldap-sync/PROFILE`).
         SYNC_BRANCH = "ldap-sync/branch", SYNC, Text, Login, 28;
         /// The action for entries that were removed from the directory (default: `keep`).
@@ -332,6 +335,12 @@ annotations! {
         SYNC_SOURCE = "ldap-sync/source", USER_OR_GROUP, Text, Neutral, 28;
         /// Set by LDAP Sync to the DN of the directory entry.
         SYNC_UPSTREAM_DN = "ldap-sync/upstream-dn", USER_OR_GROUP, Text, Neutral, 28;
+        /// Set by LDAP Sync to the stable ID of the directory entry, or to `none` if it has never seen that ID.
+        SYNC_UPSTREAM_ID = "ldap-sync/upstream-id", USER_OR_GROUP, Text, Login, 28;
+        /// Set by LDAP Sync to the current name of an entry that has been renamed.
+        SYNC_UPSTREAM_NAME = "ldap-sync/upstream-name", USER_OR_GROUP, Text, Login, 28;
+        /// Whether the users who have this group as their primary group are added to it (default: `true`).
+        SYNC_PRIMARY_MEMBERS = "ldap-sync/primary-members", GROUP, FLAG, Access, 28;
         /// Set by LDAP Sync when it disables the record or enables it again.
         SYNC_DISABLED = "ldap-sync/disabled", USER_OR_GROUP, FLAG, Login, 28;
         /// Set by LDAP Sync to the address restrictions that a disabled user gets back.

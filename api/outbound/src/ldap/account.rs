@@ -1,0 +1,81 @@
+//! Whether a directory lets an account log in, and why not.
+
+use conclave_domain::types::time::Timestamp;
+
+use crate::ldap::entry::DirectoryEntry;
+
+const CONTROL: &str = "userAccountControl";
+const COMPUTED_CONTROL: &str = "msDS-User-Account-Control-Computed";
+const EXPIRES: &str = "accountExpires";
+const INACTIVATED: &str = "nsAccountLock";
+const LOCKED_AT: &str = "pwdAccountLockedTime";
+
+/// The attributes that [`AccountState::of`] reads.
+pub const STATE_ATTRIBUTES: [&str; 5] =
+    [CONTROL, COMPUTED_CONTROL, EXPIRES, INACTIVATED, LOCKED_AT];
+
+const DISABLED_FLAG: i64 = 0x2;
+const LOCKOUT_FLAG: i64 = 0x10;
+/// The time of a lock that only an administrator can lift.
+const PERMANENT_LOCK: &str = "000001010000";
+/// Active Directory counts units of 100 ns since 1601.
+const TICKS_PER_MS: i64 = 10_000;
+const MS_BEFORE_1970: i64 = 11_644_473_600_000;
+
+/// The state of a user's account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AccountState {
+    /// Nothing prevents a login.
+    Active,
+    /// Wrong passwords have locked it, usually for a few minutes.
+    Locked,
+    /// An administrator has disabled it.
+    Disabled,
+    /// Its expiry date has passed.
+    Expired,
+}
+
+impl AccountState {
+    /// The state of an entry that was read with [`STATE_ATTRIBUTES`].
+    pub fn of(entry: &DirectoryEntry, now: Timestamp) -> Self {
+        let has_flag = |name, flag: i64| entry.number(name).is_some_and(|flags| flags & flag != 0);
+        let has_passed = |ticks: i64| ticks > 0 && ticks / TICKS_PER_MS - MS_BEFORE_1970 <= now.0;
+        let locked_at = entry.values(LOCKED_AT).first();
+        if has_flag(CONTROL, DISABLED_FLAG)
+            || entry.values(INACTIVATED).iter().any(|value| value.eq_ignore_ascii_case("true"))
+            || locked_at.is_some_and(|time| time.starts_with(PERMANENT_LOCK))
+        {
+            Self::Disabled
+        } else if entry.number(EXPIRES).is_some_and(has_passed) {
+            Self::Expired
+        } else if has_flag(COMPUTED_CONTROL, LOCKOUT_FLAG) || locked_at.is_some() {
+            Self::Locked
+        } else {
+            Self::Active
+        }
+    }
+
+    /// Why the account cannot log in.
+    pub const fn refusal(self) -> Option<&'static str> {
+        match self {
+            Self::Active => None,
+            Self::Locked => Some("the account is locked in the directory"),
+            Self::Disabled => Some("the account is disabled in the directory"),
+            Self::Expired => Some("the account has expired in the directory"),
+        }
+    }
+}
+
+/// The reason in Active Directory's message about a failed bind, which contains a Windows error code after `data`.
+pub(super) fn bind_refusal(message: &str) -> Option<&'static str> {
+    match message.split_once(", data ")?.1.split(',').next()? {
+        "530" => Some("the account is not allowed to log in at this time"),
+        "531" => Some("the account is not allowed to log in at this workstation"),
+        "532" => Some("the password has expired"),
+        "533" => AccountState::Disabled.refusal(),
+        "701" => AccountState::Expired.refusal(),
+        "773" => Some("the password must be changed first"),
+        "775" => AccountState::Locked.refusal(),
+        _ => None,
+    }
+}
