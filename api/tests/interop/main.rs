@@ -1,4 +1,4 @@
-//! Tests of the HTTP API with a real OpenLDAP server, for `authn-ldap` and LDAP Sync, with NIST's certificates,
+//! Tests of the HTTP API with OpenLDAP and Samba, for `authn-ldap` and LDAP Sync, with NIST's certificates,
 //! for `authn-cert`, and with the dotenv libraries of Node.js and Python, for exports.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
@@ -13,5 +13,6 @@ mod ldap_sync;
 #[path = "../http/mocks/mod.rs"]
 mod mocks;
 mod pkits;
+mod samba;
 mod slapd;
 mod tcp_relay;
