@@ -301,6 +301,7 @@ mod tests {
     use conclave_domain::types::time::Timestamp;
 
     use super::*;
+    use crate::ldap_sync::matching::Rebind;
 
     fn entry(dn: &str, attributes: &[(&str, &str)]) -> DirectoryEntry {
         let mut entry = DirectoryEntry { dn: dn.to_owned(), ..DirectoryEntry::default() };
@@ -311,7 +312,8 @@ mod tests {
     }
 
     fn read(people: &[DirectoryEntry], groups: &[DirectoryEntry]) -> DirectorySnapshot {
-        let baseline = Baseline { known: &BTreeMap::new(), rebind: false, now: Timestamp(0) };
+        let baseline =
+            Baseline { known: &BTreeMap::new(), rebind: &Rebind::Nothing, now: Timestamp(0) };
         DirectorySnapshot::from_entries(&mapping(), baseline, people, groups)
     }
 

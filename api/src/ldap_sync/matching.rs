@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
-use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_domain::types::time::Timestamp;
 use conclave_outbound::ldap::account::AccountState;
 use conclave_outbound::ldap::binding::Binding;
@@ -18,12 +18,30 @@ use crate::ldap_sync::synced::{MemberId, SyncedRecord, SyncedRecords, bound_attr
 const ID_BYTES_MAX: usize = 200;
 const VALUE_BYTES_MAX: usize = 4096;
 
+/// Which records go to another entry of their name, if their own entry is gone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum Rebind {
+    #[default]
+    Nothing,
+    Only(ResourceId),
+    All,
+}
+
+impl Rebind {
+    fn includes(&self, record: &SyncedRecord) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Only(id) => *id == record.id,
+            Self::All => true,
+        }
+    }
+}
+
 /// What entries are compared with.
 #[derive(Clone, Copy)]
 pub(super) struct Baseline<'a> {
     pub(super) known: &'a SyncedRecords,
-    /// Whether a record whose entry is gone goes to another entry of its name.
-    pub(super) rebind: bool,
+    pub(super) rebind: &'a Rebind,
     pub(super) now: Timestamp,
 }
 
@@ -123,7 +141,8 @@ impl<'a> Matcher<'a> {
             match name_of(entry, self.name_attribute) {
                 Ok(name) => {
                     let former = renamed.get(name).filter(|(_, record)| {
-                        self.baseline.rebind || record.binding.is_same(entry) != Some(false)
+                        self.baseline.rebind.includes(record)
+                            || record.binding.is_same(entry) != Some(false)
                     });
                     by_name
                         .entry(former.map_or(name, |one| one.0).to_owned())
@@ -161,15 +180,15 @@ impl<'a> Matcher<'a> {
         let record = self.record(name).map(|record| (record, record.binding.is_same(entry)));
         let reason = match (record, self.baseline.inactivity(entry)) {
             (None, None) | (Some((_, Some(true))), _) => return true,
-            (Some((record, _)), _) if self.baseline.rebind => {
+            (Some((record, _)), _) if self.baseline.rebind.includes(record) => {
                 self.note(
                     record,
-                    format!("it is rebound to the entry {}, which gets its access", entry.dn),
+                    format!("it is rebound to the entry {}, which gets its access; its credentials work again", entry.dn),
                 );
                 return true;
             }
             (Some((record, None)), _) => format!(
-                "it may not be the entry that {} was imported from; use --rebind if it is, or else delete that record",
+                "it may not be the entry that {} was imported from; use --rebind-only if it is, or else delete that record",
                 record.id
             ),
             (_, Some(reason)) => reason.to_owned(),

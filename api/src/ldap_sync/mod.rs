@@ -40,6 +40,7 @@ use conclave_domain::types::time::LogIndex;
 use conclave_policy::{LoadRequest, Plan};
 use tokio::time::Instant;
 
+pub(crate) use self::matching::Rebind;
 use self::profile::SyncProfile;
 use self::runs::{LOAD_TIME_MIN, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
@@ -205,7 +206,7 @@ async fn fetch_by_profile(
 pub(crate) struct Trial {
     pub(crate) users: Option<String>,
     pub(crate) groups: Option<String>,
-    pub(crate) rebind: bool,
+    pub(crate) rebind: Rebind,
 }
 
 /// What a run would do now.
@@ -240,8 +241,11 @@ pub(crate) async fn test_unsaved(
         return Ok(LdapTestResult::default());
     }
     let [people, groups] = fetch_entries(services, &profile).await?;
-    let baseline =
-        Baseline { known: &SyncedRecords::new(), rebind: false, now: services.clock.now() };
+    let baseline = Baseline {
+        known: &SyncedRecords::new(),
+        rebind: &Rebind::Nothing,
+        now: services.clock.now(),
+    };
     let snapshot = DirectorySnapshot::from_entries(&profile.mapping, baseline, &people, &groups);
     let user = match &request.login {
         Some(login) => Some(dry_run::check_login(services, profile, &snapshot, login).await?),
@@ -285,7 +289,7 @@ async fn fetch_entries(
 async fn plan_sync(
     services: &Arc<Services>,
     found: &FetchedDirectory,
-    rebind: bool,
+    rebind: Rebind,
 ) -> Result<SyncPlan, LdapSyncError> {
     let (state, profile, entries) =
         (services.state.clone(), found.profile.clone(), found.entries.clone());
@@ -311,7 +315,14 @@ async fn plan_sync(
                 )));
             }
             let (known, [people, groups]) = (synced_records(state, &profile), &*entries);
-            let baseline = Baseline { known: &known, rebind, now };
+            if let Rebind::Only(id) = &rebind
+                && known.values().all(|record| record.id != *id)
+            {
+                return Err(LdapSyncError::Invalid(format!(
+                    "'rebind_only' is {id}, which this profile has not imported; specify an ID from the preview"
+                )));
+            }
+            let baseline = Baseline { known: &known, rebind: &rebind, now };
             let snapshot =
                 DirectorySnapshot::from_entries(&profile.mapping, baseline, people, groups);
             changes::compute_changes(state, &profile, &snapshot, &known)
@@ -421,7 +432,7 @@ async fn load_next(
     for conflicts in 0..ATTEMPTS_MAX {
         services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
         let cipher = services.cipher()?;
-        let draft = plan_sync(services, found, order.rebind).await?;
+        let draft = plan_sync(services, found, order.rebind.clone()).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);
         run.skipped = proposal.skipped.len();
@@ -584,7 +595,7 @@ pub async fn run_ldap_sync(services: &Arc<Services>, webservice: &ResourceId) {
     let order = SyncRequest {
         webservice: webservice.clone(),
         force: false,
-        rebind: false,
+        rebind: Rebind::Nothing,
         removed_max: None,
         by: "schedule".to_owned(),
         request_id: String::new(),

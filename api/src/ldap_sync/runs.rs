@@ -18,6 +18,7 @@ use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::ldap_sync::error::LdapSyncError;
+use crate::ldap_sync::matching::Rebind;
 use crate::ldap_sync::profile::runs_variable;
 
 /// The least time for the policy load, so that a slow read of the directory is not wasted.
@@ -30,8 +31,7 @@ pub(crate) struct SyncRequest {
     pub(crate) webservice: ResourceId,
     /// Whether it may remove more than the guard allows.
     pub(crate) force: bool,
-    /// Whether a record whose entry is gone goes to another entry of its name.
-    pub(crate) rebind: bool,
+    pub(crate) rebind: Rebind,
     /// How many removals the caller has seen in a preview.
     pub(crate) removed_max: Option<u32>,
     /// As it is shown in audit records.

@@ -571,6 +571,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "Override the group filter for this preview (profile owner only)",
             )
 .query("rebind", Words, "If true, preview a run with `rebind`")
+            .query("rebind_only", Words, "As `rebind`, for the user or group with this full ID")
             .responds(200, json::<LdapSyncDraft>(), "The generated policy and the pending changes")
             .errors([403, 404, 422, 502, 504]),
         operation("ldap_sync.apply", "Run an LDAP Sync profile")
@@ -585,6 +586,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "The maximum number of removals. Applies even if `force` is true",
             )
 .query("rebind", Words, "If true, give the users and groups whose entries are gone to new entries of the same name (profile owner only)")
+            .query("rebind_only", Words, "As `rebind`, for the user or group with this full ID")
             .responds(200, json::<SyncRun>(), "The result of the run")
             .errors([403, 404, 405, 409, 422, 502, 504]),
         operation("ldap_sync.test", "Test an LDAP configuration without saving it")

@@ -18,7 +18,7 @@ use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
-use crate::ldap_sync::{self, SyncRequest, Trial};
+use crate::ldap_sync::{self, Rebind, SyncRequest, Trial};
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 const TEST_BYTES_MAX: usize = 64 * 1024;
@@ -38,6 +38,24 @@ fn add_audit_event(call: &mut RequestContext, operation: &'static str, webservic
     let did = format!("{user} previewed the changes for {webservice}");
     let tried = format!("{user} tried to preview the changes for {webservice}");
     call.add_audit_event("ldap-sync", operation, subject, did, tried);
+}
+
+/// The records to rebind, which go into the audit record.
+fn rebind_parameter(call: &mut RequestContext) -> Result<Rebind, ApiError> {
+    let (rebind, shown) = match (call.boolean("rebind")?, call.query.value("rebind_only")) {
+        (false, None) => return Ok(Rebind::Nothing),
+        (true, None) => (Rebind::All, "all".to_owned()),
+        (_, Some(text)) => {
+            let id = text.parse().map_err(|_| {
+                ApiError::InvalidArgument(format!("'rebind_only' must be a full ID such as acme:user:alice@ldap-sync-corp, got {text:?}"))
+            })?;
+            (Rebind::Only(id), text.to_owned())
+        }
+    };
+    if let Some(event) = call.audit_events.first_mut() {
+        event.subject.push(("rebind".into(), shown));
+    }
+    Ok(rebind)
 }
 
 /// A filter to try, which goes into the audit record.
@@ -67,7 +85,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let trial = Trial {
         users: trial_filter(call, "user_filter")?,
         groups: trial_filter(call, "group_filter")?,
-        rebind: call.boolean("rebind")?,
+        rebind: rebind_parameter(call)?,
     };
     // A filter can ask about every attribute that the profile's account in the directory may read.
     if !is_owner && (trial.users.is_some() || trial.groups.is_some()) {
@@ -90,11 +108,8 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
             authorize::require_privilege(view.state, caller.as_subject(), "update", &webservice)
         })
         .await?;
-    let rebind = call.boolean("rebind")?;
-    if rebind {
-        if let Some(event) = call.audit_events.first_mut() {
-            event.subject.push(("rebind".into(), "true".to_owned()));
-        }
+    let rebind = rebind_parameter(call)?;
+    if rebind != Rebind::Nothing {
         // It gives the access of one entry to another.
         if !call.with_view(|view, caller| Ok(owns(view.state, caller.as_subject(), &webservice)))? {
             let text = format!("only the owner of {webservice} can rebind its users and groups");

@@ -243,6 +243,10 @@ async fn move_to_a_new_directory_needs_rebinding_or_a_common_attribute() {
         8
     );
     assert_eq!(fixture.log_in("dan", "dan-Secret1!").await.status, 401);
+    let only = "/ldap-sync/demo/corp?rebind_only=demo:user:ann@ldap-sync-corp";
+    let removed = fixture.send_for_json(&Method::GET, only).await["removed"].to_string();
+    assert!(removed.contains("dan@") && !removed.contains("ann@"), "{removed}");
+    assert_eq!(fixture.send(&Method::GET, &only.replace("ann", "nobody"), "").await.status, 422);
     assert_eq!(fixture.send_for_json(&Method::POST, rebind).await["created"], 0);
     fixture.api_key("dan", "dan-Secret1!").await;
     assert!(fixture.dan_has_the_secret().await);

@@ -11,6 +11,7 @@ use reqwest::Method;
 use crate::api::{
     ClientRequest, HttpsClient, LARGE_CHANGE_DEADLINE, escape_segment, parse_response,
 };
+use crate::args::ids::FullId;
 use crate::session;
 use crate::terminal::output::{self, OutputFormat};
 
@@ -50,9 +51,8 @@ pub struct LdapSyncShowArgs {
     /// Override the group filter for this preview. You must own the profile.
     #[arg(long, value_name = "FILTER")]
     group_filter: Option<String>,
-    /// Preview `apply --rebind`.
-    #[arg(long)]
-    rebind: bool,
+    #[command(flatten)]
+    rebind: RebindArgs,
 }
 
 /// Arguments of `ldap-sync apply`.
@@ -63,10 +63,27 @@ pub struct LdapSyncApplyArgs {
     /// Apply the changes even if they exceed the profile's removal limit.
     #[arg(long)]
     force: bool,
-    /// Give the users and groups whose entries are gone to new entries of the same name, with all their access. Use
-    /// this after a move to a new directory. You must own the profile.
+    #[command(flatten)]
+    rebind: RebindArgs,
+}
+
+#[derive(Debug, Args)]
+struct RebindArgs {
+    /// Give all users and groups whose entries are gone to new entries of the same name, with their access and
+    /// credentials. Use this after a move to a new directory. You must own the profile to apply it.
     #[arg(long)]
     rebind: bool,
+    /// As --rebind, for one user or group, such as user:alice@ldap-sync-corp.
+    #[arg(long, value_name = "ID", conflicts_with = "rebind")]
+    rebind_only: Option<String>,
+}
+
+impl RebindArgs {
+    fn full_id(&self, api: &HttpsClient) -> Result<Option<String>, Failure> {
+        let parse =
+            |text| FullId::parse(api.account(), Some("user"), text).map(|id| id.to_string());
+        self.rebind_only.as_deref().map(parse).transpose()
+    }
 }
 
 impl LdapSyncArgs {
@@ -86,7 +103,8 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
                 Ok(ClientRequest::new(Method::GET, args.profile.path(api))
                     .query_opt("user_filter", args.user_filter.as_ref())
                     .query_opt("group_filter", args.group_filter.as_ref())
-                    .query_opt("rebind", args.rebind.then_some("true"))
+                    .query_opt("rebind", args.rebind.rebind.then_some("true"))
+                    .query_opt("rebind_only", args.rebind.full_id(api)?)
                     .timeout(TIMEOUT))
             })
             .await?
@@ -98,7 +116,8 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
         LdapSyncCommand::Apply(args) => {
             let answer = session::send(|api| {
                 let ask = ClientRequest::new(Method::POST, args.profile.path(api))
-                    .query_opt("rebind", args.rebind.then_some("true"))
+                    .query_opt("rebind", args.rebind.rebind.then_some("true"))
+                    .query_opt("rebind_only", args.rebind.full_id(api)?)
                     .timeout(TIMEOUT + LARGE_CHANGE_DEADLINE);
                 Ok(ask.query_opt("force", args.force.then_some("true")))
             })
