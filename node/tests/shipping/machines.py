@@ -22,6 +22,12 @@ def build_packages(revisions: str, *scripts: str) -> None:
             run(DEPLOY / "package" / script, SCRATCH / "conclave", PACKAGES / revision, env={"PACKAGE_REVISION": revision})
 
 
+def create_network() -> None:
+    # A bridge without its own MAC address takes the lowest of its ports. A new machine could then change it, and responses
+    # to this script would be lost until the sender's ARP entry expired.
+    run("ip", "link", "add", "lan", "address", "02:00:00:00:00:64", "up", "type", "bridge")
+
+
 @contextlib.contextmanager
 def booted(name: str, base: Path) -> Iterator[Container]:
     machine, spec = Container(name), machine_spec(name, base, "/lib/systemd/systemd")

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from containers import Container, isolate, require_root
-from machines import ADDRESSES, PACKAGES, TEST_SETTINGS, booted, build_packages
+from machines import ADDRESSES, PACKAGES, TEST_SETTINGS, booted, build_packages, create_network
 from tools import NODE, SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
 
 SITE = "secrets.example.com"
@@ -246,7 +246,7 @@ def main() -> None:
     base = toolbox.installed("rootfs/systemd", "system")
     isolate()
     build_packages("1", "deb.sh")
-    run("ip", "link", "add", "lan", "up", "type", "bridge")
+    create_network()
     run("ip", "address", "add", "10.0.0.100/24", "dev", "lan")
     # Only this script's mount namespace sees the file.
     (SCRATCH / "hosts").write_text("".join(f"{address} {name}.example.com\n" for name, address in ADDRESSES.items()))

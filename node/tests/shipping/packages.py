@@ -5,7 +5,7 @@ import json
 import re
 
 from containers import Container, isolate, require_root
-from machines import TEST_SETTINGS, booted, build_packages
+from machines import TEST_SETTINGS, booted, build_packages, create_network
 from tools import NODE, Case, code_blocks, require, run, run_all, toolbox, until
 
 WITH_RPM = "n3"
@@ -113,7 +113,7 @@ def main() -> None:
     base = toolbox.installed("rootfs/systemd", "system")
     isolate()
     build_packages("12", "deb.sh", "rpm.sh")
-    run("ip", "link", "add", "lan", "up", "type", "bridge")
+    create_network()
     with booted("n1", base) as n1, booted("n2", base) as n2, booted("n3", base) as n3:
         run_all([
             Case(set_up, [n1, n2, n3]),
