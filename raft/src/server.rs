@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use conclave_storage::state::logins::is_of_login;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
@@ -185,6 +186,11 @@ impl RaftNode {
                     Ok(result) => Response::Transfer(convert::transfer_reply(&result)),
                     Err(error) => Response::refused(Refusal::Stopped, &error.to_string()),
                 }
+            }
+            Request::Forward { hops_left, command }
+                if from.follower_certificate && self.is_member(from) && is_of_login(&command) =>
+            {
+                self.handle_forwarded(hops_left, command).await
             }
             Request::Forward { hops_left, command } => match self.check_proposer(from) {
                 Ok(()) => self.handle_forwarded(hops_left, command).await,

@@ -20,6 +20,7 @@ mod hash;
 mod history;
 mod journal;
 mod load;
+pub mod logins;
 pub mod scrub;
 pub mod sites;
 mod staging;

@@ -7,7 +7,8 @@ use conclave_api_core::authenticator_names::{full_name, webservice};
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::access::rbac;
+use conclave_domain::access::admission::is_admitted;
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::Outage;
@@ -179,19 +180,27 @@ impl From<Denied> for StatusError {
 }
 
 /// Checks that a role exists, may use the authenticator, and has an allowed address.
-pub(super) fn authorize_login(
+pub(super) fn authorize_login<'a>(
     state: &State,
-    role: &RoleId,
+    subject: impl Into<Subject<'a>>,
     webservice: &ResourceId,
     client_ip: Option<IpAddr>,
 ) -> Result<(), Denied> {
+    let subject = subject.into();
+    let role = subject.role;
     let is_address_refused =
         |from| state.credential(role).is_some_and(|one| !is_address_allowed(one, from));
     let denied = if state.role(role).is_none() {
         Denied::new(format!("CONJ00007E '{role}' not found"))
-    } else if !rbac::is_allowed(state, role, "authenticate", webservice) {
-        let reason =
-            format!("CONJ00006E '{role}' does not have 'authenticate' privilege on {webservice}");
+    } else if !is_admitted(state, subject, webservice) {
+        let advice = if rbac::is_allowed(state, subject, "authenticate", webservice) {
+            "; ownership of a delegated authenticator and mapped groups do not admit a declared role, so grant it the privilege"
+        } else {
+            ""
+        };
+        let reason = format!(
+            "CONJ00006E '{role}' does not have 'authenticate' privilege on {webservice}{advice}"
+        );
         Denied::with_refusal(ApiError::FORBIDDEN, reason)
     } else if client_ip.is_some_and(is_address_refused) {
         Denied::new(ORIGIN_NOT_ALLOWED)

@@ -2,6 +2,7 @@
 //! those after a failed one.
 
 use conclave_api_core::request::context::RequestContext;
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -122,11 +123,16 @@ impl LoginDryRun {
     ) -> Option<RoleId> {
         let role = self.record("identity", role)?;
         self.role = Some(role.to_string());
-        let may = call.with_unauthenticated_view(|view| {
-            Ok(authorize_login(view.state, &role, service, None))
-        });
-        self.record("role", may.map_err(Denied::from).and_then(|admitted| admitted));
+        let version = call.version();
+        let subject = Subject { role: &role, groups: &call.token_groups };
+        self.record("role", authorize_login(version.view().state, subject, service, None));
         Some(role)
+    }
+
+    /// Reports that a login would create its user.
+    pub(super) fn record_new_user(&mut self, user: &RoleId) {
+        self.role = Some(user.to_string());
+        self.record("new user", Ok::<_, Denied>(()));
     }
 
     /// Checks each annotation against its claim.

@@ -5,6 +5,7 @@
 //! its variables cannot name others. Policy grants them their permissions.
 
 use conclave_api_core::request::context::RequestContext;
+use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 use serde_json::Value;
 
@@ -39,19 +40,14 @@ pub(super) fn set_groups_from_claim(
     // Keycloak names its groups by paths from the root.
     let named: Vec<&str> =
         named.into_iter().map(|name| name.trim().trim_start_matches('/')).collect();
-    set_groups(call, webservice, &named)
+    let version = call.version();
+    let groups =
+        named.iter().filter_map(|name| declared_group(version.view().state, webservice, name));
+    set_groups(call, groups.collect())
 }
 
-/// As [`set_groups_from_claim`], by name. Groups that policy does not have are ignored.
-pub(super) fn set_groups(
-    call: &mut RequestContext,
-    webservice: &ResourceId,
-    named: &[&str],
-) -> Result<(), Denied> {
-    let mut groups: Vec<RoleId> = call.with_unauthenticated_view(|view| {
-        let ids = named.iter().filter_map(|name| group_id(webservice, name));
-        Ok(ids.filter(|group| view.state.role(group).is_some()).collect())
-    })?;
+/// Sets the groups for the new access token.
+pub(super) fn set_groups(call: &mut RequestContext, mut groups: Vec<RoleId>) -> Result<(), Denied> {
     groups.sort_unstable();
     groups.dedup();
     // Their length in the token's JSON, where non-ASCII characters take six bytes.
@@ -71,9 +67,9 @@ pub(super) fn set_groups(
     Ok(())
 }
 
-/// The policy group for a group of the provider.
-fn group_id(webservice: &ResourceId, name: &str) -> Option<RoleId> {
+/// The policy group for a group of the provider, if policy has it.
+pub(super) fn declared_group(state: &State, webservice: &ResourceId, name: &str) -> Option<RoleId> {
     let id = format!("{}/groups/{name}", webservice.identifier());
-    (!name.is_empty())
-        .then(|| Id::new(webservice.account().clone(), ResourceKind::Group, &id).ok())?
+    let group = Id::new(webservice.account().clone(), ResourceKind::Group, &id).ok();
+    group.filter(|group| !name.is_empty() && state.role(group).is_some())
 }

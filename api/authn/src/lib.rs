@@ -9,6 +9,7 @@ mod attempt;
 mod authenticator;
 mod azure;
 mod basic_auth;
+mod binding;
 mod cert;
 mod claim_rules;
 mod cloud_attributes;

@@ -12,6 +12,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_api_core::settings::Clouds;
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::rules::mfa::is_trusted;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
@@ -160,7 +161,8 @@ impl Registry {
         role: RoleId,
     ) -> Result<RoleId, Denied> {
         let version = call.version();
-        authorize_login(version.view().state, &role, webservice, None)?;
+        let subject = Subject { role: &role, groups: &call.token_groups };
+        authorize_login(version.view().state, subject, webservice, None)?;
         let may_be_api_key = attempt.authenticator == LDAP;
         call.has_second_factor = !may_be_api_key
             && role.kind() == ResourceKind::User

@@ -24,7 +24,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{
     Basis, Conditions, Credential, NO_SECOND_FACTOR, REPLACED,
 };
-use conclave_domain::access::rbac::is_allowed;
+use conclave_api_types::mfa::PROVIDER_NOT_TRUSTED;
+use conclave_domain::access::admission::{authenticator_type, authenticators};
+use conclave_domain::access::control::is_mapped_by;
+use conclave_domain::access::rbac::{Subject, is_allowed};
 use conclave_domain::model::derived::{Kind, Source};
 use conclave_domain::model::pki::acme::records::AcmeId;
 use conclave_domain::model::records::Digest;
@@ -32,13 +35,13 @@ use conclave_domain::model::secret_id::{
     AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION, SecretIdDigest, SecretIdKey,
 };
 use conclave_domain::state::State;
-use conclave_domain::types::id::{AccountName, Id, ResourceId, RoleId};
+use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::types::time::Timestamp;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
 use super::attempt::{Attempt, Denied, authorize_login};
-use super::ldap::LdapAuthenticator;
+use super::ldap::{LdapAuthenticator, Proof};
 use super::mfa::{self, PasswordChecked};
 
 const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
@@ -113,7 +116,7 @@ impl Verifier {
         conditions.check_first_factor(state, &caller).map_err(|(response, reason)| {
             Denied::with_refusal(response, reason).for_role(&caller.role)
         })?;
-        if !is_access_token {
+        if !is_access_token && caller.role.kind() == ResourceKind::User {
             // Boxed, or every request would carry room for a call of a directory.
             let confirmed =
                 Box::pin(self.confirm_with_directory(call, credential, &mut caller)).await;
@@ -145,15 +148,15 @@ impl Verifier {
             LoginSource::Key => true,
             LoginSource::Password(_) => LoginSource::password(state, &token.role) == *source,
             LoginSource::Authenticator { webservice, .. } => {
-                self.may_use(state, &token.role, webservice)
+                self.may_use(state, token.as_subject(), webservice)
             }
         }
     }
 
     /// Whether an authenticator is enabled, and the role may log in through it.
-    fn may_use(&self, state: &State, role: &RoleId, service: &ResourceId) -> bool {
+    fn may_use(&self, state: &State, subject: Subject<'_>, service: &ResourceId) -> bool {
         names::is_enabled(&self.enabled.load(), state, service)
-            && authorize_login(state, role, service, None).is_ok()
+            && authorize_login(state, subject, service, None).is_ok()
     }
 
     fn identify_session(
@@ -171,14 +174,14 @@ impl Verifier {
         let cipher = call.services.cipher()?;
         let stored = state.credential(&role).filter(|stored| session.is_based_on(&cipher, stored));
         let stored = stored.ok_or_else(|| refused(REPLACED))?;
+        let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
         let own = webservice(role.account(), &session.way);
-        if own.is_some_and(|own| !self.may_use(state, &role, &own))
+        if own.is_some_and(|own| !self.may_use(state, caller.as_subject(), &own))
             || kind == Kind::ConsoleSession
                 && !self.is_login_method_open(call, state, &role, session)
         {
             return Err(refused("the session's login method is no longer available to the role"));
         }
-        let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
         Ok((Arc::new(caller), Basis::of(kind, stored)))
     }
 
@@ -211,7 +214,7 @@ impl Verifier {
         credential: &Credential,
         caller: &mut Arc<VerifiedToken>,
     ) -> Result<(), Denied> {
-        let needs_recheck = match credential {
+        let proof = match credential {
             Credential::Session(session)
             | Credential::SessionKey(session)
             | Credential::Ticket(session) => {
@@ -221,19 +224,58 @@ impl Verifier {
                         self.directory_groups(call, session, way.next(), &caller.role).await?;
                     Arc::make_mut(caller).groups = groups;
                 }
-                session.way == PASSWORD
+                if session.way == PASSWORD { Proof::Stored } else { Proof::External }
             }
-            Credential::Proven { may_be_api_key, .. } => *may_be_api_key,
-            Credential::AcmeAccount { .. } | Credential::SecretId { .. } => false,
+            Credential::Proven { may_be_api_key: false, .. } => Proof::External,
             Credential::Token { .. }
+                if matches!(caller.source, Some(LoginSource::Authenticator { .. })) =>
+            {
+                Proof::ExternalToken
+            }
+            Credential::AcmeAccount { .. }
+            | Credential::SecretId { .. }
+            | Credential::Proven { .. }
+            | Credential::Token { .. }
             | Credential::ApiKey { .. }
             | Credential::Password { .. }
-            | Credential::Invitation(_) => true,
+            | Credential::Invitation(_) => Proof::Stored,
         };
-        if needs_recheck {
-            self.ldap.recheck.check(call, &caller.role, &self.enabled.load_full()).await?;
+        self.ldap.recheck.check(call, &caller.role, proof, &self.enabled.load_full()).await
+    }
+
+    /// Those of a user's mapped groups that their directories still confirm; `None` if the user has left. An OpenID
+    /// provider cannot be asked, so its groups remain.
+    ///
+    /// # Errors
+    /// When a directory is unavailable.
+    pub async fn confirmed_groups(
+        &self,
+        call: &mut RequestContext,
+        user: &RoleId,
+        groups: &[RoleId],
+    ) -> Result<Option<Vec<RoleId>>, ApiError> {
+        let confirming = async {
+            self.ldap.recheck.check(call, user, Proof::Recorded, &self.enabled.load_full()).await?;
+            let (version, mut confirmed) = (call.version(), Vec::new());
+            for service in authenticators(version.view().state, user.account()) {
+                let mut mapped: Vec<_> =
+                    groups.iter().filter(|group| is_mapped_by(group, service)).cloned().collect();
+                if authenticator_type(service) == Some(LDAP) && !mapped.is_empty() {
+                    let current = self.ldap.confirm_user(call, service, user).await?;
+                    mapped.retain(|group| current.contains(group));
+                }
+                confirmed.append(&mut mapped);
+            }
+            Ok::<_, Denied>(confirmed)
+        };
+        match confirming.await {
+            Ok(confirmed) => Ok(Some(confirmed)),
+            Err(denied) if denied.reason.starts_with(INVALID_CREDENTIALS) => Ok(None),
+            Err(denied) if denied.refusal == ApiError::UNAUTHENTICATED => {
+                Err(explain_directory_error(ApiError::Empty(StatusCode::BAD_GATEWAY)))
+            }
+            Err(denied) => Err(explain_directory_error(denied.refusal)),
         }
-        Ok(())
     }
 
     async fn directory_groups(
@@ -248,9 +290,10 @@ impl Verifier {
         }
         let (service, account) = (service.map(str::to_owned), Some(role.account().clone()));
         let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login: None };
-        let groups = self.ldap.confirm_user(call, &attempt, role).await.map_err(|denied| {
-            Denied { refusal: explain_directory_error(denied.refusal), ..denied }
-        })?;
+        let groups =
+            self.ldap.confirm_user(call, &attempt.webservice()?, role).await.map_err(|denied| {
+                Denied { refusal: explain_directory_error(denied.refusal), ..denied }
+            })?;
         call.services.directory_checks.record(&session.id, groups.clone(), call.now);
         Ok(groups)
     }
@@ -271,6 +314,14 @@ async fn continue_login(
         && call.extensions.get::<PasswordChecked>().is_some();
     match state.credential(&caller.role).filter(|_| is_password) {
         Some(stored) => Ok(mfa::follow_password(call, stored, Arc::make_mut(caller)).await?),
+        None if matches!(credential, Credential::Proven { may_be_api_key: false, .. })
+            && call.principal.is_none() =>
+        {
+            Err(Denied::with_refusal(
+                ApiError::Unauthorized(PROVIDER_NOT_TRUSTED),
+                NO_SECOND_FACTOR,
+            ))
+        }
         None => Err(Denied::with_refusal(conditions.refusal(), NO_SECOND_FACTOR)),
     }
 }

@@ -2,6 +2,7 @@
 //! Sync.
 
 mod access_warnings;
+mod admissions;
 pub(crate) mod audit_events;
 pub(crate) mod complete;
 pub(crate) mod overtaken;

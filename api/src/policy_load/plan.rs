@@ -13,6 +13,7 @@ use conclave_domain::model::feature_level;
 use conclave_domain::model::pki::records::CaId;
 use conclave_domain::preview::access_change::Preview;
 use conclave_domain::preview::nesting::deepest_new_membership;
+use conclave_domain::rules::consent;
 use conclave_domain::rules::pki::policy::review;
 use conclave_domain::stage::CHANGE_BYTES_MAX;
 use conclave_domain::state::State;
@@ -24,6 +25,7 @@ use conclave_policy::{
 };
 
 use super::access_warnings::access_warnings;
+use super::admissions;
 use super::secret_warnings::secret_warnings;
 
 /// Rows to compare between two checks of the budget.
@@ -76,6 +78,7 @@ pub(crate) fn plan_load(
             let warnings =
                 review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
             plan.warnings.extend(warnings);
+            plan.warnings.extend(review_admissions(state, request, &plan.changes, budget)?);
             plan.warnings.extend(secret_warnings(state, &plan.changes, budget)?);
             plan.warnings.extend(access_warnings(
                 state,
@@ -99,8 +102,26 @@ pub(crate) fn review_undo(
     let changes: Vec<_> = plan.changes.iter().filter_map(RowChange::to_event).collect();
     check_group_depth(state, &changes, settings.group_depth_max).map_err(PlanError::Refused)?;
     let after = Preview::of_effects(state, &plan.effects, budget)?.after;
+    consent::check(state, &after, actor, &changes).map_err(|no| PlanError::Refused(no.into()))?;
     Review::new(state, actor, &changes).check_undo(&after, settings.rules_for_policies())?;
     review_certificates(state, &plan.summary.account, &changes, || Ok(after), budget).map(drop)
+}
+
+/// The log checks for consent too, but a dry run never reaches it.
+fn review_admissions(
+    state: &State,
+    request: &LoadRequest<'_>,
+    changes: &[Event],
+    budget: Budget<'_>,
+) -> Result<Vec<String>, PlanError> {
+    let account = request.policy.account();
+    if !admissions::are_affected(state, account, changes) {
+        return Ok(Vec::new());
+    }
+    let after = Preview::of(state, changes, budget)?.after;
+    consent::check(state, &after, request.actor, changes)
+        .map_err(|no| PlanError::Refused(no.into()))?;
+    Ok(admissions::warnings(state, &after, request.actor, account, changes))
 }
 
 /// Refuses a folder permit while a member cannot decode it. A dry run must report this, too.

@@ -19,6 +19,8 @@ pub const PASSKEY_REQUIRED: &str =
 pub const ENROLLMENT_REQUIRED: &str = "A second factor is required. Enroll one in the web console, or with `conclave user enroll-totp`";
 /// The password was correct, but none of the user's factors can be used.
 pub const RESET_REQUIRED: &str = "None of your second factors is available. Ask an administrator to run `conclave user reset-mfa`";
+/// The identity provider has authenticated a user who needs a second factor, but is not trusted to ask for one.
+pub const PROVIDER_NOT_TRUSTED: &str = "A second factor is required, and this login method does not provide one. Log in with a password, or ask an administrator to set mfa/trusted on the authenticator";
 /// The code was wrong.
 pub const CODE_INVALID: &str =
     "The code is incorrect. Enter the current six-digit code, and check the clock of your device";
@@ -28,7 +30,8 @@ pub const CODE_USED: &str = "This code has already been used. Wait for the next 
 pub const CODES_BLOCKED: &str =
     "Codes are blocked for 15 minutes after five incorrect ones. Try again later, or use a passkey";
 /// The messages of status 401 that follow a correct password.
-pub const REFUSALS: [&str; 7] = [
+pub const REFUSALS: [&str; 8] = [
+    PROVIDER_NOT_TRUSTED,
     CODE_REQUIRED,
     PASSKEY_REQUIRED,
     ENROLLMENT_REQUIRED,

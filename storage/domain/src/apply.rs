@@ -7,13 +7,14 @@
 //! 5. **Checks.** A change of the policy is rolled back if its result is not allowed.
 //! 6. **Journal.** The change is recorded, so that it can be undone.
 //!
-//! There are six kinds of consequences. The checks and the journal see only the first three.
+//! There are seven kinds of consequences. The checks and the journal see only the first four.
 //!
 //! | Consequence | Module | When |
 //! |---|---|---|
 //! | KV paths get a new version | `rules::kv` | before the checks |
 //! | Requests for access end with their roles | `rules::access_request` | before the checks |
 //! | Leases are revoked | `rules::lease` | before the checks |
+//! | The issuers of credentials are recorded | `rules::credentials::issuers` | before the checks |
 //! | Logins that are no longer allowed end | `rules::login_revocation` | after the journal |
 //! | Roles start a new incarnation | `rules::incarnation` | after the journal |
 //! | Values in the trash follow their KV paths | `journal::kv_trash` | after the journal |
@@ -29,9 +30,10 @@ use crate::model::event::Event;
 use crate::model::feature_level;
 use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
 use crate::model::records::{Fingerprint, RequestId};
+use crate::rules::credentials::issuers;
 use crate::rules::replies::store_reply;
 use crate::rules::revisions::with_revisions;
-use crate::rules::{self, access_request, incarnation, kv, lease, login_revocation, mfa};
+use crate::rules::{self, access_request, consent, incarnation, kv, lease, login_revocation, mfa};
 use crate::state::State;
 use crate::types::time::LogIndex;
 
@@ -176,6 +178,7 @@ impl<'a> Entry<'a> {
         });
         self.consequences_of_writes();
         if self.reply.is_ok() {
+            self.extend(issuers::consequences(self.state, self.envelope.subject(), &self.events));
             self.extend(rules::effects_without_event(self.state, self.index, self.envelope));
         }
         // The HTTP API plans a stale change again, with the same request ID.
@@ -242,6 +245,9 @@ impl<'a> Entry<'a> {
 
     fn check(&self, before: &State) -> Result<(), Rejection> {
         lease::check_deletions(before, self.state)?;
+        if let Some(actor) = self.envelope.subject() {
+            consent::check(before, self.state, actor, &self.events)?;
+        }
         mfa::check_admin(before, self.state, self.envelope.subject(), &self.effects)
     }
 

@@ -3,6 +3,7 @@
 use conclave_domain::model::access_request::AccessCommand;
 use conclave_domain::model::cluster::ClusterCommand;
 use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::identity::IdentityCommand;
 use conclave_domain::model::journal::JournalCommand;
 use conclave_domain::model::keys::KeyCommand;
 use conclave_domain::model::kv::KvCommand;
@@ -74,6 +75,7 @@ named!(Command:
     Cluster(command) => command, ClusterCommand;
     User(command) => command.action, UserAction;
     Access(command) => command, AccessCommand;
+    Identity(_, command) => command, IdentityCommand;
     Stage(command) => command, StageCommand
 );
 named!(CaCommand:
@@ -102,4 +104,5 @@ named!(Cause: Uptime, Downtime, Correction);
 named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);
 named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode);
 named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire);
+named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind);
 named!(StageCommand: Add, Commit, Discard);

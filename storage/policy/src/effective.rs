@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
 
+use conclave_domain::access::admission::is_authenticator;
 use conclave_domain::access::rbac::{admin_role, root_policy};
 use conclave_domain::model::annotation;
 use conclave_domain::state::State;
@@ -113,7 +114,8 @@ pub fn render_body(
         .filter(|id| id != policy)
         .collect();
     let public_keys = public_keys.into_iter().collect();
-    let renderer = Renderer::new(state, policy, BodyExtras { required, public_keys });
+    let renderer =
+        Renderer::new(state, policy, BodyExtras { required, public_keys, is_editable: true });
     renderer.check_limits(bounds)?;
     Ok(renderer.body(renderer.rendered_policy))
 }
@@ -124,6 +126,7 @@ struct BodyExtras {
     /// Records that must be rendered even if their IDs suggest another policy.
     required: BTreeSet<ResourceId>,
     public_keys: HashMap<String, Vec<String>>,
+    is_editable: bool,
 }
 
 /// The policy in whose body a record is (`None` for the root policy), and its id there (empty if it
@@ -372,6 +375,10 @@ impl<'a> Renderer<'a> {
         }
         let mut annotations = Vec::new();
         for (name, annotation) in self.state.annotations(id) {
+            // Loading the text would confirm what an upgrade has left for review.
+            if self.extras.is_editable && annotation.policy.is_none() && is_authenticator(id) {
+                continue;
+            }
             let value = RenderedNode::Text(annotation.value.clone());
             match (id.kind(), name) {
                 (ResourceKind::Variable, annotation::CONJUR_KIND) => {

@@ -17,6 +17,7 @@ use conclave_domain::model::cluster_ca::{
 use conclave_domain::model::declare::rows::Memory;
 use conclave_domain::model::effect::{Effect, Row, RowKey};
 use conclave_domain::model::factor::{Factor, FactorKind, Totp};
+use conclave_domain::model::identity::Binding;
 use conclave_domain::model::journal::Retention;
 use conclave_domain::model::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
 use conclave_domain::model::kv::{
@@ -390,7 +391,27 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let (stage, part) =
         (StageId([4; 16]), StagedPart { index: LogIndex(7), part: Part(vec![1, 2]) });
     rows.push((Row::StagedPart(stage, 300, part), RowKey::StagedPart(stage, 300)));
+    rows.extend(identity_rows());
     rows
+}
+
+fn identity_rows() -> [(Row, RowKey); 2] {
+    let full_id = |text: &str| format!("demo:{text}").parse().unwrap();
+    let user = || full_id("user:bob");
+    let bindings = [
+        (full_id("webservice:conjur/authn-ldap/corp"), Binding::default()),
+        (
+            full_id("webservice:conjur/authn-oidc/idp"),
+            Binding { id: Some("entry".to_owned()), is_creator: true },
+        ),
+    ];
+    [
+        (Row::Bindings(user(), bindings.into()), RowKey::Bindings(user())),
+        (
+            Row::CredentialIssuers(user(), [full_id("user:alice")].into()),
+            RowKey::CredentialIssuers(user()),
+        ),
+    ]
 }
 
 fn temporary_access_rows() -> [(Row, RowKey); 2] {

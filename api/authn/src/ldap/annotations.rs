@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::rules::identity::{is_imported, ldap_branch, setting, user_suffix};
 use conclave_domain::state::State;
 use conclave_domain::types::duration;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
@@ -62,22 +63,23 @@ pub(super) fn is_local_user(state: &State, webservice: &ResourceId, role: &RoleI
     list.is_some_and(|list| list.value.split(',').any(|name| name.trim() == role.identifier()))
 }
 
-/// Whether LDAP Sync has imported a user into the branch of a service. The ID does not tell, because every ID has the
-/// suffix of the root policy.
-pub(super) fn is_imported(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
-    let branch = state.annotation(webservice, BRANCH_ANNOTATION).map(|one| one.value.trim());
-    let branch = branch.filter(|branch| !branch.is_empty()).unwrap_or("root");
-    let policy =
-        state.annotation(role, annotation::SYNC_PROFILE).and_then(|one| one.policy.as_ref());
-    policy.is_some_and(|policy| policy.identifier() == branch)
-}
-
 /// What the ids of a service's users end with, according to its branch.
 fn user_id_suffix(state: &State, webservice: &ResourceId) -> String {
-    match state.annotation(webservice, BRANCH_ANNOTATION).map(|branch| branch.value.trim()) {
-        None | Some("" | "root") => String::new(),
-        Some(branch) => format!("@{}", branch.replace('/', "-")),
-    }
+    user_suffix(ldap_branch(state, webservice))
+}
+
+/// A typed login without one of the service's domains, as in `CORP\alice` or `alice@corp.example.com`.
+fn without_domain<'a>(state: &State, webservice: &ResourceId, login: &'a str) -> &'a str {
+    let domains = setting(state, webservice, annotation::LDAP_DOMAINS).unwrap_or_default();
+    let parts = login
+        .split_once('\\')
+        .or_else(|| login.rsplit_once('@').map(|(name, domain)| (domain, name)));
+    let is_own = |domain: &str| {
+        annotation::value::words(domains).any(|own| own.eq_ignore_ascii_case(domain))
+    };
+    parts
+        .filter(|(domain, name)| is_own(domain) && is_valid_login(name))
+        .map_or(login, |(_, name)| name)
 }
 
 /// A typed login without the suffix of the service's branch.
@@ -100,11 +102,9 @@ pub(super) fn directory_login(
 
 /// The imported user whose entry has been renamed to this name.
 fn renamed_user(state: &State, webservice: &ResourceId, name: &str) -> Option<RoleId> {
-    let is_own = |role: &&RoleId| {
-        role.account() == webservice.account() && is_imported(state, webservice, role)
-    };
     // A user who has the name as its ID comes last, because its entry may be gone.
-    let mut users = state.users_renamed_to(name).filter(is_own);
+    let mut users =
+        state.users_renamed_to(name).filter(|role| is_imported(state, webservice, role));
     users.find(|role| without_suffix(state, webservice, role.identifier()) != name).cloned()
 }
 
@@ -113,7 +113,9 @@ pub(super) fn search_term(state: &State, webservice: &ResourceId, login: &str) -
     user_from_login(state, webservice, login)
         .filter(|role| state.annotation(role, annotation::SYNC_UPSTREAM_NAME).is_some())
         .and_then(|role| directory_login(state, webservice, &role))
-        .unwrap_or_else(|| without_suffix(state, webservice, login).to_owned())
+        .unwrap_or_else(|| {
+            without_suffix(state, webservice, without_domain(state, webservice, login)).to_owned()
+        })
 }
 
 /// The user that a typed login names: the name in the directory, or the full ID with the suffix of the
@@ -123,7 +125,7 @@ pub(crate) fn user_from_login(
     webservice: &ResourceId,
     login: &str,
 ) -> Option<RoleId> {
-    let role = Id::from_login(webservice.account(), login).ok();
+    let role = Id::from_login(webservice.account(), without_domain(state, webservice, login)).ok();
     let role = role.filter(|role| role.kind() == ResourceKind::User)?;
     if directory_login(state, webservice, &role).is_some() {
         return renamed_user(state, webservice, role.identifier()).or(Some(role));

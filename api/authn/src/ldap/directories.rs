@@ -6,7 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::secret_value::setting_version;
 use conclave_api_core::settings::LdapDefaults;
-use conclave_domain::model::annotation::{self, short_name};
+use conclave_domain::model::annotation::{self, short_name, value::NONE};
+use conclave_domain::model::feature_level::IDENTITIES;
+use conclave_domain::rules::identity::setting;
+use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
 use conclave_outbound::ldap::binding::Binding;
@@ -23,6 +26,8 @@ use crate::variables::Variables;
 
 /// Begins the reason when a service's configuration is invalid.
 pub(super) const INVALID_CONFIG: &str = "CONJ00079E The directory cannot be used";
+
+pub(super) const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
 
 const DEFAULT_FILTER: &str = "(&(objectClass=posixAccount)(uid=%s))";
 /// Concurrent requests to directories, over all services.
@@ -52,7 +57,7 @@ impl Directories {
         }
     }
 
-    /// Searches for the entry of a user, whose account must be active. `name` is the user's name in the directory.
+    /// Searches for the entry of a user. `name` is the user's name in the directory.
     pub(super) async fn find_user(
         &self,
         call: &mut RequestContext,
@@ -60,8 +65,11 @@ impl Directories {
         role: &RoleId,
         name: &str,
     ) -> Result<QueryOutcome, Denied> {
-        let (directory, binding) = (read_client(call, service)?, &binding_of(call, role));
-        let question = DirectoryQuery::FindUser { name, binding, now: call.now };
+        let (directory, binding) = (read_client(call, service)?, &binding_of(call, service, role));
+        let version = call.version();
+        let id_attribute = setting(version.view().state, service, annotation::LDAP_ID_ATTRIBUTE)
+            .filter(|name| !matches!(*name, "auto" | NONE));
+        let question = DirectoryQuery::FindUser { name, binding, id_attribute, now: call.now };
         self.query(service, &directory, &question).await
     }
 
@@ -93,8 +101,53 @@ impl Directories {
     }
 }
 
-pub(super) fn binding_of(call: &mut RequestContext, role: &RoleId) -> Binding {
-    Binding::of(call.version().view().state, role)
+/// Where the stable ID of a user's entry is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IdSource {
+    Nowhere,
+    Sync,
+    Authenticator,
+}
+
+impl IdSource {
+    pub(super) fn of(state: &State, webservice: &ResourceId, role: &RoleId) -> Self {
+        match setting(state, webservice, annotation::LDAP_ID_ATTRIBUTE) {
+            // The upgrade has yet to determine whether the profile uses the same directory.
+            _ if state.feature_level() < IDENTITIES => Self::Nowhere,
+            Some(NONE) => Self::Nowhere,
+            None if Binding::of(state, role) != Binding::Unbound => Self::Sync,
+            Some(_) | None => Self::Authenticator,
+        }
+    }
+}
+
+pub(super) fn binding_of(
+    call: &mut RequestContext,
+    webservice: &ResourceId,
+    role: &RoleId,
+) -> Binding {
+    let version = call.version();
+    let state = version.view().state;
+    match IdSource::of(state, webservice, role) {
+        IdSource::Nowhere => Binding::Unbound,
+        IdSource::Sync => Binding::of(state, role),
+        IdSource::Authenticator => state
+            .binding(role, webservice)
+            .and_then(|one| one.id.clone())
+            .map_or(Binding::Unbound, Binding::Id),
+    }
+}
+
+/// The refusal for an outcome other than the expected one.
+pub(super) fn invalid_credentials(outcome: &QueryOutcome) -> Denied {
+    let why = match outcome {
+        QueryOutcome::Rejected(why) => Some(why.as_str()),
+        QueryOutcome::Account(_, state) => state.refusal(),
+        QueryOutcome::Authenticated(_) | QueryOutcome::Found(_) | QueryOutcome::Groups(_) => None,
+    };
+    why.map_or(Denied::new(INVALID_CREDENTIALS), |why| {
+        Denied::new(format!("{INVALID_CREDENTIALS}: {why}"))
+    })
 }
 
 pub(super) fn directory_unavailable(error: &DirectoryError) -> String {

@@ -8,24 +8,27 @@
 //! `Alice` for `alice`. The webservice can name another attribute with the user's name
 //! ([`LOGIN_ATTRIBUTE_ANNOTATION`]).
 //!
-//! If the webservice requires it, API keys of its users only work while the directory has them,
+//! The credentials of its users only work while the directory has them,
 //! whichever authenticator is used ([`recheck`]).
 
 mod annotations;
 mod directories;
+mod mapped_groups;
 mod recheck;
 
 use std::sync::Arc;
 
-use conclave_domain::access::rbac;
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::model::records::Digest;
-use conclave_domain::rules::mfa::required_group;
+use conclave_domain::rules::mfa::{is_required, required_group};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, RoleId};
+use conclave_outbound::ldap::account::AccountState;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 pub(super) use self::annotations::user_from_login;
+pub(super) use self::recheck::Proof;
 use conclave_api_core::authenticator_names::LDAP;
 use conclave_api_core::console::session_key;
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
@@ -44,16 +47,16 @@ use self::annotations::{
     is_valid_login, user_from_directory, validate_annotations,
 };
 use self::directories::{
-    Directories, INVALID_CONFIG, binding_of, directory_unavailable, read_client,
+    Directories, INVALID_CONFIG, INVALID_CREDENTIALS, binding_of, directory_unavailable,
+    invalid_credentials, read_client,
 };
 use self::recheck::UserRecheck;
 use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
 use super::dry_run::LoginDryRun;
-use super::groups;
 use super::mfa::{PasswordChecked, totp, without_code};
+use super::{binding, groups};
 
-const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
 /// Largest body that is read, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1024;
 /// A login that nobody has, for the status check.
@@ -75,19 +78,17 @@ impl LdapAuthenticator {
     pub(super) async fn confirm_user(
         &self,
         call: &mut RequestContext,
-        attempt: &Attempt,
+        webservice: &ResourceId,
         role: &RoleId,
     ) -> Result<Vec<RoleId>, Denied> {
-        let webservice = &attempt.webservice()?;
         let name = call
             .with_unauthenticated_view(|view| Ok(directory_login(view.state, webservice, role)))?;
         let name = name.ok_or(Denied::new(INVALID_CREDENTIALS))?;
-        if let QueryOutcome::Rejected(why) =
-            self.directories.find_user(call, webservice, role, &name).await?
-        {
-            return Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")));
+        let outcome = self.directories.find_user(call, webservice, role, &name).await?;
+        if !matches!(outcome, QueryOutcome::Account(_, AccountState::Active)) {
+            return Err(invalid_credentials(&outcome));
         }
-        self.load_groups(call, attempt, role).await?;
+        self.load_groups(call, webservice, role).await?;
         Ok(std::mem::take(&mut call.token_groups))
     }
 }
@@ -126,10 +127,14 @@ impl Authenticator for LdapAuthenticator {
                 .account
                 .as_ref()
                 .and_then(|account| required_group(call.version().view().state, account));
-            match required {
-                Some(_) => self.verify_with_groups(call, attempt, &password).await.into(),
-                None => self.verify_password(call, attempt, &password).await.into(),
-            }
+            let verified = match required {
+                Some(_) => self.verify_with_groups(call, attempt, &password).await,
+                None => self.verify_and_bind(call, attempt, &password).await,
+            };
+            let governed = |role| {
+                recheck::check_key_is_governed(call, &attempt.webservice()?, &role).map(|()| role)
+            };
+            verified.and_then(governed).into()
         })
     }
 
@@ -149,7 +154,14 @@ impl Authenticator for LdapAuthenticator {
                 "password",
                 self.verify_password(call, attempt, password.as_bytes()).await,
             )?;
-            report.record("groups", self.load_groups(call, attempt, &role).await);
+            let mapping = mapped_groups::find(&self.directories, call, &webservice, &role).await;
+            report.record(
+                "groups",
+                mapping.and_then(|mut mapping| {
+                    groups::set_groups(call, mapping.groups)?;
+                    mapping.withheld.pop().map_or(Ok(()), |(_, reason)| Err(Denied::new(reason)))
+                }),
+            );
             report.check_role(call, &webservice, Ok(role)).map(drop)
         })
     }
@@ -217,15 +229,30 @@ impl LdapAuthenticator {
         attempt: &Attempt,
         password: &[u8],
     ) -> Result<RoleId, Denied> {
-        let role = self.verify_password(call, attempt, password).await?;
-        let Err(denied) = self.load_groups(call, attempt, &role).await else { return Ok(role) };
-        // An API key also works without the directory, but then without groups.
+        let role = self.verify_and_bind(call, attempt, password).await?;
+        let Err(denied) = self.load_groups(call, &attempt.webservice()?, &role).await else {
+            return Ok(role);
+        };
+        // An API key can also work without the directory, but then without groups.
         let person = LdapUser::read(call, role)?;
         if !person.is_api_key(password) {
             return Err(denied.for_role(&person.role));
         }
         tracing::warn!(role = ?person.role, why = ?denied.reason, "authn.groups");
         Ok(person.role)
+    }
+
+    async fn verify_and_bind(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        password: &[u8],
+    ) -> Result<RoleId, Denied> {
+        let role = self.verify_password(call, attempt, password).await?;
+        if call.extensions.get::<PasswordChecked>().is_some() {
+            self.recheck.accept(call, &attempt.webservice()?, &role).await?;
+        }
+        Ok(role)
     }
 
     async fn verify_password(
@@ -259,7 +286,7 @@ impl LdapAuthenticator {
             return Ok(person.role);
         }
         let directory = read_client(call, &webservice)?;
-        let binding = &binding_of(call, &person.role);
+        let binding = &binding_of(call, &webservice, &person.role);
         let question = if person.denied_reason.is_none() && refuse_api_key(password).is_ok() {
             DirectoryQuery::CheckPassword { login: &name, password: text, binding }
         } else {
@@ -274,37 +301,31 @@ impl LdapAuthenticator {
         }
         let role = person.into_role()?;
         refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
-        self.role_from_outcome(call, &webservice, role, answer)
+        role_from_outcome(call, role, &answer)
     }
 
     /// Sets the groups of a user, if the service says where they are.
     async fn load_groups(
         &self,
         call: &mut RequestContext,
-        attempt: &Attempt,
+        webservice: &ResourceId,
         role: &RoleId,
     ) -> Result<(), Denied> {
-        let webservice = attempt.webservice()?;
-        let (base, name) = call.with_unauthenticated_view(|view| {
-            let base = group_base_dn(view.state, &webservice);
-            Ok((base, directory_login(view.state, &webservice, role)))
-        })?;
-        let Some((base, name)) = base.zip(name) else { return Ok(()) };
-        let directory = read_client(call, &webservice)?;
-        let (binding, now) = (&binding_of(call, role), call.now);
-        let question = DirectoryQuery::FindGroups { name: &name, base: &base, binding, now };
-        match self.directories.query(&webservice, &directory, &question).await? {
-            QueryOutcome::Groups(groups) => {
-                let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-                groups::set_groups(call, &webservice, &groups)
-            }
-            QueryOutcome::Rejected(why) => {
-                Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")))
-            }
-            QueryOutcome::Found(_) | QueryOutcome::Authenticated(_) => {
-                Err(Denied::new(INVALID_CREDENTIALS))
+        let mapping = mapped_groups::find(&self.directories, call, webservice, role).await?;
+        for (group, id) in mapping.unbound {
+            binding::bind(call, webservice, &group, Some(id)).await?;
+        }
+        let version = call.version();
+        let needs_factor =
+            |groups: &[RoleId]| is_required(version.view().state, Subject { role, groups });
+        for (group, reason) in mapping.withheld {
+            tracing::warn!(?role, why = ?reason, "authn.groups");
+            // Without this group, the user would need no second factor.
+            if needs_factor(&[group]) && !needs_factor(&mapping.groups) {
+                return Err(Denied::new(format!("{INVALID_CONFIG}: {reason}")));
             }
         }
+        groups::set_groups(call, mapping.groups)
     }
 
     /// As [`LdapAuthenticator::verify_password`], if the directory spells the login differently and
@@ -325,14 +346,14 @@ impl LdapAuthenticator {
         // If policy also has a user with the typed name, the password was checked only against that user's binding.
         let (QueryOutcome::Found(Some(login)) | QueryOutcome::Authenticated(Some(login))) = answer
         else {
-            return self.role_from_outcome(call, webservice, role, answer);
+            return role_from_outcome(call, role, &answer);
         };
         let text = validate_credentials(&login, without_code(call, has_totp, password))?;
-        let binding = &binding_of(call, &role);
+        let binding = &binding_of(call, webservice, &role);
         let question = DirectoryQuery::CheckPassword { login: &login, password: text, binding };
         let directory = read_client(call, webservice)?;
         let answer = self.directories.query(webservice, &directory, &question).await?;
-        self.role_from_outcome(call, webservice, role, answer)
+        role_from_outcome(call, role, &answer)
     }
 
     /// As [`LdapAuthenticator::verify_password`], if an attribute of the entry holds the user's
@@ -364,7 +385,7 @@ impl LdapAuthenticator {
             QueryOutcome::Found(found) | QueryOutcome::Authenticated(found) => {
                 found.unwrap_or_default()
             }
-            QueryOutcome::Groups(_) => String::new(),
+            QueryOutcome::Groups(_) | QueryOutcome::Account(..) => String::new(),
             QueryOutcome::Rejected(why) => {
                 return Err(Denied::new(format!("CONJ00002E Invalid credentials: {why}")));
             }
@@ -383,7 +404,7 @@ impl LdapAuthenticator {
         let text = validate_credentials(login, without_code(call, person.has_totp, password))?;
         let role = person.into_role()?;
         refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
-        let binding = &binding_of(call, &role);
+        let binding = &binding_of(call, webservice, &role);
         let question = DirectoryQuery::CheckPassword { login, password: text, binding };
         let answer = self.directories.query(webservice, &directory, &question).await?;
         // Between the two requests the entry may have been given to another user.
@@ -391,31 +412,21 @@ impl LdapAuthenticator {
         {
             return Err(Denied::new(INVALID_CREDENTIALS).for_role(&role));
         }
-        self.role_from_outcome(call, webservice, role, answer)
+        role_from_outcome(call, role, &answer)
     }
+}
 
-    /// The role, if the result of a password check allows it.
-    fn role_from_outcome(
-        &self,
-        call: &mut RequestContext,
-        webservice: &ResourceId,
-        role: RoleId,
-        answer: QueryOutcome,
-    ) -> Result<RoleId, Denied> {
-        match answer {
-            QueryOutcome::Authenticated(_) => {
-                call.extensions.insert(PasswordChecked);
-                self.recheck.cache_user(webservice, &role, call.now.seconds());
-                Ok(role)
-            }
-            QueryOutcome::Found(_) | QueryOutcome::Groups(_) => {
-                Err(Denied::new(INVALID_CREDENTIALS).for_role(&role))
-            }
-            QueryOutcome::Rejected(why) => {
-                Err(Denied::new(format!("CONJ00002E Invalid credentials: {why}")).for_role(&role))
-            }
-        }
+/// The role, if the result of a password check allows it.
+fn role_from_outcome(
+    call: &mut RequestContext,
+    role: RoleId,
+    answer: &QueryOutcome,
+) -> Result<RoleId, Denied> {
+    if !matches!(answer, QueryOutcome::Authenticated(_)) {
+        return Err(invalid_credentials(answer).for_role(&role));
     }
+    call.extensions.insert(PasswordChecked);
+    Ok(role)
 }
 
 /// Checks a password with a directory that no service uses yet; returns the login as the entry
@@ -441,7 +452,9 @@ pub async fn test_ldap_password(
     match outcome.map_err(|error| directory_unavailable(&error))? {
         QueryOutcome::Authenticated(name) => Ok(name.unwrap_or_else(|| login.to_owned())),
         QueryOutcome::Rejected(reason) => Err(reason),
-        QueryOutcome::Found(_) | QueryOutcome::Groups(_) => Err(INVALID_CREDENTIALS.to_owned()),
+        QueryOutcome::Found(_) | QueryOutcome::Groups(_) | QueryOutcome::Account(..) => {
+            Err(INVALID_CREDENTIALS.to_owned())
+        }
     }
 }
 
@@ -462,10 +475,8 @@ impl LdapUser {
             call.with_unauthenticated_view(|view| Ok(view.state.credential(&role).cloned()))?;
         let refused = match &credential {
             None => Some(format!("CONJ00007E '{role}' not found")),
-            Some(one) if one.disabled => Some("the user is disabled".to_owned()),
-            Some(one) if one.is_disabled() || !is_address_allowed(one, from) => {
-                Some(ORIGIN_NOT_ALLOWED.to_owned())
-            }
+            Some(one) if one.is_disabled() => Some("the user is disabled".to_owned()),
+            Some(one) if !is_address_allowed(one, from) => Some(ORIGIN_NOT_ALLOWED.to_owned()),
             Some(_) => None,
         };
         Ok(Self {

@@ -1,33 +1,75 @@
-//! Checks that the users of API keys are still in the directory, for the services that require it.
+//! Lets a directory govern all credentials of its users: they work only while the user's entry exists and is active.
+//!
+//! A user becomes one of the directory's when a login finds the entry, and is then bound to it. The binding outlasts the
+//! user's privileges and the authenticator, so losing either never adds access. A refusal changes nothing in the state,
+//! so neither an outage nor a wrong filter revokes anything for good.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_api_core::authenticator_names::{LDAP, enabled_services};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_domain::access::admission::{authenticator_type, is_admitted, is_granted};
 use conclave_domain::access::rbac;
+use conclave_domain::model::annotation::LDAP_ON_OUTAGE;
+use conclave_domain::model::feature_level::IDENTITIES;
 use conclave_domain::model::records::LoginKey;
+use conclave_domain::rules::identity::{is_imported, setting};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::types::time::Timestamp;
+use conclave_outbound::ldap::account::AccountState;
 use conclave_outbound::ldap::client::QueryOutcome;
 
 use super::annotations::{
-    LOCAL_USERS_ANNOTATION, RECHECK_ANNOTATION, directory_login, is_imported, is_local_user,
-    parse_recheck,
+    LOCAL_USERS_ANNOTATION, RECHECK_ANNOTATION, directory_login, is_local_user, parse_recheck,
 };
-use super::directories::{Directories, INVALID_CONFIG};
+use super::directories::{
+    Directories, INVALID_CONFIG, INVALID_CREDENTIALS, IdSource, invalid_credentials,
+};
 use crate::attempt::Denied;
+use crate::binding;
 
 /// Limit of cached checks; beyond it the cache is cleared.
 const RECHECK_CACHE_MAX: usize = 100_000;
+const DEFAULT_INTERVAL: Duration = Duration::from_mins(5);
+/// How long a user who does not depend on an unavailable directory is spared its timeout.
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Remembers which users the directories had, and when.
+/// What a user has presented.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// An API key or a local password, or something that was obtained with one. It ends with the user's right to log
+    /// in through the directory.
+    Stored,
+    /// A login or session for which another server vouches. This check lets it pass during an outage.
+    External,
+    /// A token from such a login.
+    ExternalToken,
+    /// An earlier request or approval, for which only a new check counts.
+    Recorded,
+}
+
+/// What a directory has said about a user.
+#[derive(Clone)]
+enum Finding {
+    Active,
+    /// The user's entry cannot be used.
+    Refused(Denied),
+    /// No entry is known to be the user's.
+    Missing(Denied),
+    Unavailable(Denied),
+}
+
+/// A service, a user, and when that user was created.
+type CacheKey = (ResourceId, RoleId, Option<Timestamp>);
+
+/// Remembers what the directories have said, and when.
 pub(crate) struct UserRecheck {
     directories: Arc<Directories>,
-    /// When a service's directory last had a user, in seconds.
-    cache: Mutex<HashMap<(ResourceId, RoleId), i64>>,
+    cache: Mutex<HashMap<CacheKey, (i64, Finding)>>,
 }
 
 impl UserRecheck {
@@ -35,124 +77,333 @@ impl UserRecheck {
         Self { directories, cache: Mutex::default() }
     }
 
-    /// Checks that a user with an API key is still in the directory, for the services that require
-    /// it. `enabled` names the authenticators that the settings enable.
-    ///
-    /// One of the services that the user may use is enough. A user who may use none needs all of them, so that
-    /// losing a privilege never adds access.
-    ///
-    /// If the last check is too old and the directory is unavailable, the user is refused.
+    /// Checks a user with its directories. `enabled` names the authenticators that the settings enable.
     pub(crate) async fn check(
         &self,
         call: &mut RequestContext,
         role: &RoleId,
+        proof: Proof,
         enabled: &[String],
     ) -> Result<(), Denied> {
         if role.kind() != ResourceKind::User || *role == rbac::admin_role(role.account()) {
             return Ok(());
         }
-        let services = call
-            .with_unauthenticated_view(|view| Ok(services_to_recheck(view.state, role, enabled)))?;
-        let (usable, others): (Vec<_>, Vec<_>) = services.into_iter().partition(|one| one.may_use);
-        if usable.is_empty() {
-            for service in others {
-                let checked = self.check_at_service(call, role, &service).await;
-                checked.map_err(|denied| denied.for_role(role))?;
+        let version = call.version();
+        let state = version.view().state;
+        let bound = state
+            .bindings(role)
+            .map(|(one, _)| one)
+            .filter(|one| authenticator_type(one) == Some(LDAP));
+        let all: BTreeSet<_> =
+            bound.cloned().chain(enabled_services(enabled, state, role.account(), LDAP)).collect();
+        let services: Vec<_> =
+            all.into_iter().filter_map(|one| Service::of(state, one, role, proof)).collect();
+        let (bound, mut others): (Vec<_>, Vec<_>) =
+            services.into_iter().partition(|one| one.is_bound);
+        if !bound.is_empty() {
+            // A login at a lenient service must not lift the check that another one asks for.
+            others.retain(|one| {
+                one.may_use && one.is_configured && !bound.iter().any(|own| own.is_configured)
+            });
+        }
+        self.check_bound(call, role, &bound, proof)
+            .await
+            .map_err(|denied| denied.for_role(role))?;
+        self.check_unbound(call, role, others).await.map_err(|denied| denied.for_role(role))
+    }
+
+    /// No directory of the user may object, or a leaver could keep access with a directory of their own.
+    async fn check_bound(
+        &self,
+        call: &mut RequestContext,
+        role: &RoleId,
+        services: &[Service],
+        proof: Proof,
+    ) -> Result<(), Denied> {
+        if proof == Proof::Stored
+            && let [Service { webservice, .. }, ..] = services
+            && !services.iter().any(|one| one.may_use)
+        {
+            return Err(Denied::new(format!(
+                "{INVALID_CREDENTIALS}: the user belongs to the directory of {webservice}, and can no longer log in \
+                 through it; to make it a local user, run `conclave authenticator unbind`"
+            )));
+        }
+        for service in services {
+            match self.ask(call, role, service).await {
+                Finding::Active => {}
+                Finding::Unavailable(_) if service.tolerates_outage => {}
+                Finding::Refused(denied)
+                | Finding::Missing(denied)
+                | Finding::Unavailable(denied) => return Err(denied),
             }
         }
-        let mut verdict = Ok(());
-        for service in usable {
-            match self.check_at_service(call, role, &service).await {
-                Ok(()) => return Ok(()),
-                // An unavailable directory is reported first, since it may be the one that has the
-                // user.
-                Err(denied) => {
-                    let is_trouble = denied.refusal != ApiError::UNAUTHENTICATED;
-                    if is_trouble || verdict.is_ok() {
-                        verdict = Err(denied.for_role(role));
-                    }
+        Ok(())
+    }
+
+    /// One of the services that the user may use is enough, and binds the user. Without such a service, none may object.
+    async fn check_unbound(
+        &self,
+        call: &mut RequestContext,
+        role: &RoleId,
+        mut services: Vec<Service>,
+    ) -> Result<(), Denied> {
+        services.sort_by_key(|service| (!service.may_use, !service.needs_entry));
+        let (mut verdict, mut has_own) = (Ok(()), false);
+        for service in services {
+            if has_own && !(service.may_use && service.needs_entry) {
+                break;
+            }
+            has_own |= service.may_use && service.needs_entry;
+            match self.ask(call, role, &service).await {
+                Finding::Active if service.may_use => return Ok(()),
+                Finding::Active => {}
+                Finding::Missing(_) if !service.needs_entry => {}
+                Finding::Unavailable(_) if service.tolerates_outage => {}
+                // It may be the directory that has the user.
+                Finding::Unavailable(denied) if denied.refusal != ApiError::UNAUTHENTICATED => {
+                    verdict = Err(denied);
                 }
+                Finding::Refused(denied)
+                | Finding::Missing(denied)
+                | Finding::Unavailable(denied) => verdict = verdict.and(Err(denied)),
             }
         }
         verdict
     }
 
-    /// Checks that the directory of a service has a user, or had recently.
-    async fn check_at_service(
+    /// Records that a directory has accepted a user's password, and binds the user if that is still to be done.
+    pub(super) async fn accept(
         &self,
         call: &mut RequestContext,
+        webservice: &ResourceId,
         role: &RoleId,
-        service: &RecheckService,
     ) -> Result<(), Denied> {
-        let RecheckService { webservice, login, recheck, .. } = service;
-        let recheck = parse_recheck(recheck)
-            .map_err(|reason| Denied::new(format!("{INVALID_CONFIG}: {reason}")))?;
-        let key = (webservice.clone(), role.clone());
-        let checked_at = self.lock_cache().get(&key).copied();
-        if checked_at.is_some_and(|checked_at| is_recent(checked_at, call.now.seconds(), recheck)) {
-            return Ok(());
+        let version = call.version();
+        let state = version.view().state;
+        let is_bound = state.binding(role, webservice).is_some_and(|one| {
+            one.id.is_some() || IdSource::of(state, webservice, role) != IdSource::Authenticator
+        });
+        if !is_bound
+            && state.feature_level() >= IDENTITIES
+            && is_admitted(state, role.into(), webservice)
+            && let Some(login) = directory_login(state, webservice, role)
+            && let Finding::Refused(denied) =
+                self.look_up(call, webservice, role, &login, true).await?
+        {
+            return Err(denied.for_role(role));
         }
-        match self.directories.find_user(call, webservice, role, login).await? {
-            QueryOutcome::Found(_) | QueryOutcome::Authenticated(_) | QueryOutcome::Groups(_) => {
-                self.cache_user(webservice, role, call.now.seconds());
-                Ok(())
-            }
-            QueryOutcome::Rejected(reason) => {
-                self.lock_cache().remove(&key);
-                let reason = format!(
-                    "CONJ00002E Invalid credentials: API key refused, {reason}; if this is a local \
-                     user, list it in {LOCAL_USERS_ANNOTATION} of {webservice}"
-                );
-                Err(Denied::new(reason))
-            }
-        }
+        self.remember(cache_key(call, webservice, role), call.now, Finding::Active);
+        Ok(())
     }
 
-    fn lock_cache(&self) -> MutexGuard<'_, HashMap<(ResourceId, RoleId), i64>> {
+    /// The cache answers only in the user's favor, so a repair in the directory takes effect at once.
+    async fn ask(&self, call: &mut RequestContext, role: &RoleId, service: &Service) -> Finding {
+        let webservice = &service.webservice;
+        let Some(login) = &service.login else { return Finding::Active };
+        let interval = match &service.interval {
+            Ok(interval) => *interval,
+            Err(reason) => {
+                return Finding::Refused(Denied::new(format!("{INVALID_CONFIG}: {reason}")));
+            }
+        };
+        let key = cache_key(call, webservice, role);
+        let last = self.lock_cache().get(&key).cloned();
+        if let Some((at, finding)) = &last {
+            let lifetime = match finding {
+                Finding::Active => interval,
+                Finding::Missing(_) if !service.needs_entry => interval,
+                Finding::Unavailable(_) if service.tolerates_outage => {
+                    interval.min(OUTAGE_INTERVAL)
+                }
+                Finding::Refused(_) | Finding::Missing(_) | Finding::Unavailable(_) => {
+                    Duration::ZERO
+                }
+            };
+            // A check from the future does not count: the clock was set back.
+            if u64::try_from(call.now.seconds() - at).is_ok_and(|age| age < lifetime.as_secs()) {
+                return finding.clone();
+            }
+        }
+        let finding = match (self.look_up(call, webservice, role, login, service.binds).await, last)
+        {
+            (Ok(finding), _) => finding,
+            (Err(_), Some((_, known @ (Finding::Refused(_) | Finding::Missing(_)))))
+                if service.tolerates_outage =>
+            {
+                known
+            }
+            (Err(denied), _) => Finding::Unavailable(denied),
+        };
+        self.remember(key, call.now, finding.clone());
+        finding
+    }
+
+    /// Searches for a user's entry. An inactive one is bound too, or its deletion would make the user a local one.
+    async fn look_up(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        role: &RoleId,
+        login: &str,
+        binds: bool,
+    ) -> Result<Finding, Denied> {
+        let outcome = self.directories.find_user(call, webservice, role, login).await?;
+        let refusal = invalid_credentials(&outcome);
+        let QueryOutcome::Account(id, account) = outcome else {
+            let advice = format!(
+                "if this is a local user, list it in {LOCAL_USERS_ANNOTATION} of {webservice}"
+            );
+            return Ok(Finding::Missing(Denied::new(format!("{}; {advice}", refusal.reason))));
+        };
+        if binds {
+            let id = id.filter(|_| {
+                IdSource::of(call.version().view().state, webservice, role)
+                    == IdSource::Authenticator
+            });
+            if let Some(former) = self.former_user(call, webservice, role, id.as_deref()).await? {
+                return Ok(Finding::Refused(Denied::new(format!(
+                    "{INVALID_CREDENTIALS}: the entry has been renamed, and belongs to {former}; delete that user \
+                     if the person is to continue under the new name"
+                ))));
+            }
+            if let Err(denied) = binding::bind(call, webservice, role, id).await {
+                return Ok(Finding::Refused(denied));
+            }
+        }
+        Ok(if account == AccountState::Active {
+            Finding::Active
+        } else {
+            Finding::Refused(refusal)
+        })
+    }
+
+    /// The user whose block and factors an entry would escape by its new name. An entry can also have two names at once.
+    async fn former_user(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        role: &RoleId,
+        id: Option<&str>,
+    ) -> Result<Option<RoleId>, Denied> {
+        let version = call.version();
+        let state = version.view().state;
+        let users: Vec<_> =
+            id.into_iter().flat_map(|id| state.roles_bound_to(webservice, id)).cloned().collect();
+        if users.contains(role) {
+            return Ok(None);
+        }
+        for user in users {
+            let Some(login) = directory_login(state, webservice, &user) else { continue };
+            if user.identifier().to_lowercase() == role.identifier().to_lowercase()
+                || !matches!(
+                    self.directories.find_user(call, webservice, &user, &login).await?,
+                    QueryOutcome::Account(..)
+                )
+            {
+                return Ok(Some(user));
+            }
+        }
+        Ok(None)
+    }
+
+    fn lock_cache(&self) -> MutexGuard<'_, HashMap<CacheKey, (i64, Finding)>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn cache_user(&self, webservice: &ResourceId, role: &RoleId, now: i64) {
+    fn remember(&self, key: CacheKey, now: Timestamp, finding: Finding) {
         let mut cache = self.lock_cache();
         if cache.len() >= RECHECK_CACHE_MAX {
             cache.clear();
         }
-        cache.insert((webservice.clone(), role.clone()), now);
+        cache.insert(key, (now.seconds(), finding));
     }
 }
 
-/// Whether a check still counts. One from the future does not: the clock was set back.
-fn is_recent(checked_at: i64, now: i64, recheck: Duration) -> bool {
-    u64::try_from(now - checked_at).is_ok_and(|age| age < recheck.as_secs())
+/// Refuses to disclose the API key of a user who would pass for a local one, because the login could not bind it.
+pub(super) fn check_key_is_governed(
+    call: &mut RequestContext,
+    webservice: &ResourceId,
+    role: &RoleId,
+) -> Result<(), Denied> {
+    let version = call.version();
+    let state = version.view().state;
+    let is_unbound = call.extensions.get::<binding::Postponed>().is_some()
+        && Service::of(state, webservice.clone(), role, Proof::Stored)
+            .is_some_and(|one| !one.needs_entry);
+    if is_unbound && setting(state, webservice, LDAP_ON_OUTAGE) != Some("allow") {
+        return Err(ApiError::unavailable(binding::NO_LEADER).into());
+    }
+    Ok(())
 }
 
-/// A service whose directory must still have a user.
-struct RecheckService {
+fn cache_key(call: &mut RequestContext, webservice: &ResourceId, role: &RoleId) -> CacheKey {
+    let created_at = call.version().view().state.resource(role).map(|record| record.created_at);
+    (webservice.clone(), role.clone(), created_at)
+}
+
+/// How a user relates to an LDAP authenticator.
+#[expect(clippy::struct_excessive_bools, reason = "these facts are independent")]
+struct Service {
     webservice: ResourceId,
-    /// The user's login in that directory.
-    login: String,
-    /// How long a check counts, as written in the annotation.
-    recheck: String,
-    /// Whether the user has the privilege `authenticate`.
+    /// The user's name in the directory; `None` if the authenticator is deleted, or has moved to another branch.
+    login: Option<String>,
+    interval: Result<Duration, String>,
+    /// Whether the interval is set explicitly.
+    is_configured: bool,
     may_use: bool,
+    is_bound: bool,
+    /// Whether an entry of the user's name is taken to be the user's. Mere owners are often local users.
+    binds: bool,
+    /// Otherwise a user without an entry is a local one.
+    needs_entry: bool,
+    tolerates_outage: bool,
 }
 
-/// The enabled services that require a check of a user: those in whose branch the user is, if the user may use them,
-/// once could, or was imported. Any other user is a local one.
-fn services_to_recheck(state: &State, role: &RoleId, enabled: &[String]) -> Vec<RecheckService> {
-    let all = enabled_services(enabled, state, role.account(), LDAP);
-    let concerned =
-        all.into_iter().filter_map(|webservice| {
-            let recheck =
-                state.annotation(&webservice, RECHECK_ANNOTATION)?.value.trim().to_owned();
-            let login = directory_login(state, &webservice, role)?;
-            let may_use = rbac::is_allowed(state, role, "authenticate", &webservice);
-            let key = LoginKey { subject: role.clone(), webservice: webservice.clone() };
-            let is_of_directory = may_use
-                || state.login_revocation(&key).is_some()
-                || is_imported(state, &webservice, role);
-            (is_of_directory && !is_local_user(state, &webservice, role))
-                .then_some(RecheckService { webservice, login, recheck, may_use })
-        });
-    concerned.collect()
+impl Service {
+    /// `None` if the service has no say about the user.
+    fn of(state: &State, webservice: ResourceId, role: &RoleId, proof: Proof) -> Option<Self> {
+        let is_bound = state.binding(role, &webservice).is_some();
+        let login =
+            state.resource(&webservice).and_then(|_| directory_login(state, &webservice, role));
+        if login.is_none() && !is_bound || is_local_user(state, &webservice, role) {
+            return None;
+        }
+        let configured = state
+            .annotation(&webservice, RECHECK_ANNOTATION)
+            .map(|one| parse_recheck(one.value.trim()));
+        let has_bindings = state.feature_level() >= IDENTITIES;
+        let may_use = login.is_some() && is_admitted(state, role.into(), &webservice);
+        let key = LoginKey { subject: role.clone(), webservice: webservice.clone() };
+        let (could_use, is_imported) = (
+            may_use || state.login_revocation(&key).is_some(),
+            is_imported(state, &webservice, role),
+        );
+        let needs_entry = is_bound
+            || has_bindings && is_imported && could_use
+            || configured.is_some()
+                && matches!(proof, Proof::Stored | Proof::ExternalToken)
+                && (is_imported || could_use);
+        let binds = has_bindings && may_use && (is_bound || is_granted(state, role, &webservice));
+        let tolerates_outage = !needs_entry
+            || proof == Proof::External
+            || setting(state, &webservice, LDAP_ON_OUTAGE) == Some("allow");
+        let is_configured = configured.is_some();
+        let interval = if proof == Proof::Recorded {
+            Ok(Duration::ZERO)
+        } else {
+            configured.unwrap_or(Ok(DEFAULT_INTERVAL))
+        };
+        (needs_entry || binds).then_some(Self {
+            webservice,
+            login,
+            interval,
+            is_configured,
+            may_use,
+            is_bound,
+            binds,
+            needs_entry,
+            tolerates_outage,
+        })
+    }
 }

@@ -31,6 +31,7 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::login_state::{LoginState, constant_time_eq};
+use super::person::Person;
 use super::provider_response::{RESPONSE_BYTES_MAX, provider_failure};
 use super::user_info::{self, Missing};
 use crate::attempt::{Attempt, Denied, role_from_login};
@@ -390,7 +391,7 @@ impl OidcCodeFlow {
         let role = user_from_login_claim(&service.login_claim, source(needs_login), attempt)?;
         groups::set_groups_from_claim(call, &webservice, groups_claim, source(needs_groups))?;
         call.token_lifetime_seconds = Some(service.token_seconds);
-        Ok(role)
+        Person::find(call, &webservice, role, &claims)?.log_in(call, &webservice).await
     }
 
     /// The claims from the `UserInfo` endpoint; none if the ID token is complete or there is no such endpoint.

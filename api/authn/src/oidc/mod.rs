@@ -3,6 +3,7 @@
 
 pub mod code_flow;
 mod login_state;
+mod person;
 mod provider_response;
 mod user_info;
 
@@ -24,6 +25,7 @@ use crate::jwt_verification::{ExpectedClaims, ExpectedIssuer, TOKEN_BYTES_MAX};
 use crate::key_cache::{KeyCache, KeySource};
 use crate::variables::Variables;
 use code_flow::{NAME, OidcCodeFlow, VaultCallback, role_from_login_claim};
+use person::Person;
 
 const VARIABLES: [&str; 5] =
     ["provider-uri", "id-token-user-property", "ca-cert", "client-id", "groups-claim"];
@@ -75,7 +77,7 @@ impl OidcAuthenticator {
             self.key_cache.verify_token(&webservice, &service.source, &token, &expected).await?;
         let role = role_from_login_claim(&service.login_claim, &claims, attempt)?;
         groups::set_groups_from_claim(call, &webservice, service.groups_claim.as_ref(), &claims)?;
-        Ok(role)
+        Person::find(call, &webservice, role, &claims)?.log_in(call, &webservice).await
     }
 }
 
@@ -112,14 +114,19 @@ impl Authenticator for OidcAuthenticator {
             let source = &service.source;
             let claims =
                 report.check_token(&self.key_cache, &webservice, source, token, &expected).await?;
-            report.check_role(
+            let groups = groups::set_groups_from_claim(
                 call,
                 &webservice,
-                role_from_login_claim(&service.login_claim, &claims, attempt),
-            )?;
-            let groups = service.groups_claim.as_ref();
-            report
-                .record("groups", groups::set_groups_from_claim(call, &webservice, groups, &claims))
+                service.groups_claim.as_ref(),
+                &claims,
+            );
+            let named = role_from_login_claim(&service.login_claim, &claims, attempt);
+            match named.and_then(|named| Person::find(call, &webservice, named, &claims)) {
+                Ok(Person::New(user, _)) => report.record_new_user(&user),
+                Ok(Person::Known(role, _)) => drop(report.check_role(call, &webservice, Ok(role))),
+                Err(denied) => return report.record("identity", Err(denied)),
+            }
+            report.record("groups", groups)
         })
     }
 

@@ -2,12 +2,14 @@
 //! and use TLS unless both policy and operator allow plain text. If a server fails, the next one is
 //! tried. Referrals and aliases are not followed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
+pub use crate::ldap::groups::DirectoryGroup;
 pub use crate::ldap::search_user::SearchUser;
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::time::Timestamp;
@@ -23,8 +25,8 @@ use crate::client::OutboundClient;
 use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, bind_refusal};
 use crate::ldap::binding::Binding;
 use crate::ldap::connection::{connect, with_deadline};
-use crate::ldap::entry::DirectoryEntry;
-use crate::ldap::groups::find_groups;
+use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES};
+use crate::ldap::groups::{self, find_groups};
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
 use crate::ldap::{password_policy, ranged_attributes};
 
@@ -167,8 +169,10 @@ pub enum QueryOutcome {
     Authenticated(Option<String>),
     /// There is one entry for the login, with the same value. No password was checked.
     Found(Option<String>),
-    /// There is one entry for the user, who is in the groups with these common names.
-    Groups(Vec<String>),
+    /// The user's entry has this stable ID and state.
+    Account(Option<String>, AccountState),
+    /// The groups that were found.
+    Groups(Vec<DirectoryGroup>),
     /// There is no entry, or several, or the password is wrong; with the reason for the audit
     /// record.
     Rejected(String),
@@ -176,14 +180,14 @@ pub enum QueryOutcome {
 
 /// The result of a search for a login.
 enum SearchMatch {
-    /// The one entry: its DN, and the user's name in policy.
-    One(String, Option<String>),
+    /// The one entry, and the user's name in policy.
+    One(DirectoryEntry, Option<String>),
     /// No usable entry, for this reason.
     NoMatch(String),
     Several,
 }
 
-const OTHER_ENTRY: &str = "the user was imported from another directory entry of this name; see `conclave ldap-sync show`";
+const OTHER_ENTRY: &str = "the user is bound to another directory entry of this name; see `conclave ldap-sync show` for an imported user, or else `conclave authenticator bindings`";
 const SEVERAL_ENTRIES: &str = "the directory has multiple entries for the user";
 
 /// A query to a directory.
@@ -209,8 +213,17 @@ pub enum DirectoryQuery<'a> {
         name: &'a str,
         /// The entry that the user stands for.
         binding: &'a Binding,
-        /// The time at which its account must be active.
+        /// The attribute with the stable ID, unless the server assigns it.
+        id_attribute: Option<&'a str>,
+        /// The time for which the state of its account is returned.
         now: Timestamp,
+    },
+    /// Finds the groups with a common name below a DN.
+    FindGroupsNamed {
+        /// The name.
+        name: &'a str,
+        /// The DN below which to search.
+        base: &'a str,
     },
     /// Finds the groups of a user below a DN.
     FindGroups {
@@ -229,9 +242,17 @@ impl DirectoryQuery<'_> {
     /// The attributes that [`Self::refusal`] reads.
     fn attributes(&self) -> Vec<&str> {
         match self {
-            Self::FindLogin { .. } => Vec::new(),
+            Self::FindLogin { .. } | Self::FindGroupsNamed { .. } => Vec::new(),
             Self::CheckPassword { binding, .. } => binding.attributes(),
-            Self::FindUser { binding, .. } | Self::FindGroups { binding, .. } => {
+            Self::FindUser { binding, id_attribute, .. } => {
+                let all = ID_ATTRIBUTES
+                    .into_iter()
+                    .chain(STATE_ATTRIBUTES)
+                    .chain(binding.attribute())
+                    .chain(*id_attribute);
+                all.collect::<BTreeSet<_>>().into_iter().collect()
+            }
+            Self::FindGroups { binding, .. } => {
                 binding.attributes().into_iter().chain(STATE_ATTRIBUTES).collect()
             }
         }
@@ -247,10 +268,11 @@ impl DirectoryQuery<'_> {
             {
                 Some(OTHER_ENTRY)
             }
-            Self::FindUser { now, .. } | Self::FindGroups { now, .. } => {
-                AccountState::of(entry, *now).refusal()
-            }
-            Self::CheckPassword { .. } | Self::FindLogin { .. } => None,
+            Self::FindGroups { now, .. } => AccountState::of(entry, *now).refusal(),
+            Self::CheckPassword { .. }
+            | Self::FindLogin { .. }
+            | Self::FindUser { .. }
+            | Self::FindGroupsNamed { .. } => None,
         }
     }
 }
@@ -411,6 +433,9 @@ impl LdapClient {
             search_user: searcher,
         };
         let context = QueryContext { outbound, pool, key, timeout };
+        if let DirectoryQuery::FindGroupsNamed { base, .. } = request {
+            return self.search_groups(context, base, &filter).await;
+        }
         let searching = |ldap| self.find_entry(ldap, &filter, request, timeout);
         let (found, session) =
             self.with_connection(&context, BoundAs::SearchUser, searching).await?;
@@ -426,19 +451,21 @@ impl LdapClient {
             (SearchMatch::NoMatch(reason), _) => return Ok(QueryOutcome::Rejected(reason)),
             (
                 SearchMatch::One(_, called),
-                DirectoryQuery::FindLogin { .. } | DirectoryQuery::FindUser { .. },
+                DirectoryQuery::FindLogin { .. } | DirectoryQuery::FindGroupsNamed { .. },
             ) => {
                 return Ok(QueryOutcome::Found(called));
             }
             (SearchMatch::One(entry, uid), DirectoryQuery::FindGroups { base, .. }) => {
-                let looking = |ldap| find_groups(ldap, base, &entry, uid.as_deref(), timeout);
-                let (groups, session) =
-                    self.with_connection(&context, BoundAs::SearchUser, looking).await?;
-                pool.put(context.key, BoundAs::SearchUser, session);
-                return groups.map(QueryOutcome::Groups);
+                return self
+                    .search_groups(context, base, &groups::with_member(&entry.dn, uid.as_deref()))
+                    .await;
             }
-            (SearchMatch::One(name, called), DirectoryQuery::CheckPassword { password, .. }) => {
-                (name, called, password)
+            (SearchMatch::One(entry, _), DirectoryQuery::FindUser { id_attribute, now, .. }) => {
+                let id = entry.ids(*id_attribute).next();
+                return Ok(QueryOutcome::Account(id, AccountState::of(&entry, *now)));
+            }
+            (SearchMatch::One(entry, called), DirectoryQuery::CheckPassword { password, .. }) => {
+                (entry.dn, called, password)
             }
         };
         let trying = |ldap| bind_user(ldap, &name, password);
@@ -464,6 +491,19 @@ impl LdapClient {
         };
         pool.put(context.key, BoundAs::AnyUser, session);
         Ok(outcome)
+    }
+
+    async fn search_groups(
+        &self,
+        context: QueryContext<'_>,
+        base: &str,
+        filter: &str,
+    ) -> Result<QueryOutcome, DirectoryError> {
+        let searching = |ldap| find_groups(ldap, base, filter, context.timeout);
+        let (groups, session) =
+            self.with_connection(&context, BoundAs::SearchUser, searching).await?;
+        context.pool.put(context.key, BoundAs::SearchUser, session);
+        groups.map(QueryOutcome::Groups)
     }
 
     /// Runs an operation on a pooled connection, or on a new one if there is none or it turns out
@@ -535,9 +575,10 @@ impl LdapClient {
         }
     }
 
-    /// The filter that finds the user of a query.
+    /// The filter that finds the subject of a query.
     fn filter(&self, request: &DirectoryQuery<'_>) -> String {
         match (request, &self.login_attribute) {
+            (DirectoryQuery::FindGroupsNamed { name, .. }, _) => groups::with_name(name),
             (
                 DirectoryQuery::CheckPassword { login, .. } | DirectoryQuery::FindLogin { login },
                 _,
@@ -570,7 +611,9 @@ impl LdapClient {
                 LoginPattern::from_template(&self.filter_template)
                     .map(|spelling| (spelling, *login))
             }
-            DirectoryQuery::FindUser { .. } | DirectoryQuery::FindGroups { .. } => None,
+            DirectoryQuery::FindUser { .. }
+            | DirectoryQuery::FindGroups { .. }
+            | DirectoryQuery::FindGroupsNamed { .. } => None,
         };
         // Groups may list their members by `uid`.
         let is_for_groups = matches!(request, DirectoryQuery::FindGroups { .. });
@@ -602,15 +645,15 @@ impl LdapClient {
                 // With an empty DN, servers would accept any password, as an anonymous login.
                 Some(entry) if !entry.dn.trim().is_empty() => match (attribute, spelling) {
                     (Some(attribute), _) => match single_value(&entry, attribute) {
-                        Ok(value) => SearchMatch::One(entry.dn, Some(value)),
-                        Err(_) if is_for_groups => SearchMatch::One(entry.dn, None),
+                        Ok(value) => SearchMatch::One(entry.into(), Some(value)),
+                        Err(_) if is_for_groups => SearchMatch::One(entry.into(), None),
                         Err(reason) => SearchMatch::NoMatch(reason),
                     },
                     (None, Some((spelling, typed))) => {
                         let login = spelling.find_login(&entry, typed);
-                        SearchMatch::One(entry.dn, login)
+                        SearchMatch::One(entry.into(), login)
                     }
-                    (None, None) => SearchMatch::One(entry.dn, None),
+                    (None, None) => SearchMatch::One(entry.into(), None),
                 },
                 Some(_) => {
                     SearchMatch::NoMatch("the user's directory entry has no name".to_owned())

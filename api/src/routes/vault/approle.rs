@@ -8,7 +8,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_authn::{Attempt, Registry, find_secret_id};
+use conclave_authn::{Attempt, Registry, explain_directory_error, find_secret_id};
 use conclave_domain::model::secret_id::SecretIdKey;
 use conclave_domain::types::id::{AccountName, RoleId};
 use zeroize::Zeroizing;
@@ -49,7 +49,7 @@ pub(super) async fn login(
         call.body = Some(Body::from(into_wiped_bytes(api_key)));
         authenticate_attempt(call, logins, &attempt).await
     };
-    let role = outcome.map_err(|error| {
+    let role = outcome.map_err(explain_directory_error).map_err(|error| {
         if is_for_now(&error) { error } else { refused("invalid role or secret ID") }
     })?;
     let restrictions = TokenRestrictions {

@@ -95,7 +95,7 @@ pub(crate) async fn create_with_password(
         call.audit_events.push(authn_event("login", DEFAULT, None, &who, ("logged in", "login")));
         set_audit_user_if_known(call, &who);
         let found = verify_password(call, logins, &account, login, password).await;
-        let role = found.map_err(refusal)?.role;
+        let role = found.map_err(explain_directory_error).map_err(refusal)?.role;
         let source =
             call.with_unauthenticated_view(|view| Ok(LoginSource::password(view.state, &role)))?;
         (role, source)

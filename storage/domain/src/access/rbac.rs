@@ -160,9 +160,18 @@ pub fn is_allowed<'a>(
 /// which it would permit itself to.
 pub fn controls(state: &State, subject: Subject<'_>, role: &RoleId) -> bool {
     let loads =
-        |policy| ["create", "update"].iter().any(|name| is_allowed(state, subject, name, policy));
-    is_allowed(state, subject, "update", role)
-        || state.resource(role).and_then(|record| record.policy.as_ref()).is_some_and(loads)
+        |policy| ["create", "update"].iter().any(|name| is_allowed(state, subject, name, &policy));
+    is_allowed(state, subject, "update", role) || home_policy(state, role).is_some_and(loads)
+}
+
+/// The policy that has declared a record, or in which an authenticator has created a user.
+pub(crate) fn home_policy(state: &State, id: &ResourceId) -> Option<ResourceId> {
+    let is_created = || state.bindings(id).any(|(_, binding)| binding.is_creator);
+    state
+        .resource(id)?
+        .policy
+        .clone()
+        .or_else(|| is_created().then(|| governing_policy(state, id))?)
 }
 
 /// Whether a role has a privilege on everything in a folder: on its keys, and on all of its subfolders.

@@ -115,6 +115,8 @@ pub fn subject(row: &Row) -> Option<&Id> {
         | Row::SecretVersion(id, ..)
         | Row::SecretValue(id, ..)
         | Row::PolicyVersion(id, ..)
+        | Row::Bindings(id, _)
+        | Row::CredentialIssuers(id, _)
         | Row::AuthenticatorConfig(id, _) => Some(id),
         Row::Membership(key, _) => Some(&key.role),
         Row::TemporaryMembership(key, _) => Some(&key.group),

@@ -381,6 +381,7 @@ impl<'a> Planner<'a> {
             if is_own
                 || key.journaled() == Journaled::Disposable
                 || matches!(key, RowKey::Credential(_) | RowKey::PolicyVersion(..))
+                || matches!(key, RowKey::Bindings(_) | RowKey::CredentialIssuers(_))
                 || matches!(key, RowKey::SecretId(_))
                     && current.feature_level() >= SECRET_IDS_END_WITH_HOST
             {
@@ -434,6 +435,11 @@ impl<'a> Planner<'a> {
                     !is_exposed
                         && self.plan.restored.contains(&Attachment::Credential(name.host.clone()))
                         && !self.next.secret_ids().is_superseded(&record.digest, index, at)
+                }
+                Row::Bindings(role, _) | Row::CredentialIssuers(role, _)
+                    if role.kind().has_credentials() =>
+                {
+                    self.plan.restored.contains(&Attachment::Credential(role.clone()))
                 }
                 _ => attached_row(&base, &key).is_none(),
             };

@@ -137,6 +137,10 @@ pub const DECLARED_ANNOTATIONS: u32 = 28;
 /// An undo that removes a host leaves none of its secret IDs behind.
 pub const SECRET_IDS_END_WITH_HOST: u32 = 28;
 
+/// Roles are bound to their entries in directories and providers, an authenticator admits a role only with consent, and
+/// whoever issues a credential or configures an authenticator counts as controlling its roles.
+pub const IDENTITIES: u32 = 28;
+
 /// The feature level from which a resource can have permits.
 pub fn of_permit_on(resource: &ResourceId) -> u32 {
     if resource.kind() != ResourceKind::Folder {

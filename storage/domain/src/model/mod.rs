@@ -13,6 +13,7 @@ pub mod effect;
 pub mod event;
 pub mod factor;
 pub mod feature_level;
+pub mod identity;
 pub mod issuer;
 pub mod journal;
 pub mod keys;

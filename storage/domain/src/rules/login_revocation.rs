@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::Value;
 
+use crate::access::admission::{self, AUTHENTICATE, is_authenticator};
+use crate::access::control::is_mapped_by;
 use crate::access::rbac::members_of;
 use crate::model::annotation::{self, LoginBound};
 use crate::model::cluster::{ClusterSettings, SettingValues};
@@ -22,8 +24,6 @@ use crate::types::time::{LogIndex, Timestamp};
 
 /// How the names of authenticators begin, and those of the annotations that bound a role's logins.
 pub const AUTHENTICATOR_PREFIX: &str = annotation::AUTHENTICATOR_PREFIX;
-const AUTHENTICATE: &str = "authenticate";
-const SERVICE_PREFIX: &str = "conjur/authn-";
 pub(crate) const ENABLED_SETTING: &str = "api.authenticators";
 
 /// The writes that follow from an entry, whose `effects` have changed `before` into `after`.
@@ -38,6 +38,9 @@ pub(crate) fn consequences(
         entry.follow(effect);
     }
     entry.revoke_refused();
+    for webservice in std::mem::take(&mut entry.with_lost_group) {
+        entry.revoke_created_users(&webservice);
+    }
     if entry.deletes_authenticator {
         let all = after.login_revocations().map(|(key, _)| key);
         entry.obsolete.extend(all.filter(|key| after.resource(&key.webservice).is_none()));
@@ -60,6 +63,8 @@ struct Entry<'a> {
     permitted: OnceCell<HashMap<Handle, Vec<&'a ResourceId>>>,
     /// For each authenticator, the roles that may have lost it together with their members. Handles are of `before`.
     suspects: BTreeMap<ResourceId, HashSet<Handle>>,
+    /// The authenticators of which a mapped group has lost `authenticate`.
+    with_lost_group: BTreeSet<ResourceId>,
     revoked: BTreeSet<LoginKey>,
     obsolete: BTreeSet<LoginKey>,
     deletes_authenticator: bool,
@@ -73,6 +78,7 @@ impl<'a> Entry<'a> {
             after,
             permitted: OnceCell::new(),
             suspects: BTreeMap::new(),
+            with_lost_group: BTreeSet::new(),
             revoked: BTreeSet::new(),
             obsolete: BTreeSet::new(),
             deletes_authenticator: false,
@@ -108,6 +114,13 @@ impl<'a> Entry<'a> {
             Effect::Delete(RowKey::Resource(id)) if self.after.resource(id).is_none() => {
                 self.obsolete.extend(self.after.login_revocations_of(id));
                 self.deletes_authenticator |= is_authenticator(id);
+                if id.kind() == ResourceKind::Group && id.identifier().starts_with("conjur/") {
+                    for webservice in
+                        self.usable_by(id).into_iter().filter(|one| is_mapped_by(id, one))
+                    {
+                        self.with_lost_group.insert(webservice.clone());
+                    }
+                }
             }
             Effect::Delete(_) => {}
         }
@@ -197,11 +210,35 @@ impl<'a> Entry<'a> {
             let grantees: HashSet<Handle> = grantees(after, &webservice).collect();
             let is_admitted =
                 |role| after.closure_of(role).iter().any(|one| grantees.contains(&one));
+            let mut has_lost_group = false;
             for role in members_of(before, roles.into_iter().collect()) {
-                if after.credential(role).is_some() && !after.find(role).is_some_and(is_admitted) {
+                let is_kept = after.find(role).is_some_and(is_admitted);
+                if after.credential(role).is_some()
+                    && (!is_kept || self.is_left_as_owner(role, &webservice))
+                {
                     self.revoke(role, &webservice);
                 }
+                has_lost_group |= !is_kept && is_mapped_by(role, &webservice);
             }
+            if has_lost_group {
+                self.with_lost_group.insert(webservice);
+            }
+        }
+    }
+
+    /// Whether a role has lost its grant, and keeps only an ownership that does not admit it.
+    fn is_left_as_owner(&self, role: &RoleId, webservice: &ResourceId) -> bool {
+        let is_admitted = |state| admission::is_admitted(state, role.into(), webservice);
+        self.after.find(role).is_some_and(|role| owns_anything(self.after, role))
+            && !is_admitted(self.after)
+            && is_admitted(self.before)
+    }
+
+    /// Only their credentials say which mapped group has admitted them.
+    fn revoke_created_users(&mut self, webservice: &ResourceId) {
+        let after = self.after;
+        for (user, _) in after.bindings_at(webservice).filter(|(_, binding)| binding.is_creator) {
+            self.revoke(user, webservice);
         }
     }
 
@@ -213,26 +250,24 @@ impl<'a> Entry<'a> {
     }
 }
 
-fn is_authenticator(id: &ResourceId) -> bool {
-    id.kind() == ResourceKind::Webservice && id.identifier().starts_with(SERVICE_PREFIX)
-}
-
 fn authenticators(state: &State) -> impl Iterator<Item = &ResourceId> {
-    state.accounts().flat_map(|(account, _)| {
-        let ids = state.ids_from(account, ResourceKind::Webservice, SERVICE_PREFIX);
-        ids.take_while(|id| is_authenticator(id))
-    })
+    state.accounts().flat_map(|(account, _)| admission::webservices(state, account))
 }
 
 /// The owner of a webservice, and the roles with a permit to authenticate.
 fn grantees<'a>(state: &'a State, id: &ResourceId) -> impl Iterator<Item = Handle> + use<'a> {
-    state.find(id).map(|handle| state.slot(handle)).into_iter().flat_map(|slot| {
-        let permits = slot.permissions.iter().filter(|grant| *grant.privilege == *AUTHENTICATE);
-        permits.map(|grant| grant.role).chain(slot.owner)
-    })
+    admission::permitted(state, id)
+        .chain(state.find(id).and_then(|handle| state.slot(handle).owner))
 }
 
-fn is_enabled(state: &State, webservice: &ResourceId) -> bool {
+fn owns_anything(state: &State, role: Handle) -> bool {
+    let owns = |one| {
+        state.slot(one).role_data.as_ref().is_some_and(|data| !data.owned_resources.is_empty())
+    };
+    state.closure_of(role).iter().any(owns)
+}
+
+pub(super) fn is_enabled(state: &State, webservice: &ResourceId) -> bool {
     let name = webservice.identifier().trim_start_matches("conjur/");
     state.authenticator_config(webservice).is_some_and(|config| config.enabled)
         || enabled_by_settings(state).contains(name)

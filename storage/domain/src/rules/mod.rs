@@ -15,10 +15,13 @@ mod accounts;
 pub(crate) mod audit;
 mod cluster;
 mod cluster_ca;
+pub mod consent;
 mod context;
-mod credentials;
+pub(crate) mod credentials;
 pub mod folder_write;
 pub mod host_factory;
+pub mod identity;
+pub mod identity_upgrade;
 pub(crate) mod incarnation;
 mod keys;
 pub mod kv;
@@ -126,6 +129,7 @@ impl DecisionContext<'_> {
                 secret_id::revoke(self.state, self.caller(), key).map(done)
             }
             Command::Access(command) => self.change_access(command),
+            Command::Identity(webservice, command) => self.change_identity(webservice, command),
             Command::User(command) => self.change_user(command),
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),
@@ -225,6 +229,9 @@ impl EffectWriter<'_> {
             }
             Event::RestrictionChanged { role, restricted_to } => {
                 self.restriction_changed(role, restricted_to);
+            }
+            Event::BindingChanged { role, webservice, binding } => {
+                self.binding_changed(role, webservice, binding.as_ref());
             }
             Event::UserDisabled { role, disabled } => self.user_disabled(role, *disabled),
             Event::Access(event) => {

@@ -12,6 +12,7 @@ mod access_requests;
 mod closure;
 mod folders;
 mod handle;
+mod identities;
 mod kv;
 mod leases;
 mod logins;

@@ -24,15 +24,15 @@ use conclave_domain::types::codec::DecodeError;
 
 use crate::support::{
     ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,
-    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, FACTOR_EVENTS, JOURNAL_COMMANDS,
-    JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS,
-    OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS, TIME_CAUSES, USER_ACTIONS,
-    access_command_name, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
-    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
-    envelopes, events, factor_event_name, id, journal_command_name, journal_event_name,
-    key_command_name, key_event_name, kv_command_name, kv_event_name, lease_command_name,
-    lease_event_name, policy_load_with, replies, reply_name, site_command_name, stage_command_name,
-    time_cause_name, user_action_name, without_ciphertext,
+    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, FACTOR_EVENTS, IDENTITY_COMMANDS,
+    JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
+    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS, TIME_CAUSES,
+    USER_ACTIONS, access_command_name, acme_command_name, acme_event_name, ca_command_name,
+    ca_event_name, certificate_command_name, certificate_event_name, cluster_command_name,
+    cluster_event_name, envelopes, events, factor_event_name, id, identity_command_name,
+    journal_command_name, journal_event_name, key_command_name, key_event_name, kv_command_name,
+    kv_event_name, lease_command_name, lease_event_name, policy_load_with, replies, reply_name,
+    site_command_name, stage_command_name, time_cause_name, user_action_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -69,6 +69,7 @@ fn names(
                 | "Factor"
                 | "Access"
                 | "Stage"
+                | "Identity"
         )
     };
     outer.iter().map(|(_, name)| name).chain(inner).filter(has_own).chain(more).copied().collect()
@@ -88,6 +89,7 @@ fn nested_commands() -> Vec<&'static str> {
         USER_ACTIONS,
         ACCESS_COMMANDS,
         STAGE_COMMANDS,
+        IDENTITY_COMMANDS,
     ]
     .concat()
 }
@@ -147,6 +149,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         time_cause_name(&command.cause)
     } else if let Command::Stage(command) = body {
         stage_command_name(command)
+    } else if let Command::Identity(_, command) = body {
+        identity_command_name(command)
     } else if let Command::User(command) = body {
         user_action_name(&command.action)
     } else if let Command::Keys(command) = body {

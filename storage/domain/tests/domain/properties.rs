@@ -12,6 +12,7 @@ use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode, Requir
 use conclave_domain::model::effect::{Effect, Row};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::identity::IdentityCommand;
 use conclave_domain::model::outcome::{Outcome, Rejection};
 use conclave_domain::model::records::{
     Digest, Fingerprint, IssuerKey, JoinToken, MemberRole, MembershipKey, RequestId, ResealedValue,
@@ -551,6 +552,10 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::RotateSecrets(_)
                 | Command::Access(AccessCommand::Expire(_))
                 | Command::RecordRejectedRotation(..)
+                | Command::Identity(
+                    _,
+                    IdentityCommand::Bind { .. } | IdentityCommand::CreateUser { .. }
+                )
                 | Command::Sites(_)
                 | Command::RetentionTime(_)
                 | Command::Cluster(_)

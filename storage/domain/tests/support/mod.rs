@@ -12,6 +12,7 @@ use conclave_domain::model::command::{
 };
 use conclave_domain::model::event::Event;
 use conclave_domain::model::factor::{Factor, FactorEvent, FactorKind, Totp};
+use conclave_domain::model::identity::IdentityCommand;
 use conclave_domain::model::journal::{JournalCommand, JournalEvent};
 use conclave_domain::model::keys::{KeyCommand, KeyEvent};
 use conclave_domain::model::kv::{KvCommand, KvEvent};
@@ -42,6 +43,7 @@ pub(crate) mod acme;
 pub(crate) mod certificates;
 mod cluster;
 mod delivery;
+mod identities;
 mod journal;
 mod keys;
 pub(crate) mod service_ca;
@@ -68,6 +70,9 @@ macro_rules! variants {
 variants!(TIME_CAUSES, time_cause_name, Cause, "RetentionTime": Uptime, Downtime, Correction);
 variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
     Request, Grant, Approve, Deny, End, Expire,
+);
+variants!(IDENTITY_COMMANDS, identity_command_name, IdentityCommand, "Identity":
+    Bind, CreateUser, Rebind, Unbind,
 );
 variants!(STAGE_COMMANDS, stage_command_name, StageCommand, "Stage": Add, Commit, Discard);
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
@@ -443,6 +448,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
                 Command::RetentionTime(RetentionTimeCommand { cause, ..retention_time_command() })
             },
         ))
+        .chain(identities::commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -597,6 +603,7 @@ pub(crate) fn events() -> Vec<Event> {
     events.push(Event::Resealed {
         values: vec![ResealedValue { location, sealed: Sealed(vec![1]) }],
     });
+    events.push(identities::event());
     events
 }
 

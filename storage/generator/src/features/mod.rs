@@ -8,6 +8,7 @@ mod cluster_ca;
 mod credentials;
 mod folders;
 mod host_factories;
+mod identities;
 mod journal;
 mod keys;
 mod kv;
@@ -39,6 +40,7 @@ pub enum Feature {
     Folders,
     Leases,
     Users,
+    Identities,
     TemporaryAccess,
     SecretIds,
     Journal,
@@ -59,7 +61,7 @@ pub enum Feature {
 
 impl Feature {
     /// The features that change only the generator's account.
-    pub const OF_ACCOUNT: [Self; 15] = [
+    pub const OF_ACCOUNT: [Self; 16] = [
         Self::Policy,
         Self::Secrets,
         Self::Credentials,
@@ -68,6 +70,7 @@ impl Feature {
         Self::Folders,
         Self::Leases,
         Self::Users,
+        Self::Identities,
         Self::TemporaryAccess,
         Self::SecretIds,
         Self::Journal,
@@ -109,6 +112,7 @@ impl Feature {
             Self::Folders => &folders::WORKLOAD,
             Self::Leases => &leases::WORKLOAD,
             Self::Users => &users::WORKLOAD,
+            Self::Identities => &identities::WORKLOAD,
             Self::TemporaryAccess => &temporary_access::WORKLOAD,
             Self::SecretIds => &secret_ids::WORKLOAD,
             Self::Journal => &journal::WORKLOAD,

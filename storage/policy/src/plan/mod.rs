@@ -20,6 +20,7 @@ mod removal;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use conclave_domain::access::admission::is_authenticator;
 use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
@@ -565,6 +566,10 @@ impl<'a> Planner<'a> {
             let row = if is_new { None } else { self.state.annotation(resource, name) };
             let set = match row {
                 None => true,
+                // An upgrade has set it, and the policy takes it over.
+                Some(row) if row.policy.is_none() && is_authenticator(resource) => {
+                    self.mode != LoadMode::Append
+                }
                 Some(row) => {
                     let removed = &self.progress.removed.annotations;
                     (!removed.is_empty() && removed.contains(&(resource.clone(), name.clone())))

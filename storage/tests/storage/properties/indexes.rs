@@ -62,6 +62,22 @@ fn views_keep_their_rows_and_permissions_while_the_state_changes() {
 }
 
 #[test]
+fn stable_ids_lead_to_exactly_the_roles_that_are_bound_to_them() {
+    check_states(5, |state| {
+        let bound: BTreeSet<(&String, &Id)> = roles(state)
+            .flat_map(|role| {
+                state.bindings(role).filter_map(move |(_, one)| Some((one.id.as_ref()?, role)))
+            })
+            .collect();
+        let found: BTreeSet<_> = bound
+            .iter()
+            .flat_map(|&(id, _)| state.roles_with_id(id).map(move |role| (id, role)))
+            .collect();
+        assert_eq!(found, bound);
+    });
+}
+
+#[test]
 fn paged_resources_equal_the_full_list() {
     check_states(20, |state| {
         let next = |after| state.resources_after(after).next().map(|(id, _)| id);

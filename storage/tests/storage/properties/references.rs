@@ -99,7 +99,10 @@ fn assert_no_dangling_references(state: &State) {
                 role(&key.group);
                 role(&key.member);
             }
-            Row::Credential(id, _) => role(&id),
+            // A binding outlasts its authenticator, and an issuer's name outlasts the issuer.
+            Row::Credential(id, _) | Row::Bindings(id, _) | Row::CredentialIssuers(id, _) => {
+                role(&id);
+            }
             Row::SecretVersion(id, ..) | Row::KvConfig(id, _) => resource(&id),
             Row::PolicyVersion(id, _, record) => {
                 resource(&id);

@@ -136,11 +136,16 @@ annotations! {
         ACCESS_APPROVALS = "access/approvals", GROUP, Trimmed(&APPROVALS), Access, 28;
     }
 
-    AUTHN_PREFIX = "authn/", "API keys",
+    AUTHN_PREFIX = "authn/", "API keys and authenticators",
     unknown(Warn, Login), reserved_on_hosts(Some(28)) {
         /// Asks for an API key as in Conjur, which the operator can require of new hosts, although every host gets a
         /// key.
         AUTHN_API_KEY = "authn/api-key", HOST_OR_USER, FLAG, Neutral, 28;
+        /// If `false`, delegates can admit hosts that they do not control, and others can also add such users to admitted
+        /// groups (default: `true`).
+        AUTHN_REQUIRE_CONSENT = "authn/require-consent", AUTHENTICATOR, FLAG, Login, 28;
+        /// The logins, one on each line, that ownership admits although the authenticator is delegated.
+        AUTHN_ADMIT_OWNERS = "authn/admit-owners", AUTHENTICATOR, Text, Login, 28;
     }
 
     HOST_FACTORY_PREFIX = "host-factory/", "Host factories",
@@ -153,6 +158,15 @@ annotations! {
     unknown(Warn, Login), reserved_on_hosts(None) {
         /// Whether the identity provider is trusted to ask for a second factor (default: `false`).
         MFA_TRUSTED = "mfa/trusted", AUTHENTICATOR, FLAG, Login, 28;
+    }
+
+    OIDC_PREFIX = "oidc/", "OpenID Connect",
+    unknown(WarnIfSimilar, Login), reserved_on_hosts(None) {
+        /// The policy in which users are created at their first login; without it, none are created.
+        OIDC_CREATE_USERS_IN = "oidc/create-users-in", AUTHENTICATOR, Text, Login, 28;
+        /// The claim that identifies a person for good, `none`, or `auto` for `oid` with Microsoft Entra ID and otherwise
+        /// `sub` (default: as `auto`, and it must also agree with the user's logins at other services of that issuer).
+        OIDC_ID_CLAIM = "oidc/id-claim", AUTHENTICATOR, Text, Login, 28;
     }
 
     AZURE_PREFIX = "authn-azure/", "Azure",
@@ -268,10 +282,20 @@ annotations! {
         LDAP_LOGIN_ATTRIBUTE = "ldap-authn/login_attribute", AUTHENTICATOR, Text, Login, 28;
         /// The base DN for group searches; without it, groups are not mapped.
         LDAP_GROUP_BASE_DN = "ldap-authn/group_base_dn", AUTHENTICATOR, Text, Login, 28;
-        /// Enables the directory check for API keys, and sets how long its result is cached.
+        /// How long a node relies on its last check of a user's entry (default: `PT5M`). If it is set, users who have
+        /// never had an entry are refused too.
         LDAP_API_KEY_RECHECK = "ldap-authn/api_key_recheck", AUTHENTICATOR, DURATION, Login, 28;
-        /// The users who are exempt from `api_key_recheck`, separated by commas, such as `carol, dave@staff`.
+        /// The users who are exempt from that check, separated by commas, such as `carol, dave@staff`.
         LDAP_LOCAL_USERS = "ldap-authn/local_users", AUTHENTICATOR, Text, Login, 28;
+        /// Whether users' credentials work while the directory cannot be checked (default: `deny`).
+        LDAP_ON_OUTAGE = "ldap-authn/on_outage", AUTHENTICATOR, OrBlank(&OneOf(&["deny", "allow"])), Login, 28;
+        /// The attribute that identifies a user's entry for good, `auto` for the ID that the server assigns, or `none`
+        /// (default: the ID that LDAP Sync has recorded, otherwise `auto`).
+        LDAP_ID_ATTRIBUTE = "ldap-authn/id_attribute", AUTHENTICATOR, Text, Login, 28;
+        /// Whether a mapped group stands for one entry (`id`, the default), or for all with exactly its name (`name`).
+        LDAP_GROUP_MATCHING = "ldap-authn/group_matching", AUTHENTICATOR, OrBlank(&OneOf(&["id", "name"])), Login, 28;
+        /// The domains, separated by spaces, for which `DOMAIN\user` and `user@DOMAIN` mean `user`.
+        LDAP_DOMAINS = "ldap-authn/domains", AUTHENTICATOR, Text, Login, 28;
     }
 
     SYNC_PREFIX = "ldap-sync/", "LDAP Sync",

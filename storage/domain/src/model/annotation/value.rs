@@ -61,7 +61,8 @@ pub(crate) fn membership_ttl(text: &str) -> Option<Duration> {
     duration::parse(text).or_else(|| duration::parse_go(text))
 }
 
-pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
+/// The items of a list that is separated by spaces or commas.
+pub fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split([' ', ',', '\n', '\t']).filter(|word| !word.is_empty())
 }
 

@@ -165,6 +165,13 @@ reasons! {
         "{user} already has a password; to replace it, run `conclave user invite` with --reset-password";
     factor_name_too_long(bytes_max) => "the name of the factor is too long; use at most {bytes_max} bytes";
     admin_requirement() => "only admin itself can add admin to conjur/mfa/required, and it must set a password first";
+    admission_without_consent(role, webservice) =>
+        "this change would let those who configure {webservice} log in as {role}, which you do not control; \
+         ask an administrator to make this grant, for example in the root policy";
+    annotation_without_consent(name, webservice, policy) =>
+        "setting {name} on {webservice} requires the update privilege on the policy {policy}; \
+         ask someone who has it to make this change";
+    not_bound(role, webservice) => "{role} is not bound to an entry of {webservice}; `conclave authenticator bindings` lists the roles that are";
     factor_enrolled() => "this factor is already enrolled";
     too_many_factors(count_max) => "a user can have at most {count_max} second factors; remove one first";
     totp_blocked() => "one-time passwords are blocked for 15 minutes after too many wrong codes; try again later, or use a passkey";

@@ -37,7 +37,8 @@ use crate::model::declare::log::{
 use crate::model::declare::show::{Show as _, Shown};
 use crate::model::declare::wire::{Extension, Nestable, Nested, Redacted, Texts, wire_enum};
 use crate::model::factor::FactorEvent;
-use crate::model::feature_level::of_permit_on;
+use crate::model::feature_level::{IDENTITIES, of_permit_on};
+use crate::model::identity::{Binding, IdentityCommand};
 use crate::model::journal::{JournalCommand, JournalEvent, Origin};
 use crate::model::keys::{KeyCommand, KeyEvent};
 use crate::model::kv::{FolderWrite, KvCommand, KvEvent};
@@ -394,7 +395,7 @@ variants! {
             /// The new level; see [`crate::model::feature_level`].
             level: u32,
         } => {
-            level: 0, journal: None, ends_logins: false, stores_reply: true,
+            level: 0, journal: (*level >= IDENTITIES).then_some(System), ends_logins: false, stores_reply: true,
             site_lease: true, staging: false, reauthentication: Always,
         },
         /// Deletes the oldest entries of the event history.
@@ -637,6 +638,17 @@ variants! {
         53: Stage(command: StageCommand) => match command {
             StageCommand::Add(..) | StageCommand::Commit(_) | StageCommand::Discard(_) => {
                 level: STAGED_CHANGES, journal: None, ends_logins: false, stores_reply: false,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
+        },
+        /// Changes which entries of an authenticator's directory or provider the roles stand for.
+        54: Identity(webservice: ResourceId, command: IdentityCommand) => match command {
+            IdentityCommand::Bind { .. } | IdentityCommand::Rebind(_) | IdentityCommand::Unbind(_) => {
+                level: IDENTITIES, journal: None, ends_logins: false, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
+            IdentityCommand::CreateUser { .. } => {
+                level: IDENTITIES, journal: Some(System), ends_logins: true, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
         },
@@ -1166,6 +1178,11 @@ variants! {
                     status = event.request.status(*created_at), expires_at = event.request.expires_at(),
                 ],
             },
+        },
+        /// A role was bound to an entry of an authenticator's directory or provider, or its binding was removed.
+        55: BindingChanged { role: RoleId, webservice: ResourceId, binding: Option<Binding> } => {
+            name: "binding-changed", history: true, revokes: false, scope: Resource(role),
+            shows: [role, webservice, is_bound = binding.is_some(), id = binding.as_ref().and_then(|one| one.id.clone())],
         },
     }
 }

@@ -23,6 +23,7 @@ use crate::model::declare::rows::{
     Accounts, Conflicts, Journaled, LogIndexes, Memory, accounts, rows,
 };
 use crate::model::declare::store::{Single, SmallMap, Store as _};
+use crate::model::identity::{BindingTable, Bindings, CredentialIssuers};
 use crate::model::journal::Retention;
 use crate::model::keys::RootKeys;
 use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
@@ -288,6 +289,16 @@ rows! {
         0x5e StagedPart(stage: StageId, number: u32) -> StagedPart {
             format: derived, memory: Plain(staged_parts: Map<(StageId, u32), StagedPart>),
             revision: [], journal: No, conflicts: Never, log_index: None,
+        }
+        /// The entries of a user or mapped group in directories and identity providers.
+        0x5f Bindings(role: RoleId) -> Bindings {
+            format: derived, memory: PerResource(bindings: BindingTable),
+            revision: [], journal: Trash, conflicts: All, log_index: None,
+        }
+        /// Who has issued the credentials of a user or host, or has stored a setting of an authenticator.
+        0x60 CredentialIssuers(role: RoleId) -> CredentialIssuers {
+            format: derived, memory: PerResource(credential_issuers: Map<RoleId, CredentialIssuers>),
+            revision: [], journal: Trash, conflicts: All, log_index: None,
         }
     }
 

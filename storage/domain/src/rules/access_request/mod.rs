@@ -6,7 +6,6 @@
 //!
 //! A command is decided by its own time, and the log itself checks the rules of approval.
 
-mod control;
 mod decide;
 mod effects;
 mod rules;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::control::can_act_as;
+use crate::access::control::can_act_as;
 use crate::access::rbac::{Subject, audit_resource, governing_policy, holds, is_allowed};
 use crate::model::access_request::{AccessRequest, Approval, TemporaryKey};
 use crate::model::annotation;

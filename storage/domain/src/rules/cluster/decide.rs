@@ -2,8 +2,10 @@
 
 use crate::model::cluster::{ClusterCommand, ClusterEvent, ClusterSettings};
 use crate::model::event::Event;
+use crate::model::feature_level::IDENTITIES;
 use crate::model::outcome::{Outcome, Rejection, reason};
-use crate::rules::context::{Decision, DecisionContext, single_event};
+use crate::rules::context::{Decision, DecisionContext};
+use crate::rules::identity_upgrade;
 use crate::state::State;
 
 impl DecisionContext<'_> {
@@ -20,7 +22,11 @@ impl DecisionContext<'_> {
             let reason = reason::level_not_higher(present, level);
             return Err(Rejection::Invalid(reason));
         }
-        single_event(Event::LevelRaised { level })
+        let mut events = vec![Event::LevelRaised { level }];
+        if (present + 1..=level).contains(&IDENTITIES) {
+            events.extend(identity_upgrade::events(self.state));
+        }
+        Ok((events, Outcome::Done))
     }
 }
 

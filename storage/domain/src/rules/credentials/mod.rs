@@ -2,3 +2,4 @@
 
 mod decide;
 mod effects;
+pub(crate) mod issuers;

@@ -1,0 +1,70 @@
+//! The warnings of a load about delegated authenticators: who will be able to log in as whom.
+
+use std::collections::BTreeSet;
+
+use conclave_domain::access::admission::{authenticators, grantees};
+use conclave_domain::access::governance::{delegates, outsider};
+use conclave_domain::access::rbac::{Subject, is_visible};
+use conclave_domain::model::declare::log::Scope;
+use conclave_domain::model::event::Event;
+use conclave_domain::rules::consent::{grant_of, new_admissions};
+use conclave_domain::state::State;
+use conclave_domain::types::id::{AccountName, ResourceId, RoleId};
+
+const WARNINGS_MAX: usize = 10;
+const NAMES_MAX: usize = 5;
+
+/// Whether changes can admit a role to a delegated authenticator, or delegate one.
+pub(super) fn are_affected(state: &State, account: &AccountName, changes: &[Event]) -> bool {
+    let is_of_authenticator = |change: &Event| matches!(change.scope(), Scope::Resource(id) if id.path() == "conjur" || id.path().starts_with("conjur/authn-"));
+    changes.iter().any(is_of_authenticator)
+        || changes.iter().filter_map(grant_of).any(|(_, member)| state.role(member).is_some())
+            && authenticators(state, account).any(|one| !delegates(state, one).is_empty())
+}
+
+pub(super) fn warnings(
+    before: &State,
+    after: &State,
+    actor: Subject<'_>,
+    account: &AccountName,
+    changes: &[Event],
+) -> Vec<String> {
+    let mut admitted = new_admissions(before, after, changes, None);
+    let warnings = authenticators(after, account).filter_map(|webservice| {
+        let current = delegates(after, webservice);
+        let added = &current - &delegates(before, webservice);
+        if added.is_empty() {
+            warning(after, actor, webservice, &current, admitted.remove(webservice)?)
+        } else {
+            warning(after, actor, webservice, &added, grantees(after, webservice))
+        }
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
+fn warning(
+    state: &State,
+    actor: Subject<'_>,
+    webservice: &ResourceId,
+    delegates: &BTreeSet<RoleId>,
+    mut roles: BTreeSet<&RoleId>,
+) -> Option<String> {
+    roles.retain(|role| {
+        role.kind().has_credentials()
+            && is_visible(state, actor, role)
+            && outsider(state, delegates, role).is_some()
+    });
+    let delegate = outsider(state, delegates, roles.first()?)?;
+    let who = if is_visible(state, actor, delegate) {
+        delegate.to_string()
+    } else {
+        "another role".to_owned()
+    };
+    let mut names: Vec<_> = roles.iter().take(NAMES_MAX).map(ToString::to_string).collect();
+    names
+        .extend((roles.len() > NAMES_MAX).then(|| format!("and {} more", roles.len() - NAMES_MAX)));
+    Some(format!(
+        "{who} can configure {webservice}, and will therefore be able to log in as {}",
+        names.join(", ")
+    ))
+}

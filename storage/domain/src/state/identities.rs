@@ -1,0 +1,56 @@
+//! The queries about bindings and the issuers of credentials.
+
+use super::State;
+use crate::model::identity::Binding;
+use crate::types::id::{ResourceId, RoleId};
+
+impl State {
+    /// The binding of a role at an authenticator.
+    pub fn binding(&self, role: &RoleId, webservice: &ResourceId) -> Option<&Binding> {
+        self.plain().bindings.by_role.get(role)?.get(webservice)
+    }
+
+    /// The bindings of a role, by webservice.
+    pub fn bindings<'a>(
+        &'a self,
+        role: &RoleId,
+    ) -> impl Iterator<Item = (&'a ResourceId, &'a Binding)> + use<'a> {
+        self.plain().bindings.by_role.get(role).into_iter().flatten()
+    }
+
+    /// The bindings at an authenticator, by role. It reads those of all authenticators.
+    pub fn bindings_at<'a>(
+        &'a self,
+        webservice: &'a ResourceId,
+    ) -> impl Iterator<Item = (&'a RoleId, &'a Binding)> {
+        self.plain()
+            .bindings
+            .by_role
+            .iter()
+            .filter_map(|(role, all)| Some((role, all.get(webservice)?)))
+    }
+
+    /// The roles that have a stable ID at any authenticator.
+    pub fn roles_with_id<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a RoleId> + use<'a> {
+        self.plain().bindings.by_id.get(&id.to_owned()).into_iter().flatten()
+    }
+
+    /// The roles that have a stable ID at one authenticator.
+    pub fn roles_bound_to<'a>(
+        &'a self,
+        webservice: &'a ResourceId,
+        id: &'a str,
+    ) -> impl Iterator<Item = &'a RoleId> {
+        self.roles_with_id(id).filter(move |role| {
+            self.binding(role, webservice).is_some_and(|one| one.id.as_deref() == Some(id))
+        })
+    }
+
+    /// The roles other than `admin` that have issued or reset a role's current credentials.
+    pub fn credential_issuers<'a>(
+        &'a self,
+        role: &RoleId,
+    ) -> impl Iterator<Item = &'a RoleId> + use<'a> {
+        self.plain().credential_issuers.get(role).into_iter().flatten()
+    }
+}
