@@ -164,7 +164,12 @@ pub enum ApiError {
     MethodNotAllowed(String),
     /// This node accepts no writes.
     ReadOnly {
-        /// URL of the leader's API, where known.
+        /// The URL that accepts them, where known.
+        leader: Option<String>,
+    },
+    /// This node accepts no writes, so it cannot spend a one-time code.
+    CodeNeedsVoter {
+        /// The URL that accepts the code, where known.
         leader: Option<String>,
     },
     /// A batch has a value that is not UTF-8, which JSON cannot represent.
@@ -308,7 +313,9 @@ impl ApiError {
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UriTooLong { .. } => StatusCode::URI_TOO_LONG,
             Self::TooManyFailures { .. } | Self::LeaseLimit(_) => StatusCode::TOO_MANY_REQUESTS,
-            Self::Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unavailable { .. } | Self::CodeNeedsVoter { .. } => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
@@ -358,6 +365,12 @@ impl ApiError {
             Self::PolicyConflict { .. } => POLICY_CONFLICT.into(),
             Self::Conflict { what, id } => format!("{what} \"{id}\" already exists").into(),
             Self::ReadOnly { .. } => READ_ONLY.into(),
+            Self::CodeNeedsVoter { leader } => format!(
+                "this follower is read-only, so it cannot record the use of a code; log in at {}, \
+                 or use a passkey",
+                leader.as_deref().unwrap_or("a voter")
+            )
+            .into(),
             Self::Acme { detail, .. } => detail.into(),
             Self::NotUtf8 => NOT_UTF8.into(),
             Self::BodyTooLarge { bytes_max } => {
@@ -387,7 +400,7 @@ impl ApiError {
             | Self::BodyTooLarge { .. }
             | Self::TooManyFailures { .. }
             | Self::Internal(_) => return None,
-            Self::Unavailable { .. } => plain("unavailable"),
+            Self::Unavailable { .. } | Self::CodeNeedsVoter { .. } => plain("unavailable"),
             Self::BadRequest(_) => plain("bad_request"),
             Self::ReauthenticationRequired => plain("reauthentication_required"),
             Self::MissingPrivilege(_) => plain("forbidden"),
@@ -485,6 +498,7 @@ impl ApiError {
             matches!(
                 self,
                 Self::Unavailable { needs_operator: false, .. }
+                    | Self::CodeNeedsVoter { .. }
                     | Self::LeaseLimit(_)
                     | Self::ConcurrentChange(_)
             )
@@ -513,17 +527,15 @@ impl ApiError {
         if let Some(seconds) = self.retry_after() {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
-        let reason = if let Self::Unavailable { reason, .. } = &self {
-            Some(&**reason)
-        } else if let Self::DiskFull(reason) = &self {
-            Some(reason.as_str())
-        } else {
-            None
-        };
-        if let Some(Ok(reason)) = reason.map(|reason| HeaderValue::from_bytes(reason.as_bytes())) {
+        if matches!(
+            self,
+            Self::Unavailable { .. } | Self::CodeNeedsVoter { .. } | Self::DiskFull(_)
+        ) && let Ok(reason) = HeaderValue::from_bytes(self.reason().as_bytes())
+        {
             headers.insert(HeaderName::from_static("x-conclave-reason"), reason);
         }
-        if let Self::ReadOnly { leader: Some(leader) } = &self
+        if let Self::ReadOnly { leader: Some(leader) }
+        | Self::CodeNeedsVoter { leader: Some(leader) } = &self
             && let Ok(leader) = HeaderValue::from_bytes(leader.as_bytes())
         {
             headers.insert(LEADER_HEADER, leader);

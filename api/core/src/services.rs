@@ -302,9 +302,14 @@ impl Services {
     /// The refusal of writes by a follower that does not forward them.
     pub fn check_takes_writes(&self) -> Result<(), ApiError> {
         if self.proposer.role() == RaftRole::Follower && !self.settings().forward_writes {
-            return Err(ApiError::ReadOnly { leader: self.proposer.status().leader_url });
+            return Err(ApiError::ReadOnly { leader: self.voters_url() });
         }
         Ok(())
+    }
+
+    /// Where clients send the writes that this node refuses.
+    pub fn voters_url(&self) -> Option<String> {
+        self.settings().voters_url.clone().or_else(|| self.proposer.status().leader_url)
     }
 
     /// Counts the consumers of declared certificates that still use the one before. Reads from disk.

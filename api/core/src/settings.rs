@@ -111,6 +111,8 @@ pub struct Settings {
     pub health_ok_for: HealthyRoles,
     /// Whether a follower forwards writes to the leader instead of refusing them.
     pub forward_writes: bool,
+    /// The URL at which clients reach the voters, if it is not the leader's own.
+    pub voters_url: Option<String>,
     /// Restrictions on policies.
     pub policy_rules: PolicyRules,
     /// How long a policy load waits for another one in the same account before it gets 409.
@@ -402,6 +404,7 @@ impl Default for Settings {
             metrics: true,
             health_ok_for: HealthyRoles::ALL,
             forward_writes: false,
+            voters_url: None,
             policy_rules: PolicyRules::default(),
             policy_wait_max: Duration::from_secs(5),
             ignored_changes_header: false,

@@ -202,7 +202,9 @@ async fn node_that_cannot_write_refuses_right_and_wrong_codes_alike() {
     let app = enroll(&server, "carol").await;
     server.become_follower_without_leader();
     for code in [&app.code(&server), "000000"] {
-        assert_eq!(log_in(&server, "carol", PASSWORD, &[(TOTP_HEADER, code)]).await.status, 503);
+        let reply = log_in(&server, "carol", PASSWORD, &[(TOTP_HEADER, code)]).await;
+        assert_eq!(reply.status, 503);
+        assert_eq!(reply.header("x-conclave-leader"), "https://leader.example");
     }
 }
 

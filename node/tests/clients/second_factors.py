@@ -21,7 +21,7 @@ from fido2.utils import sha256, websafe_decode, websafe_encode
 from fido2.webauthn import AttestationObject, AttestedCredentialData, AuthenticatorData, CollectedClientData
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, CERT, FOLDER, TLS, installed, nodes, program, request, run_all, set_up, until
+from around import ACCOUNT, CERT, FOLDER, TLS, authenticate, header, installed, nodes, program, request, run_all, set_up, until
 from certificates import certificates
 from directory import Slapd
 
@@ -73,11 +73,11 @@ def prepare():
 class Person:
     """A user with a home directory. Those who are not in the directory are invited."""
 
-    def __init__(self, name):
+    def __init__(self, name, url=URL):
         self.name = name
         self.env = {
             "PATH": os.environ["PATH"], "HOME": tempfile.mkdtemp(dir=WORK), "CONJUR_ACCOUNT": ACCOUNT,
-            "CONJUR_APPLIANCE_URL": URL, "CONJUR_CERT_FILE": CERT, "CONJUR_CREDENTIAL_STORAGE": "file",
+            "CONJUR_APPLIANCE_URL": url, "CONJUR_CERT_FILE": CERT, "CONJUR_CREDENTIAL_STORAGE": "file",
             "VAULT_ADDR": URL, "VAULT_CACERT": CERT, "DBUS_SESSION_BUS_ADDRESS": "disabled:",
             "PYTHONWARNINGS": "ignore", "PYTHON_KEYRING_BACKEND": "keyring.backends.null.Keyring",
         }
@@ -174,6 +174,22 @@ def one_voter_accepts_a_code_and_failures_add_up():
         assert b"blocked" in person.log_in_at(url, password)[1]
 
 
+def person_at_a_follower_accepts_an_invitation_enrolls_and_logs_in_with_a_code():
+    def replicated():
+        with urllib.request.urlopen(urllib.request.Request(f"{URL}/whoami", headers=admin), context=TLS) as response:
+            index = {"X-Conclave-Index": response.headers["X-Conclave-Index"]}
+        until("replication", lambda: request("GET", follower, "/whoami", None, admin | index)[0] == 200)
+
+    admin = header(authenticate(URL)[1])
+    follower = next(node["url"] for node in nodes() if node["role"] == "follower")
+    person = Person("local-remote", follower)
+    replicated()
+    person.enroll().run(CONCLAVE, "logout")
+    replicated()
+    person.run(CONCLAVE, "login", person.name, "--password-file", WORK / "password", "--totp", person.code())
+    assert person.run(CONCLAVE, "secret", "get", "team/shared") == VALUE
+
+
 class Passkey:
     def __init__(self, private, public, *parameters):
         self.id, self.public = os.urandom(32), public.from_cryptography_key(private.public_key())
@@ -259,5 +275,6 @@ run_all([
     vault_logs_in_with_a_header_or_an_appended_code,
     mapped_group_requires_a_factor_under_any_spelling,
     one_voter_accepts_a_code_and_failures_add_up,
+    person_at_a_follower_accepts_an_invitation_enrolls_and_logs_in_with_a_code,
     assertions_must_match_the_origin_the_user_and_the_challenge,
 ])

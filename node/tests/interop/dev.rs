@@ -211,6 +211,11 @@ fn invalid_seeds_and_removed_nodes_are_refused_and_recorded() {
 }
 
 #[test]
+fn command_line_at_a_follower_sends_writes_to_the_voters() {
+    run_dev_script(["3", "1"], "follower_writes.py", &[]);
+}
+
+#[test]
 fn automation_joins_a_follower_through_the_load_balancer() {
     let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/haproxy");
     run_dev_script(["3", "0"], "seed_service.py", &[&files.to_string_lossy()]);

@@ -55,10 +55,8 @@ pub async fn redeem(
     code: &[u8],
 ) -> Result<(), ApiError> {
     let (factor, totp) = stored.totp().ok_or(ApiError::Unauthorized(CODE_INVALID))?;
-    if call.services.check_takes_writes().is_err() {
-        return Err(ApiError::unavailable(
-            "this follower is read-only, so it cannot record the use of a code; log in at a voter, or use a passkey",
-        ));
+    if let Err(ApiError::ReadOnly { leader }) = call.services.check_takes_writes() {
+        return Err(ApiError::CodeNeedsVoter { leader });
     }
     #[expect(clippy::disallowed_methods, reason = "the seed is only compared, and has no permit")]
     let seed = call.services.cipher()?.open_labelled(&totp_seed_label(user), &totp.seed);

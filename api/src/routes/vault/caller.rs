@@ -47,7 +47,12 @@ pub(crate) fn token(call: &RequestContext) -> Option<&str> {
 
 /// Whether the same login may succeed later.
 pub(super) fn is_for_now(error: &ApiError) -> bool {
-    matches!(error, ApiError::TooManyFailures { .. } | ApiError::Unavailable { .. })
+    matches!(
+        error,
+        ApiError::TooManyFailures { .. }
+            | ApiError::Unavailable { .. }
+            | ApiError::CodeNeedsVoter { .. }
+    )
 }
 
 pub(super) fn denied(text: &str) -> ApiError {

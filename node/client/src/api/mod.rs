@@ -7,9 +7,10 @@ pub mod loopback;
 pub(crate) mod retry;
 pub(crate) mod staleness;
 pub(crate) mod tls;
+mod voters;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -25,7 +26,8 @@ use self::connection::ConnectionError;
 use self::retry::{Backoff, Retry};
 use self::staleness::is_out_of_sync;
 pub use self::tls::TrustedRoots;
-use crate::terminal::output::print_note;
+use self::voters::{Referral, Voters};
+use crate::terminal::output::{print_note, with_hint};
 
 /// Everything but the unreserved characters is escaped, slashes too.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -35,10 +37,13 @@ const DEADLINE: Duration = Duration::from_secs(30);
 pub(crate) const LARGE_CHANGE_DEADLINE: Duration = Duration::from_mins(3);
 /// The encoding in which the server can send binary values in a JSON document.
 const BASE64: &str = "base64";
-/// The header with the leader's URL, which a follower adds when it rejects a write.
-const LEADER: &str = "x-conclave-leader";
+/// The header with the log index that a response depends on, or that a request waits for.
+const INDEX: &str = "x-conclave-index";
 /// Time limit for opening a connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// Explains an address that the user has not configured.
+const REFERRED: &str = "The configured server is a read-only follower, and referred the request to this address. \
+                        If clients reach the voters at another URL, set reads.voters_url on the follower.";
 
 /// Percent-encodes one segment of a path.
 pub fn escape_segment(text: &str) -> String {
@@ -58,6 +63,7 @@ pub struct HttpsClient {
     retry_window: Duration,
     /// The highest log index of any response; 0 before the first.
     seen_index: Arc<AtomicU64>,
+    voters: Arc<Mutex<Voters>>,
     /// Whether the node may check a login against its own copy of the data, which needs no leader.
     pub(crate) logs_in_locally: bool,
 }
@@ -249,23 +255,22 @@ pub struct ClientResponse {
     pub(crate) etag: Option<String>,
     /// Why the node is unavailable. Earlier releases send no body with it.
     reason: Option<String>,
-    /// The leader's URL, if a follower rejected a write.
-    pub(crate) leader: Option<String>,
+    /// Present if a follower has refused a write.
+    referral: Option<Referral>,
     /// The minimum pause before the next attempt, if the response is a temporary error.
     retry_after: Option<Duration>,
 }
 
 impl ClientResponse {
     /// Reads a whole response, and prints its warnings.
-    pub(crate) async fn read(response: reqwest::Response) -> Result<Self, ConnectionError> {
+    pub(crate) async fn read(mut response: reqwest::Response) -> Result<Self, ConnectionError> {
         let status = response.status();
         let retry_after = retry::pause_after(status, response.headers());
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
         let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
         let reason = header(retry::REASON).map(str::to_owned);
-        let leader = header(LEADER).map(str::to_owned);
         let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
-        let index = header("x-conclave-index").and_then(|index| index.parse().ok());
+        let index = header(INDEX).and_then(|index| index.parse().ok());
         let stale_ms = header("x-conclave-stale-ms").and_then(|text| text.parse().ok());
         let etag = header("etag").map(str::to_owned);
         for warning in response
@@ -277,6 +282,7 @@ impl ClientResponse {
             print_note(format_args!("Warning: {warning}"));
         }
         let has_warnings = response.headers().contains_key(WARNING);
+        let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await?;
         Ok(Self {
             status,
@@ -288,7 +294,7 @@ impl ClientResponse {
             stale_ms,
             etag,
             reason,
-            leader,
+            referral: Referral::read(status, &headers, &body),
             retry_after,
         })
     }
@@ -308,7 +314,11 @@ impl ClientResponse {
     pub fn to_failure(&self) -> Failure {
         let body = String::from_utf8_lossy(&self.body);
         let text = if body.trim().is_empty() { self.reason.as_deref() } else { None };
-        failure_from_response(self.status, text.unwrap_or(&body), self.leader.as_deref())
+        let failure = failure_from_response(self.status, text.unwrap_or(&body));
+        match &self.referral {
+            Some(referral) => with_hint(&failure, referral.explanation()),
+            None => failure,
+        }
     }
 
     /// Line and column of the error in a refused policy.
@@ -356,6 +366,7 @@ impl HttpsClient {
             logs_in_locally: false,
             retry_window: retry::WINDOW,
             seen_index: Arc::default(),
+            voters: Arc::default(),
         })
     }
 
@@ -476,6 +487,7 @@ impl HttpsClient {
     }
 
     /// Sends a request and returns the response, whatever its status. Temporary errors are retried if that is safe.
+    /// A write that a read-only follower refuses is sent to the voters.
     ///
     /// # Errors
     /// When the server does not answer.
@@ -490,7 +502,8 @@ impl HttpsClient {
         let mut backoff = Backoff::new(self.retry_window);
         let mut may_be_applied = false;
         loop {
-            let result = self.send_once(caller, ask.clone()).await;
+            let (voters_url, result) = Box::pin(self.attempt(caller, &ask)).await;
+            let url = voters_url.as_deref().unwrap_or(&self.url);
             if result.as_ref().is_ok_and(|response| {
                 response.status == StatusCode::SERVICE_UNAVAILABLE
                     || response.stale_ms.is_some_and(is_out_of_sync)
@@ -498,6 +511,10 @@ impl HttpsClient {
                 self.reconnect();
             }
             let (pause, is_sent) = match &result {
+                Ok(ClientResponse { referral: Some(Referral::NoLeader), .. }) => {
+                    (Some(Duration::ZERO), false)
+                }
+                Ok(ClientResponse { referral: Some(_), .. }) => (None, false),
                 Ok(response) => (response.retry_after, true),
                 Err(error) => (error.is_temporary().then_some(Duration::ZERO), error.may_be_sent()),
             };
@@ -506,7 +523,7 @@ impl HttpsClient {
             let reason = result.as_ref().ok().and_then(|response| response.reason.as_deref());
             if let Some(pause) = pause
                 && ask.retry.allows(is_sent)
-                && backoff.wait(&self.url, reason, pause).await
+                && backoff.wait(url, reason, pause).await
             {
                 may_be_applied |= ask.retry == Retry::WithIdempotencyKey && is_sent && !is_rejected;
                 if let Some(index) = ask.retry_since.take() {
@@ -519,14 +536,56 @@ impl HttpsClient {
                     "Warning: the request was retried, and an earlier attempt may have succeeded.",
                 );
             }
-            return result.map_err(|error| self.connection_failure(&error));
+            return result.map_err(|error| {
+                let failure = error.to_failure(url, self.ca_option);
+                if voters_url.is_some() { with_hint(&failure, REFERRED) } else { failure }
+            });
         }
+    }
+
+    /// Sends a request to the configured server, to the voters, or to one after the other. Returns the voters' URL
+    /// if the result is theirs. A referral in their response is not followed, so there can be no loop.
+    async fn attempt(
+        &self,
+        caller: Caller<'_>,
+        ask: &ClientRequest,
+    ) -> (Option<String>, Result<ClientResponse, ConnectionError>) {
+        let known = self.voters().url.clone();
+        let url = match known {
+            // The follower would refuse and audit each write of an import.
+            Some(url) if ask.retry == Retry::WithIdempotencyKey => url,
+            known => match (self.send_once(&self.url, caller, ask.clone()).await, known) {
+                (Ok(ClientResponse { referral: Some(Referral::To(url)), .. }), _) => url,
+                // The follower may be unable to catch up with this client's write.
+                (Ok(response), Some(url))
+                    if response.status == StatusCode::SERVICE_UNAVAILABLE
+                        && ask.retry == Retry::Always =>
+                {
+                    url
+                }
+                (result, _) => return (None, result),
+            },
+        };
+        let result = self.send_once(&url, caller, ask.clone()).await;
+        let served = result
+            .as_ref()
+            .ok()
+            .filter(|one| one.referral.is_none() && !one.status.is_server_error());
+        // After a failure, the follower is asked again, because the leader may have changed.
+        let mut voters = self.voters();
+        voters.url = served.is_some().then(|| url.clone());
+        voters.index = voters.index.max(served.and_then(|response| response.index));
+        (Some(url), result)
+    }
+
+    fn voters(&self) -> MutexGuard<'_, Voters> {
+        self.voters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that a connection to the server can be established.
     pub(crate) async fn probe(&self) -> Result<(), ConnectionError> {
         let request = ClientRequest::new(Method::GET, "/health/live").timeout(CONNECT_DEADLINE);
-        self.send_once(Caller::Anonymous, request).await.map(drop)
+        self.send_once(&self.url, Caller::Anonymous, request).await.map(drop)
     }
 
     pub(crate) fn connection_failure(&self, error: &ConnectionError) -> Failure {
@@ -535,11 +594,12 @@ impl HttpsClient {
 
     async fn send_once(
         &self,
+        url: &str,
         caller: Caller<'_>,
         ask: ClientRequest,
     ) -> Result<ClientResponse, ConnectionError> {
         let (timeout, prints_warnings) = (ask.timeout, ask.prints_warnings);
-        let mut response = self.build(caller, ask).timeout(timeout).send().await?;
+        let mut response = self.build_at(url, caller, ask).timeout(timeout).send().await?;
         if !prints_warnings {
             response.headers_mut().remove(WARNING);
         }
@@ -563,8 +623,24 @@ impl HttpsClient {
 
     /// The HTTP request, without a time limit or retries.
     pub(crate) fn build(&self, caller: Caller<'_>, ask: ClientRequest) -> reqwest::RequestBuilder {
+        self.build_at(&self.url, caller, ask)
+    }
+
+    /// All URLs share one connection pool, and therefore the trusted CAs and the requirement of HTTPS.
+    fn build_at(
+        &self,
+        url: &str,
+        caller: Caller<'_>,
+        mut ask: ClientRequest,
+    ) -> reqwest::RequestBuilder {
+        let written = self.voters().index;
+        if let Some(index) = written
+            && ask.headers.iter().all(|(name, _)| *name != INDEX)
+        {
+            ask = ask.header(INDEX, &index.to_string());
+        }
         let http = self.http.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut request = http.request(ask.method, format!("{}{}", self.url, ask.target));
+        let mut request = http.request(ask.method, format!("{url}{}", ask.target));
         for (name, value) in ask.headers {
             request = request.header(name, value);
         }
@@ -721,7 +797,7 @@ fn warning_text(header: &str) -> Option<&str> {
 }
 
 /// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
-fn failure_from_response(status: StatusCode, body: &str, leader: Option<&str>) -> Failure {
+fn failure_from_response(status: StatusCode, body: &str) -> Failure {
     let exit = match status {
         StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
         StatusCode::FORBIDDEN => Exit::Forbidden,
@@ -756,14 +832,6 @@ fn failure_from_response(status: StatusCode, body: &str, leader: Option<&str>) -
             ". A request to an upstream service, such as an LDAP directory, failed; check that \
              the service is reachable, or ask an administrator to run `conclave authenticator try`",
         );
-    } else if error.is_some_and(|error| error["code"] == 405) {
-        // Only a follower's error has this numeric code.
-        text.truncate(text.trim_end_matches('.').len());
-        text.extend([
-            "; this node is a follower, so set CONJUR_APPLIANCE_URL to ",
-            leader.unwrap_or("the URL of a voter"),
-            " and try again",
-        ]);
     }
     Failure::new(exit, text)
 }
@@ -782,19 +850,17 @@ mod tests {
     fn failure_contains_status_message_and_position() {
         let body = r#"{"error":{"code":"policy_invalid","message":"no such tag",
             "innererror":{"line":3,"column":5}}}"#;
-        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body, None);
+        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body);
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
-        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "", None).exit, Exit::NotFound);
+        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "").exit, Exit::NotFound);
     }
 
     #[test]
-    fn upstream_and_follower_errors_have_a_remedy() {
-        assert!(failure_from_response(StatusCode::BAD_GATEWAY, "", None).message.contains("LDAP"));
-        let (status, leader) = (StatusCode::METHOD_NOT_ALLOWED, "https://n1");
-        let failure = failure_from_response(status, r#"{"error":{"code":405}}"#, Some(leader));
-        assert!(failure.message.contains(leader));
-        assert_eq!(failure_from_response(status, "", None).message, status.to_string());
+    fn upstream_error_has_a_remedy() {
+        assert!(failure_from_response(StatusCode::BAD_GATEWAY, "").message.contains("LDAP"));
+        let status = StatusCode::METHOD_NOT_ALLOWED;
+        assert_eq!(failure_from_response(status, "").message, status.to_string());
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::environment;
 use super::error::invalid;
 use super::files::check_certificates;
 use super::given::{
-    Given, Parsed, Wrong, account, address, flag, network, path, string, token_lifetime,
+    Given, Parsed, Wrong, account, address, flag, network, path, string, token_lifetime, url,
 };
 
 /// The system limits socket paths to 108 bytes; the socket first has a longer, temporary name.
@@ -272,15 +272,6 @@ fn check_variables(checker: &mut Checker<'_>) {
         let result = check_with_api(&Settings { user_passwords, ..Settings::default() });
         checker.check(result.map_err(|fix| invalid("CONJUR_PASSWORD_…", "…", fix)));
     }
-}
-
-fn url(it: Given<'_>) -> Parsed<String> {
-    let url = it.text()?.trim_end_matches('/');
-    let host = url.strip_prefix("https://").unwrap_or_default();
-    if host.is_empty() || host.contains(char::is_whitespace) {
-        return Err(it.refuse("specify an https:// URL"));
-    }
-    Ok(url.to_owned())
 }
 
 fn socket_path(it: Given<'_>) -> Parsed<PathBuf> {

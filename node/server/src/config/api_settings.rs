@@ -77,6 +77,7 @@ impl Config {
             staleness_unhealthy: reads.unhealthy_after,
             staleness_degraded: Settings::default().staleness_degraded.min(reads.max_staleness),
             forward_writes: reads.forward_writes,
+            voters_url: reads.voters_url.clone(),
             health_ok_for: api.health_ok_for,
             policy_rules: PolicyRules {
                 users_in_root_only: policy.users_in_root_only,

@@ -9,7 +9,7 @@ use conclave_raft::ConfigError as RaftError;
 use super::checker::Checker;
 use super::declaration::{Keeps, Scope, section};
 use super::error::invalid;
-use super::given::{Given, Parsed, flag, integer, milliseconds, seconds_or_never};
+use super::given::{Given, Parsed, flag, integer, milliseconds, seconds_or_never, url};
 
 /// With more entries between snapshots, a restart would take minutes.
 const SNAPSHOT_EVERY_MAX: u64 = 10_000_000;
@@ -110,6 +110,10 @@ section! {
         /// If true, a follower forwards writes to the leader. If false, it returns 405 with the leader's address.
         /// Voters accept forwarded writes only if this setting is also true on the voters.
         forward_writes: bool = "forward_writes".default(false).scope(Scope::Node), flag;
+
+        /// The HTTPS URL to which a follower refers the command line and the console for writes, such as that of the
+        /// voters' load balancer. If the value is empty, the follower uses the `api.url` of the leader.
+        voters_url: Option<String> = "voters_url".default("").scope(Scope::Node).reloadable(), |it| it.optional(url);
     }
 }
 

@@ -115,6 +115,15 @@ pub(super) fn string_if_set(it: Given<'_>) -> Parsed<Option<String>> {
     it.if_set(string)
 }
 
+pub(super) fn url(it: Given<'_>) -> Parsed<String> {
+    let url = it.text()?.trim_end_matches('/');
+    let host = url.strip_prefix("https://").unwrap_or_default();
+    if host.is_empty() || host.contains(char::is_whitespace) {
+        return Err(it.refuse("specify an https:// URL"));
+    }
+    Ok(url.to_owned())
+}
+
 pub(super) fn flag(it: Given<'_>) -> Parsed<bool> {
     it.value.as_bool().ok_or_else(|| wrong_type("specify true or false"))
 }

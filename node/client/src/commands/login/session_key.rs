@@ -65,13 +65,6 @@ pub(crate) async fn obtain(api: &HttpsClient) -> Result<IssuedSessionKey, Failur
 pub(crate) async fn revoke(settings: &Settings, entry: &NetrcEntry) -> Result<(), Failure> {
     let api = &session::api(settings)?;
     let caller = Caller::Basic(&entry.login, &entry.api_key);
-    let mut response = api.send(caller, request(api, Method::DELETE)).await?;
-    // The login is saved under the follower's URL, so the user cannot repeat the command elsewhere.
-    if let Some(url) =
-        response.leader.clone().filter(|_| response.status == StatusCode::METHOD_NOT_ALLOWED)
-    {
-        let leader = HttpsClient::new(&url, &settings.account, settings.roots.clone())?;
-        response = leader.send(caller, request(&leader, Method::DELETE)).await?;
-    }
+    let response = api.send(caller, request(api, Method::DELETE)).await?;
     if response.status == StatusCode::UNAUTHORIZED { Ok(()) } else { response.success().map(drop) }
 }
