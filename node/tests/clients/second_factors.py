@@ -32,7 +32,7 @@ BASE = "dc=example,dc=org"
 PASSWORD = "Correct-Horse-Battery-123456"
 VALUE = "read with a second factor"
 ORIGIN = "https://conclave.example.com"
-PEOPLE = ["go", "vault", "mapped", "racer", "keys", "other"]
+PEOPLE = ["go", "vault", "mapped", "racer", "keys", "other", "typed"]
 PAGE = {"X-Conclave-Console": "1"}
 FLAG = AuthenticatorData.FLAG
 
@@ -161,6 +161,20 @@ def mapped_group_requires_a_factor_under_any_spelling():
     assert status == 200 and request("POST", URL, path, key)[0] == 200
 
 
+def saved_login_works_under_the_name_that_was_typed():
+    person = Person("typed").enroll()
+    person.run(CONCLAVE, "login", "TYPED", "--password-file", WORK / "password", "--totp", person.code())
+    netrc = pathlib.Path(person.env["HOME"]) / ".netrc"
+    saved = netrc.read_text()
+    assert "login TYPED" in saved
+    for login in ["TYPED", "CORP\\typed", "typed@corp.example"]:
+        netrc.write_text(saved.replace("login TYPED", f"login {login}"))
+        assert person.run(CONCLAVE, "secret", "get", "team/shared") == VALUE
+    person.env |= {"CONJUR_SERVICE_ID": "disabled", "CONJUR_AUTHN_LOGIN": "typed",
+                   "CONJUR_AUTHN_API_KEY": saved.split()[-1]}
+    assert person.run(CONCLAVE, "secret", "get", "team/shared") == VALUE
+
+
 def one_voter_accepts_a_code_and_failures_add_up():
     person = Person("racer").enroll()
     voters = [node["url"] for node in nodes() if node["role"] == "voter"]
@@ -274,6 +288,7 @@ run_all([
     conjur_clients_work_from_netrc_until_the_key_is_revoked,
     vault_logs_in_with_a_header_or_an_appended_code,
     mapped_group_requires_a_factor_under_any_spelling,
+    saved_login_works_under_the_name_that_was_typed,
     one_voter_accepts_a_code_and_failures_add_up,
     person_at_a_follower_accepts_an_invitation_enrolls_and_logs_in_with_a_code,
     assertions_must_match_the_origin_the_user_and_the_challenge,

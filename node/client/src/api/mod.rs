@@ -417,13 +417,21 @@ impl HttpsClient {
         api_key: &str,
     ) -> Result<Token, Failure> {
         let is_session_key = api_key.starts_with(SESSION_KEY_PREFIX);
-        // A directory would take a session key for a password.
-        let route = if is_session_key { "authn" } else { route };
-        let account = escape_segment(&self.account);
-        let path = format!("/{route}/{account}/{}/authenticate", escape_segment(login));
-        let key = Zeroizing::new(api_key.as_bytes().to_vec());
-        let request = ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always);
-        self.request_token(request).await.map_err(|failure| {
+        let (account, login) = (escape_segment(&self.account), escape_segment(login));
+        let request_at = |route: &str| {
+            let path = format!("/{route}/{account}/{login}/authenticate");
+            let key = Zeroizing::new(api_key.as_bytes().to_vec());
+            ClientRequest::new(Method::POST, path).bytes(key).retry(Retry::Always)
+        };
+        // Only the LDAP authenticator accepts the directory's name for a user.
+        let mut result = self.request_token(request_at(route)).await;
+        let is_refused =
+            result.as_ref().is_err_and(|failure| failure.exit == Exit::Unauthenticated);
+        // A key from the console must also work while the configured authenticator is disabled.
+        if is_refused && is_session_key && route != "authn" {
+            result = self.request_token(request_at("authn")).await;
+        }
+        result.map_err(|failure| {
             if !is_session_key || failure.exit != Exit::Unauthenticated {
                 return failure;
             }

@@ -323,6 +323,8 @@ mod tests {
     fn escaped_logins_round_trip() {
         let logins = [
             "a b",
+            "alice@corp.example",
+            "CORP\\alice smith",
             "CORP\\alice",
             "\"x\"",
             "\"",
