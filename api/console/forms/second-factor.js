@@ -3,8 +3,9 @@
 import { useAction } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { Field, formError } from '../lib/form.js';
+import { writesRefused } from '../lib/health.js';
 import { CodeBlock, Result } from '../lib/parts.js';
-import { session } from '../lib/session.js';
+import { goToVoters, session } from '../lib/session.js';
 import { h, html, render, useState } from '../lib/ui.js';
 
 /** @param {string} text */
@@ -52,11 +53,15 @@ export const askForFactor = (prompt, send) => new Promise((resolve) => {
     container.remove();
     resolve(response);
   }
-  render(h(SecondFactor, { prompt, send, finish }), container);
+  // A code and an enrollment are writes, so a read-only follower can check only an existing passkey.
+  const offered = writesRefused() ? { ...prompt, accepts_totp: false, enrollment: null, passkey: prompt.enrollment ? null : prompt.passkey } : prompt;
+  const needsVoters = prompt.accepts_totp && !offered.accepts_totp;
+  render(h(SecondFactor, { prompt: offered, needsVoters, send, finish }), container);
+  if (needsVoters && !offered.passkey) goToVoters();
 });
 
-/** @param {{prompt: FactorPrompt, send: Parameters<FactorDialog>[1], finish: (response: SessionResponse) => void}} props */
-function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, send, finish }) {
+/** @param {{prompt: FactorPrompt, needsVoters: boolean, send: Parameters<FactorDialog>[1], finish: (response: SessionResponse) => void}} props */
+function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, needsVoters, send, finish }) {
   const action = useAction();
   const [code, setCode] = useState('');
   const [name, setName] = useState('');
@@ -84,6 +89,7 @@ function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, s
       ${enrollment && html`<p>To use an authenticator app, scan this QR code, and enter the code that the app shows.</p>
         ${h(QrCode, { modules: enrollment.qr_code })} ${h(CodeBlock, { text: enrollment.uri, label: 'Setup URI' })}`}
       ${accepts_totp && h(Field, { label: 'Authenticator code', value: code, onChange: setCode, required: true, inputmode: 'numeric', autocomplete: 'one-time-code' })}
+      ${needsVoters && html`<p>You cannot enter a code or add a factor here. ${writesRefused()}</p>`}
       ${action.error && h(Result, { of: action })}
       <p class="buttons">${accepts_totp && html`<button class=${passkey ? '' : 'main'}>Verify code</button>`}<button type="button" onClick=${cancel}>Cancel</button></p>
     </form>`);

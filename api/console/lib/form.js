@@ -102,6 +102,8 @@ export function FormDialog({ title, staysOpen, footer, submit, close, children, 
   }
   // Closing the dialog during a request would hide its failure.
   const cancel = () => button.action.isBusy || close();
+  const refused = writesRefused();
+  if (refused) return h(Dialog, { label: title, close }, html`<h2>${title}</h2><p>${refused}</p><button type="button" onClick=${close}>Cancel</button>`);
   return h(
     Dialog,
     { label: title, close: cancel, isLarge: true },

@@ -3,7 +3,7 @@
 import { link } from './address.js';
 import { Refusal, asRefusal, get, refreshController } from './api.js';
 import { Icon } from './layout.js';
-import { session } from './session.js';
+import { pageAtVoters, session, voters } from './session.js';
 import { h, html, signal } from './ui.js';
 
 /** @typedef {{tone: 'good' | 'warn' | 'bad' | 'plain', text: string}} Verdict */
@@ -81,9 +81,8 @@ export function staleNotice() {
 
 /** Why this node accepts no changes, or an empty string. An outage does not count, because it may end at any moment. */
 export function writesRefused() {
-  const now = session.value;
-  if (!now || now.takes_writes) return '';
-  return `This follower is read-only. ${now.leader_url ? `The leader is at ${now.leader_url}/ui/.` : 'No leader is available.'}`;
+  if (voters.value === null) return '';
+  return html`<span>This follower is read-only. ${voters.value ? html`<a href=${pageAtVoters()}>Continue at ${voters.value}</a>` : 'No leader is available.'}</span>`;
 }
 
 /** The verdict with its problems. @param {{describe: (cluster: ClusterStatus) => import('./ui.js').Children}} props */

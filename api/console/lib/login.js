@@ -1,5 +1,6 @@
 // The login form, the logout button and the warning before a session expires.
 
+import { address } from './address.js';
 import { Dialog } from './layout.js';
 import { account, endsSoon, goTo, logIn, logOut, session, stay, trouble, ways } from './session.js';
 import { h, html, useLayoutEffect, useRef, useState } from './ui.js';
@@ -35,6 +36,7 @@ export function LogIn({ isCover = false }) {
     <p class="soft">
       ${isCover ? 'Log in again to continue. Your changes are kept.' : html`Account: <strong>${account}</strong>`}
     </p>
+    ${!isCover && address.value.query.has('via') && html`<p>The previous server is read-only. Log in here to continue.</p>`}
     ${trouble.value && html`<p class="trouble" role="alert">${trouble}</p>`}
     ${chosen &&
     html`<form onSubmit=${submit}>

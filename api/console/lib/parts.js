@@ -27,7 +27,7 @@ export function Trouble({ error, again, needs }) {
   const request = error.requestId && html`<p class="soft">Request ID: ${error.requestId}</p>`;
   if (error.isForRights && needs) return html`<div class="refused" role="status"><p>${needs}</p>${request}</div>`;
   return html`<div class="trouble" role="alert">
-    <p><strong>${error.isUnknown ? 'The change may or may not have been applied.' : 'Request failed:'}</strong> ${error.message}</p>
+    <p><strong>${error.isUnknown ? 'The change may or may not have been applied.' : 'Request failed:'}</strong> ${(error.status === 405 && writesRefused()) || error.message}</p>
     ${request}
     ${again && html`<button type="button" onClick=${again}>Try again</button>`}
   </div>`;

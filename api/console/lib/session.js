@@ -1,6 +1,6 @@
 // Who is logged in, and how that begins and ends. The session itself is a cookie that scripts cannot read.
 
-import { address, go } from './address.js';
+import { address, go, link } from './address.js';
 import { signal } from './ui.js';
 
 /**
@@ -18,6 +18,20 @@ export const ways = signal(/** @type {Way[]} */ ([]));
 export const trouble = signal('');
 /** Seconds left, once the page has to ask; otherwise 0. */
 export const endsSoon = signal(0);
+
+/** Null if this node accepts writes. Otherwise the URL of the voters, which is empty if it is unknown. */
+export const voters = signal(/** @type {string | null} */ (null));
+
+/** The current page at the voters. */
+export function pageAtVoters() {
+  const { page, rest, query } = address.value;
+  return `${voters.value}/ui/${link(page, rest)}?${new URLSearchParams([...query, ['via', 'follower']])}`;
+}
+
+/** Leaves a read-only follower, unless another one has referred to it. */
+export function goToVoters() {
+  if (voters.value && !address.value.query.has('via')) location.assign(pageAtVoters());
+}
 
 /** What the last login on the page `cli-login` has yielded for the command line. */
 export const loginCode = signal({ challenge: '', code: '', expiresAt: 0 });
@@ -81,6 +95,7 @@ async function exchange(method, body, own) {
   const challenge = body && !('start' in body) ? waitingChallenge() : '';
   const answer = await fetch(`${ROOT}session`, { method, headers, body: body && JSON.stringify({ ...body, code_challenge: challenge || undefined }) });
   const json = await answer.json().catch(() => ({}));
+  if ('takes_writes' in json) voters.value = json.takes_writes ? null : json.leader_url?.startsWith('https://') ? json.leader_url : '';
   if (json.login_code) loginCode.value = { challenge, code: json.login_code, expiresAt: Date.now() + LOGIN_CODE_MS };
   const reason = json.error?.message ?? answer.headers.get('x-conclave-reason') ?? `The server returned HTTP ${answer.status}.`;
   return { status: answer.status, json, reason };

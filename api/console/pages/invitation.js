@@ -3,9 +3,10 @@
 import { go, link } from '../lib/address.js';
 import { useAction } from '../lib/api.js';
 import { Field, formError } from '../lib/form.js';
+import { writesRefused } from '../lib/health.js';
 import { Result } from '../lib/parts.js';
-import { HEADERS, ROOT, logIn, session, ways } from '../lib/session.js';
-import { h, html, useState } from '../lib/ui.js';
+import { HEADERS, ROOT, goToVoters, logIn, session, ways } from '../lib/session.js';
+import { h, html, useEffect, useState } from '../lib/ui.js';
 import { RULES } from './account.js';
 
 const INVALID = 'This invitation is incomplete, has expired, or has been used. If you have not set a password yet, ask an administrator for a new one.';
@@ -38,6 +39,8 @@ export function Invitation({ address: { rest: invitation } }) {
   const [password, setPassword] = useState('');
   const [repeated, setRepeated] = useState('');
   const name = nameIn(invitation);
+  const refused = writesRefused();
+  useEffect(goToVoters, []);
   /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
@@ -53,7 +56,8 @@ export function Invitation({ address: { rest: invitation } }) {
   return html`<div class="log-in">
     <h1 tabindex="-1">Set your password</h1>
     ${!name && html`<p class="trouble" role="alert">${INVALID}</p>`}
-    ${name && !action.said && html`<form class="form" onSubmit=${submit}>
+    ${refused && html`<p>${refused}</p>`}
+    ${name && !refused && !action.said && html`<form class="form" onSubmit=${submit}>
       ${h(Field, { label: 'Username', value: name, onChange: () => {}, readonly: true, autocomplete: 'username' })}
       ${h(Field, { label: 'New password', hint: RULES, value: password, onChange: setPassword, ...secret })}
       ${h(Field, { label: 'Repeat password', value: repeated, onChange: setRepeated, ...secret })}

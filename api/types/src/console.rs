@@ -29,6 +29,10 @@ pub struct ConsoleFolder {
 pub struct ConsoleLoginMethods {
     /// The account.
     pub account: String,
+    /// The URL of the leader, or the value of `reads.voters_url`.
+    pub leader_url: Option<String>,
+    /// Whether this node accepts writes.
+    pub takes_writes: bool,
     /// The available methods.
     pub ways: Vec<LoginMethod>,
 }
@@ -83,7 +87,7 @@ pub struct ConsoleSession {
     /// The first 100 folders on which the user holds a permit. They may be empty.
     #[serde(default)]
     pub folders: Vec<ConsoleFolder>,
-    /// The URL of the leader.
+    /// The URL of the leader, or the value of `reads.voters_url`.
     pub leader_url: Option<String>,
     /// The user's login name.
     pub login: String,

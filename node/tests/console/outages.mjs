@@ -64,7 +64,7 @@ await inBrowser(async (browser) => {
     await visit(atFollower, 'secret/app/db/url');
     await atFollower.context().addCookies(await atLeader.context().cookies());
     await atFollower.reload();
-    await sees(atFollower, /This follower is read-only. The leader is at https:/);
+    await sees(atFollower, /This follower is read-only. Continue at https:/);
     assert.ok(await button(atFollower, 'Save').isDisabled());
     await browser.check(atFollower, 'follower');
   });

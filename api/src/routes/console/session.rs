@@ -132,7 +132,7 @@ pub(super) async fn document(
         folders,
         details,
         takes_writes: call.services.check_takes_writes().is_ok(),
-        leader_url: call.services.proposer.status().leader_url,
+        leader_url: call.services.voters_url(),
     })
 }
 
@@ -248,5 +248,10 @@ pub(crate) async fn show(
     let account = account(call)?;
     let ways = ways(call, logins, &account)?;
     let ways = way_documents(call, &account, &ways);
-    Ok(ApiResponse::json(&ConsoleLoginMethods { account: account.to_string(), ways }))
+    Ok(ApiResponse::json(&ConsoleLoginMethods {
+        account: account.to_string(),
+        leader_url: call.services.voters_url(),
+        takes_writes: call.services.check_takes_writes().is_ok(),
+        ways,
+    }))
 }

@@ -14,7 +14,7 @@ const follower = await nodeThatIs('follower');
 // A passkey cannot belong to an IP address.
 const origins = [firstUrl, follower.url].map((url) => url.replace('127.0.0.1', 'localhost'));
 run(process.env.CONCLAVE, 'config', 'set', 'console.passkey_origins', origins.join(), '--config', `${folder}/n1/conclave.toml`);
-credentials.add('password-of-carol').add('password-of-dave');
+credentials.add('password-of-carol').add('password-of-dave').add('password-of-erin');
 
 async function plugInAuthenticator(page) {
   const browser = await page.context().newCDPSession(page);
@@ -101,6 +101,34 @@ await inBrowser(async (browser) => {
     await logIn(dave, 'dave', 'password-of-dave');
     await enterCode(dave, (await scan(dave))(0));
     await button(dave, 'Log out').waitFor();
+  });
+  const atFollower = { base: `${origins[1]}/ui/`, meetsErrors: true };
+  await test('a follower opens the same page at the voters for an enrollment, a code or an invitation', async () => {
+    const erin = await browser.open('#/secret/shared', atFollower);
+    async function logInAtBoth() {
+      await logIn(erin, 'erin', 'password-of-erin');
+      await erin.waitForURL((url) => url.href.startsWith(`${firstUrl}/ui/#/secret/shared`));
+      await logIn(erin, 'erin', 'password-of-erin');
+    }
+    await logInAtBoth();
+    const code = await scan(erin);
+    await enterCode(erin, code(0));
+    await button(erin, 'Log out').click();
+    await heading(erin, 'Log in').waitFor();
+    await erin.goto(`${atFollower.base}#/secret/shared`);
+    await logInAtBoth();
+    await enterCode(erin, code(1));
+    await button(erin, 'Show').waitFor();
+    await erin.goto(`${atFollower.base}#/invitation/text`, { waitUntil: 'commit' });
+    await erin.waitForURL((url) => url.href.startsWith(`${firstUrl}/ui/#/invitation/text`));
+    await erin.context().close();
+  });
+  await test('a dialog at a follower links to the voters instead of asking for a change', { needs: [hasPasskey] }, async () => {
+    await carol.goto(`${atFollower.base}#/account`);
+    await button(carol, 'Add factor').click();
+    const dialog = carol.getByRole('dialog', { name: 'Add factor' });
+    assert.ok((await dialog.getByRole('link').getAttribute('href')).startsWith(`${firstUrl}/ui/#/account`));
+    assert.equal(await dialog.locator('input').count(), 0);
   });
   await test('with the voter down, a passkey logs the command line in at a follower', { needs: [hasPasskey] }, async () => {
     const factors = (url) => api('GET', `/factors/${account}/dave`, undefined, undefined, url);
