@@ -343,6 +343,17 @@ fn violated_rules_between_keys_name_the_keys() {
     assert!(message.contains("api.crl_listen"), "{message}");
 }
 
+#[test]
+fn sibling_passkey_origins_need_their_parent_domain() {
+    let origins = r#"passkey_origins = ["https://a.example.com", "https://b.example.com"]"#;
+    let section = |id: &str| format!("\n[console]\n{origins}\npasskey_rp_id = \"{id}\"");
+    parse(&sample_with("\n[console]", &section("example.com"))).unwrap();
+    for id in ["", "ample.com", "a.example.com", "com", "https://example.com", "example.com:1"] {
+        let message = error_with("\n[console]", &section(id));
+        assert!(message.contains("console.passkey_rp_id"), "{id}: {message}");
+    }
+}
+
 /// Parses the sample with a section `[unseal]` instead of `node.master_key_file`.
 fn parse_unseal(section: &str) -> Result<Config, ConfigError> {
     let text = sample_with("master_key_file = \"/etc/conclave/master.key\"", "");

@@ -26,6 +26,8 @@ async function callPasskey({ challenge, rp_id, user_id, user_name, credential_id
       user: { id: decode(user_id), name: user_name, displayName: user_name },
       pubKeyCredParams: [-7, -8, -257].map((alg) => ({ type, alg })),
       excludeCredentials: known,
+      // Without this, Android offers neither synced passkeys nor password managers.
+      authenticatorSelection: { residentKey: 'preferred' },
     },
   });
   /** @type {any} */
@@ -77,6 +79,8 @@ function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, n
     event.preventDefault();
     void submit(async () => ({ totp: code.replaceAll(' ', '') }));
   }
+  // A browser looks for the passkeys of only one domain at a time.
+  const former = !enrollment && passkey?.former_rp_id && `.${location.hostname}`.endsWith(`.${passkey.former_rp_id}`) && { ...passkey, rp_id: passkey.former_rp_id };
   const title = enrollment ? 'Add a second factor' : 'Second factor';
   const cancel = () => finish({ status: 0, json: {}, reason: 'No second factor was provided.' });
   // The common button is disabled on a node without a leader, where a passkey still works.
@@ -91,6 +95,7 @@ function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, n
       ${accepts_totp && h(Field, { label: 'Authenticator code', value: code, onChange: setCode, required: true, inputmode: 'numeric', autocomplete: 'one-time-code' })}
       ${needsVoters && html`<p>You cannot enter a code or add a factor here. ${writesRefused()}</p>`}
       ${action.error && h(Result, { of: action })}
+      ${action.error && former && html`<p><button type="button" onClick=${() => submit(() => callPasskey(former, false))}>Use an older passkey</button></p>`}
       <p class="buttons">${accepts_totp && html`<button class=${passkey ? '' : 'main'}>Verify code</button>`}<button type="button" onClick=${cancel}>Cancel</button></p>
     </form>`);
 }

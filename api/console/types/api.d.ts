@@ -257,6 +257,7 @@ interface SessionResponse {
 interface PasskeyOptions {
   challenge: string;
   rp_id: string;
+  former_rp_id?: string;
   user_id: string;
   user_name: string;
   credential_ids: string[];

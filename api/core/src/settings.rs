@@ -145,8 +145,10 @@ pub struct ConsoleSettings {
     /// The ways in: `password`, or authenticator services such as `authn-ldap/corp`. By default, they follow
     /// from the services that are enabled.
     pub log_in: Vec<String>,
-    /// The origins at which passkeys work. The host of the first one is the relying party ID.
+    /// The origins at which passkeys work.
     pub passkey_origins: Vec<String>,
+    /// The relying party ID; by default the host of the first origin.
+    pub passkey_rp_id: Option<String>,
     /// A directory whose files are served in place of the embedded ones, for work on the console.
     pub files: Option<PathBuf>,
 }
@@ -158,6 +160,7 @@ impl Default for ConsoleSettings {
             account: None,
             log_in: Vec::new(),
             passkey_origins: Vec::new(),
+            passkey_rp_id: None,
             files: None,
         }
     }
@@ -166,7 +169,14 @@ impl Default for ConsoleSettings {
 impl ConsoleSettings {
     /// The domain that passkeys belong to, if they are enabled.
     pub fn relying_party(&self) -> Option<&str> {
+        let first = self.passkey_origins.first()?;
+        self.passkey_rp_id.as_deref().or_else(|| origin_host(first))
+    }
+
+    /// The domain of the passkeys that were enrolled before another relying party ID was set.
+    pub fn former_relying_party(&self) -> Option<&str> {
         origin_host(self.passkey_origins.first()?)
+            .filter(|host| Some(*host) != self.relying_party())
     }
 }
 

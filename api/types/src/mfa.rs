@@ -61,6 +61,9 @@ pub struct PasskeyOptions {
     pub challenge: String,
     /// The relying party ID.
     pub rp_id: String,
+    /// The relying party ID of any passkeys that were enrolled before `console.passkey_rp_id` was set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_rp_id: Option<String>,
     /// The user handle.
     pub user_id: String,
     /// The name under which the authenticator lists the passkey.

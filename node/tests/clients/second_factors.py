@@ -21,7 +21,21 @@ from fido2.utils import sha256, websafe_decode, websafe_encode
 from fido2.webauthn import AttestationObject, AttestedCredentialData, AuthenticatorData, CollectedClientData
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, CERT, FOLDER, TLS, authenticate, header, installed, nodes, program, request, run_all, set_up, until
+from around import (
+    ACCOUNT,
+    CERT,
+    FOLDER,
+    TLS,
+    authenticate,
+    header,
+    installed,
+    nodes,
+    program,
+    request,
+    run_all,
+    set_up,
+    until,
+)
 from certificates import certificates
 from directory import Slapd
 
@@ -32,7 +46,7 @@ BASE = "dc=example,dc=org"
 PASSWORD = "Correct-Horse-Battery-123456"
 VALUE = "read with a second factor"
 ORIGIN = "https://conclave.example.com"
-PEOPLE = ["go", "vault", "mapped", "racer", "keys", "other", "typed"]
+PEOPLE = ["go", "vault", "mapped", "racer", "keys", "other", "typed", "sibling"]
 PAGE = {"X-Conclave-Console": "1"}
 FLAG = AuthenticatorData.FLAG
 
@@ -283,6 +297,24 @@ def assertions_must_match_the_origin_the_user_and_the_challenge():
     assert answer(prompt, key.assertion(options)) == 401
 
 
+def parent_domain_covers_sibling_hosts_and_keeps_older_passkeys():
+    until("the setting", lambda: prompt_for("sibling", enroll=True)["passkey"])
+    old, new = (Passkey(ed25519.Ed25519PrivateKey.generate(), cose.EdDSA) for _ in range(2))
+    add_passkey("sibling", old)
+    sibling = "https://readers.example.com"
+    for key, value in [("passkey_rp_id", "example.com"), ("passkey_origins", f"{ORIGIN},{sibling}")]:
+        as_admin("config", "set", f"console.{key}", value, "--config", FOLDER / "n1/conclave.toml")
+    until("the domain", lambda: prompt_for("sibling")["passkey"]["rp_id"] == "example.com")
+    prompt = prompt_for("sibling", enroll=True)
+    assert prompt["passkey"]["former_rp_id"] == "conclave.example.com"
+    prompt = answer(prompt, old.assertion(prompt["passkey"] | {"rp_id": "conclave.example.com"}))
+    assert answer(prompt, new.assertion(prompt["passkey"]), new.registration(prompt["passkey"])) == 200
+    prompt = prompt_for("sibling")
+    until("the origin", lambda: answer(prompt, new.assertion(prompt["passkey"], sibling)) == 200)
+    for origin in ["https://example.com", "https://www.example.com"]:
+        assert answer(prompt, new.assertion(prompt["passkey"], origin)) == 401, origin
+
+
 prepare()
 run_all([
     conjur_clients_work_from_netrc_until_the_key_is_revoked,
@@ -292,4 +324,5 @@ run_all([
     one_voter_accepts_a_code_and_failures_add_up,
     person_at_a_follower_accepts_an_invitation_enrolls_and_logs_in_with_a_code,
     assertions_must_match_the_origin_the_user_and_the_challenge,
+    parent_domain_covers_sibling_hosts_and_keeps_older_passkeys,
 ])

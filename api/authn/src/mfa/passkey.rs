@@ -94,7 +94,8 @@ impl Ceremony<'_> {
         if client.cross_origin || !self.settings.passkey_origins.contains(&client.origin) {
             return Err("the address of this page is not in the setting console.passkey_origins");
         }
-        if self.settings.relying_party().is_none_or(|id| sha256(id.as_bytes()) != header[..32]) {
+        let ids = [self.settings.relying_party(), self.settings.former_relying_party()];
+        if ids.into_iter().flatten().all(|id| sha256(id.as_bytes()) != header[..32]) {
             return Err("the passkey belongs to another domain");
         }
         Some(header[32]).filter(|flags| flags & USER_PRESENT != 0).ok_or("the user was not present")

@@ -81,7 +81,11 @@ pub(crate) fn prompt(
     let passkey = settings.console.relying_party().map(|domain| PasskeyOptions {
         challenge: base64::encode_url(&ticket.challenge()),
         rp_id: domain.to_owned(),
-        user_id: base64::encode_url(&sha256(user.to_text().as_bytes())),
+        former_rp_id: settings.console.former_relying_party().map(str::to_owned),
+        // A device keeps one passkey for each domain and user ID, and clusters can share a domain.
+        user_id: base64::encode_url(
+            &*cipher.hmac_tag("passkey user", &[user.to_text().as_bytes()]),
+        ),
         user_name: user.to_login(),
         credential_ids: ids.collect(),
     });

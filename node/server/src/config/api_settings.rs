@@ -53,7 +53,7 @@ impl Config {
     /// Replaces those settings of the HTTP API for which no file must be read.
     pub(crate) fn applied_to(&self, base: Settings) -> Settings {
         let Self { api, reads, policy, .. } = self;
-        let ConsoleConfig { enabled, account, log_in, passkey_origins, files } =
+        let ConsoleConfig { enabled, account, log_in, passkey_origins, passkey_rp_id, files } =
             self.console.clone();
         Settings {
             node_name: self.node.name.clone(),
@@ -94,7 +94,14 @@ impl Config {
             connect: self.connect.settings(),
             vault_account: self.vault.account.clone(),
             vault_token_seconds: self.vault.token_seconds,
-            console: ConsoleSettings { enabled, account, log_in, passkey_origins, files },
+            console: ConsoleSettings {
+                enabled,
+                account,
+                log_in,
+                passkey_origins,
+                passkey_rp_id,
+                files,
+            },
             dns_server: self.acme.dns_server,
             ..base
         }

@@ -15,7 +15,7 @@ use super::certificates::{AcmeConfig, VaultConfig};
 use super::checker::{Checker, Problem, Sources};
 use super::cluster::{ClusterConfig, RaftConfig, ReadsConfig, TlsConfig, default_tls, read_raft};
 use super::connect::{ConnectConfig, read_connect};
-use super::console::ConsoleConfig;
+use super::console::{ConsoleConfig, read_console};
 use super::declaration::{Section, Setting};
 use super::environment::ServerEnvironment;
 use super::error::ConfigError;
@@ -160,7 +160,7 @@ impl Config {
         let (audit, audit_outputs) = (read_audit(checker), read_outputs(checker));
         let (policy, connect) = (PolicyConfig::read(checker), read_connect(checker));
         let (vault, acme) = (VaultConfig::read(checker), AcmeConfig::read(checker));
-        let (console, log) = (ConsoleConfig::read(checker), LogConfig::read(checker));
+        let (console, log) = (read_console(checker), LogConfig::read(checker));
         let (peer, api, tls) = (peer?, api?, tls?);
         Some(Self {
             file: path.to_owned(),
