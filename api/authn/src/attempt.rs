@@ -7,8 +7,10 @@ use conclave_api_core::authenticator_names::{full_name, webservice};
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::disabled_reason;
 use conclave_domain::access::admission::is_admitted;
 use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::model::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::Outage;
@@ -202,6 +204,8 @@ pub(super) fn authorize_login<'a>(
             "CONJ00006E '{role}' does not have 'authenticate' privilege on {webservice}{advice}"
         );
         Denied::with_refusal(ApiError::FORBIDDEN, reason)
+    } else if client_ip.is_some() && state.credential(role).is_some_and(Credential::is_disabled) {
+        Denied::new(disabled_reason(role))
     } else if client_ip.is_some_and(is_address_refused) {
         Denied::new(ORIGIN_NOT_ALLOWED)
     } else {

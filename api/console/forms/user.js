@@ -1,4 +1,4 @@
-// Invites, disables and enables a user, and lists what to rotate after they have left.
+// Invites a user, disables and enables a user or host, and lists what to rotate after a user has left.
 
 import { part, get, send, changes, useAction, useLoaded } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
@@ -37,14 +37,15 @@ export function InvitationDialog({ name, url, close }) {
     <p class="buttons"><button type="button" class="main" onClick=${close}>Done</button></p>`);
 }
 
-/** @param {{name: string, isDisabled: boolean}} props */
-export function UserActions({ name, isDisabled }) {
+/** @param {{kind: string, name: string, record: Resource}} props */
+export function LoginActions({ kind, name, record }) {
   const [dialog, setDialog] = useState('');
   const close = () => setDialog('');
-  const action = isDisabled ? 'Enable' : 'Disable';
-  return html`${!isDisabled && html`<button type="button" onClick=${() => setDialog('Invite')}>Invite</button>`}
-    <button type="button" onClick=${() => setDialog(action)}>${action} user</button>
-    ${dialog === 'Invite' ? h(Invite, { name, close }) : dialog && h(SetDisabled, { name, disabled: dialog === 'Disable', close })}`;
+  // A role that only policy disables can be disabled here too, so that no later load or sync enables it.
+  const action = record.disabled_by_administrator ? 'Enable' : 'Disable';
+  return html`${kind === 'user' && !record.disabled && html`<button type="button" onClick=${() => setDialog('Invite')}>Invite</button>`}
+    <button type="button" onClick=${() => setDialog(action)}>${action} ${kind}</button>
+    ${dialog === 'Invite' ? h(Invite, { name, close }) : dialog && h(SetDisabled, { kind, name, disabled: dialog === 'Disable', close })}`;
 }
 
 /** @param {{name: string, close: () => void}} props */
@@ -64,21 +65,21 @@ function Invite({ name, close }) {
   );
 }
 
-/** @param {{name: string, disabled: boolean, close: () => void}} props */
-function SetDisabled({ name, disabled, close }) {
+/** @param {{kind: string, name: string, disabled: boolean, close: () => void}} props */
+function SetDisabled({ kind, name, disabled, close }) {
   const action = useAction();
   const reauthentication = useReauthentication();
   async function submit() {
     const proof = disabled ? {} : await reauthentication.confirm();
-    await send(pathOf('users', name), { method: 'PATCH', body: JSON.stringify({ disabled }), ...proof });
+    await send(pathOf(`${kind}s`, name), { method: 'PATCH', body: JSON.stringify({ disabled }), ...proof });
     changes.policy.value += 1;
   }
   const text = disabled ? 'Disable' : 'Enable';
   return h(
     FormDialog,
-    { title: `${text} user`, text, isDanger: disabled, action, submit, close },
+    { title: `${text} ${kind}`, text, isDanger: disabled, action, submit, close },
     disabled
-      ? html`<p><code>${name}</code> can no longer log in, and all of their sessions, tokens and database leases are revoked. You can enable the user again.</p>`
+      ? html`<p><code>${name}</code> can no longer log in, and all of the ${kind}'s sessions, tokens and database leases are revoked. You can enable the ${kind} again.</p>`
       : html`<p><code>${name}</code> can log in again with the same credentials.</p>`,
     !disabled && reauthentication.field,
   );

@@ -5,7 +5,7 @@ import { DeleteButton } from '../forms/delete.js';
 import { Factors } from '../forms/factors.js';
 import { Members } from '../forms/members.js';
 import { NewRole } from '../forms/new-role.js';
-import { Offboarding, UserActions } from '../forms/user.js';
+import { LoginActions, Offboarding } from '../forms/user.js';
 import { go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import {
@@ -75,12 +75,12 @@ function identityTable(rows, isComplete) {
 
 /** From where it may log in; a policy disables a role by allowing no address. @param {Resource} identity */
 function restriction(identity) {
-  if (identity.disabled) return html`${h(Tag, { tone: 'bad' }, 'disabled')} by an administrator`;
+  if (identity.disabled_by_administrator) return html`${h(Tag, { tone: 'bad' }, 'disabled')} by an administrator`;
   const ranges = identity.restricted_to ?? [];
   if (!ranges.length) return null;
-  if (!ranges.every((range) => ['0.0.0.0/32', '::/128'].includes(range))) return `Restricted to ${ranges.join(', ')}`;
+  if (!identity.disabled) return `Restricted to ${ranges.join(', ')}`;
   const profile = annotation(identity, 'ldap-sync/disabled') === 'true' && annotation(identity, 'ldap-sync/profile');
-  return html`${h(Tag, { tone: 'bad' }, 'disabled')} ${profile ? `by LDAP Sync ${profile}: no longer found in the directory` : 'by restricted_to in policy'}`;
+  return html`${h(Tag, { tone: 'bad' }, 'disabled')} ${profile ? `by LDAP Sync ${profile}: missing or inactive in the directory` : 'by restricted_to in policy'}`;
 }
 
 /** @param {PageProps} props */
@@ -99,7 +99,7 @@ export function Identity({ address }) {
   const hasKey = kind === 'user' || kind === 'host';
   const canRotate = hasKey && !isSelf && found.data?.[0].privileges?.includes('update');
   const record = found.data?.[0];
-  const canManage = kind === 'user' && !isSelf && name !== 'admin' && record && (canRotate || ['create', 'update'].some((one) => hasPolicyPrivilege(record, one)));
+  const canManage = hasKey && !isSelf && address.rest !== 'user/admin' && record && (canRotate || ['create', 'update'].some((one) => hasPolicyPrivilege(record, one)));
   // Most users have no privileges on their own record.
   const isOwnHidden = isSelf && found.error?.isForRights;
   useEffect(() => {
@@ -117,13 +117,13 @@ export function Identity({ address }) {
       ${h(Card, { title: 'Details' }, h(About, { of: identity }, login, key))}
       ${h(Card, { title: 'Memberships' }, h(Roles, { ids: held.filter((role) => role !== id) }), command)}
       ${kind === 'user' && h(Factors, { name, canReset: canManage })}
-      ${identity.disabled && session.value?.sees.audit && h(Offboarding, { name })}
+      ${kind === 'user' && identity.disabled && session.value?.sees.audit && h(Offboarding, { name })}
       ${h(Secrets, { address, id, held })}
     </div>`;
   }
   const crumbs = [['Identities', link('identities')], [KINDS[kind]?.title ?? kind, link('identities', kind)]];
   const actions = html`${session.value?.sees.audit && html`<a class="button" href=${link('audit', '', kind === 'user' ? { user: id } : { about: id })}>View in audit log</a>`}
-    ${canManage && h(UserActions, { name, isDisabled: Boolean(record.disabled) })}
+    ${canManage && h(LoginActions, { kind, name, record })}
     ${canRotate && html`<button type="button" onClick=${() => setRotating(true)}>${h(Icon, { name: 'sync' })}Rotate API key</button>`}
     ${!isSelf && address.rest !== 'user/admin' && h(DeleteButton, { resource: found.data?.[0] })}`;
   return html`${h(PageHeader, { title: name, crumbs }, actions)}

@@ -34,6 +34,7 @@ interface Resource {
   /** Of users and hosts only. */
   restricted_to?: string[];
   disabled?: boolean;
+  disabled_by_administrator?: boolean;
   /** Of the caller, with `details=true`. */
   privileges?: string[];
 }

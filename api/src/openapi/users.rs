@@ -60,6 +60,10 @@ pub(super) fn operations() -> Vec<Operation> {
             .accepts(json::<UserChange>(), "The new state")
             .responds(200, json::<UserStatus>(), "The state of the user")
             .errors([403, 404, 422]),
+        operation("hosts.change", "Disable or enable a host")
+            .accepts(json::<UserChange>(), "The new state")
+            .responds(200, json::<UserStatus>(), "The state of the host")
+            .errors([403, 404, 422]),
         operation("users.invite", "Invite a user to set a first password, and replace the API key")
             .query(
                 "reset_password",

@@ -234,6 +234,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::requests::change::end),
     route!(PATCH "/users/:account/*id", Token Write, "user" "change", "users.change"
         => routes::users::change::update),
+    route!(PATCH "/hosts/:account/*id", Token Write, "user" "change", "hosts.change"
+        => routes::users::change::update_host),
     route!(GET "/factors/:account/*id", Token Read, "user" "list-factors", "users.factors"
         => routes::users::factors::show),
     route!(DELETE "/factors/:account/*id", Token Write, "user" "reset-mfa", "users.remove_factors"

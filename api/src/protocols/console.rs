@@ -37,6 +37,7 @@ const MOUNTED: &[&str] = &[
     "events.",
     "folders.",
     "health.",
+    "hosts.change",
     "issuers.list",
     "ldap_sync.",
     "leases.",

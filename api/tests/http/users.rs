@@ -1,8 +1,8 @@
-//! Invitations, disabled users, and the list of what a leaver has seen.
+//! Invitations, disabled users and hosts, and the list of what a leaver has seen.
 
 use std::time::Duration;
 
-use conclave_domain::model::feature_level::{DISABLED_USERS, NEWEST};
+use conclave_domain::model::feature_level::{DISABLED_HOSTS, DISABLED_USERS, NEWEST};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -231,4 +231,79 @@ async fn disabled_user_publishes_no_ssh_keys() {
         assert_eq!([count("erin").await, count("erin/home").await], expected);
     }
     assert_eq!(count("fenced").await, 0);
+}
+
+async fn set_host_disabled(server: &TestServer, actor: &str, host: &str, disabled: bool) -> Reply {
+    let (uri, body) = (format!("/hosts/demo/{host}"), json!({ "disabled": disabled }));
+    server.send_as(&format!("demo/{actor}"), &Method::PATCH, &uri, body.to_string()).await
+}
+
+async fn factory_token(server: &TestServer, actor: &str, expiration: &str) -> String {
+    let uri =
+        format!("/host_factory_tokens?host_factory=demo:host_factory:hf&expiration={expiration}");
+    let tokens = succeed(server, actor, Method::POST, &uri, "").await.json();
+    tokens[0]["token"].as_str().unwrap().to_owned()
+}
+
+async fn enroll(server: &TestServer, token: &str, host: &str) -> Reply {
+    let (uri, header) =
+        (format!("/host_factories/hosts?id={host}"), format!("Token token=\"{token}\""));
+    server.send(&Method::POST, &uri, &[("authorization", header.as_str())], "").await
+}
+
+async fn authenticate(server: &TestServer, login: &str, key: &str) -> Reply {
+    let uri = format!("/authn/demo/{login}/authenticate");
+    server.send(&Method::POST, &uri, &[], key.to_owned()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disabling_a_host_requires_control_and_ends_its_tokens_for_good() {
+    let server = start(NEWEST).await;
+    let (key, token) = (server.api_key("demo/host/web"), server.auth_header("demo/host/web").await);
+    for (actor, status) in [("lead", 404), ("host/web", 422), ("carol", 200)] {
+        assert_eq!(set_host_disabled(&server, actor, "web", true).await.status, status, "{actor}");
+    }
+    succeed(&server, "admin", Method::PUT, ROOT, POLICY).await;
+    let refused = authenticate(&server, "host%2Fweb", &key).await;
+    server.assert_refused("the host", &refused, 401, "disabled");
+    assert_eq!(set_host_disabled(&server, "carol", "web", false).await.status, 200);
+    assert_eq!(authenticate(&server, "host%2Fweb", &key).await.status, 200);
+    let old = server.send(&Method::GET, "/whoami", &[("authorization", token.as_str())], "").await;
+    assert_eq!(old.status, 401);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disabled_host_cannot_enroll_again() {
+    let server = start(NEWEST).await;
+    let token = factory_token(&server, "admin", "2050-12-31").await;
+    let host = enroll(&server, &token, "vm").await.json();
+    let key = host["api_key"].as_str().unwrap();
+    assert_eq!(set_host_disabled(&server, "admin", "vm", true).await.status, 200);
+    assert_eq!(enroll(&server, &token, "vm").await.status, 422);
+    assert_eq!(authenticate(&server, "host%2Fvm", key).await.status, 401);
+    assert_eq!(set_host_disabled(&server, "admin", "vm", false).await.status, 200);
+    assert_eq!(authenticate(&server, "host%2Fvm", key).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_with_an_older_member_disables_no_host() {
+    let server = start(DISABLED_HOSTS - 1).await;
+    assert!(!set_host_disabled(&server, "admin", "web", true).await.status.is_success());
+    succeed(&server, "host/web", Method::GET, "/whoami", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_whom_policy_disables_is_reported_as_disabled_and_cannot_be_enabled() {
+    let server = start(NEWEST).await;
+    let policy = "- !user {id: carol, restricted_to: 0.0.0.0/32}";
+    succeed(&server, "admin", Method::PATCH, ROOT, policy).await;
+    let refused = authenticate(&server, "carol", &server.api_key("demo/carol")).await;
+    server.assert_refused("the user", &refused, 401, "disabled");
+    for by_administrator in [Value::Null, json!(true)] {
+        assert_eq!(set_disabled(&server, "admin", "carol", false).await.status, 422);
+        let record = succeed(&server, "admin", Method::GET, "/resources/demo/user/carol", "").await;
+        assert_eq!(record.json()["disabled"], true);
+        assert_eq!(record.json()["disabled_by_administrator"], by_administrator);
+        assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    }
 }

@@ -5,21 +5,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::field::SecretText;
 
-/// The state that a user is to have.
+/// The state that a user or host is to have.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 pub struct UserChange {
-    /// If true, the user cannot log in, and all of their tokens and sessions end.
+    /// If true, the role cannot log in, and all of its tokens and sessions end.
     pub disabled: bool,
 }
 
-/// The state of a user after a change.
+/// The state of a user or host after a change.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct UserStatus {
-    /// The ID of the user.
+    /// The ID of the user or host.
     pub role: String,
-    /// Whether an administrator has disabled the user.
+    /// Whether it is disabled.
     pub disabled: bool,
-    /// Whether `restricted_to` allows no address, which also disables the user.
+    /// Whether `restricted_to` allows no address, which also disables it.
     pub disabled_by_policy: bool,
 }
 

@@ -34,12 +34,13 @@ pub use commands::access::roles::{GrantsArgs, MembershipsArgs, RoleCommand, role
 pub use commands::access::{AccessArgs, access};
 pub use commands::authenticators::{AuthenticatorArgs, AuthenticatorCommand, authenticator};
 pub use commands::identity::apps::{AppCommand, app};
-pub use commands::identity::credentials::{ChangePasswordArgs, HostCommand, RotateArgs, host};
+pub use commands::identity::credentials::{ChangePasswordArgs, RotateArgs};
 pub use commands::identity::groups::{GroupCommand, group};
 pub use commands::identity::host_factories::{
     HostCreateArgs, HostfactoryCommand, HostsCommand, TokenArg, TokenCreateArgs, TokenRevokeArgs,
     TokensCommand, hostfactory,
 };
+pub use commands::identity::hosts::{HostCommand, host};
 pub use commands::identity::ldap_sync::{
     LdapSyncApplyArgs, LdapSyncArgs, LdapSyncCommand, LdapSyncShowArgs, ldap_sync,
 };

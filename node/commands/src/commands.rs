@@ -212,7 +212,7 @@ Examples:
     /// Create groups of users and hosts.
     #[command(subcommand)]
     Group(client::GroupCommand),
-    /// Rotate host API keys and manage AppRole secret IDs.
+    /// Disable hosts, rotate their API keys, and manage AppRole secret IDs.
     #[command(subcommand)]
     Host(client::HostCommand),
     /// Manage host factory tokens and enroll hosts.

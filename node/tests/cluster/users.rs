@@ -97,3 +97,16 @@ async fn user_is_added_in_the_branch_of_its_name_unless_it_could_not_log_in() {
         cluster.admin_cli(&["user", "add", name]).await.assert_exit_code(2);
     }
 }
+
+#[tokio::test]
+async fn host_is_disabled_and_enabled_unless_policy_disables_it() {
+    let cluster = DevCluster::start().await;
+    let policy = "[!host till/1, !host {id: fenced, restricted_to: 0.0.0.0/32}]";
+    cluster.admin().await.load_policy(policy).await;
+    for (action, disabled) in [("disable", true), ("enable", false)] {
+        let output = admin(&cluster, &format!("--output json host {action} till/1")).await;
+        let status: Value = serde_json::from_str(output.assert_success()).unwrap();
+        assert_eq!(status["disabled"], disabled);
+    }
+    admin(&cluster, "host enable fenced").await.assert_exit_code(7);
+}

@@ -8,7 +8,7 @@ use conclave_domain::model::pki::acme::records::AcmeId;
 use conclave_domain::model::records::{self, Digest};
 use conclave_domain::model::secret_id::SecretIdKey;
 use conclave_domain::state::State;
-use conclave_domain::types::id::{AccountName, RoleId};
+use conclave_domain::types::id::{AccountName, ResourceKind, RoleId};
 use zeroize::Zeroizing;
 
 use crate::acme::jws::Jws;
@@ -166,6 +166,11 @@ pub const REPLACED: &str = "the role's API key or password has changed since the
 pub const NO_SECOND_FACTOR: &str =
     "the user needs a second factor, which this credential does not prove";
 
+/// The audit reason for any credential of a disabled role.
+pub fn disabled_reason(role: &RoleId) -> &'static str {
+    if role.kind() == ResourceKind::Host { "the host is disabled" } else { "the user is disabled" }
+}
+
 impl Conditions {
     /// Checks a caller against a state. The error is Conjur's response and the reason for the audit record.
     pub fn check(
@@ -203,8 +208,8 @@ impl Conditions {
             return Err((response, "the role does not exist"));
         }
         let stored = state.credential(&caller.role);
-        if stored.is_some_and(|stored| stored.disabled) {
-            return refused("the user is disabled");
+        if stored.is_some_and(records::Credential::is_disabled) {
+            return refused(disabled_reason(&caller.role));
         }
         if caller.is_of_earlier_incarnation(state) {
             return refused(
@@ -239,8 +244,7 @@ impl Conditions {
             return refused(REPLACED);
         }
         let is_blocked = stored.is_some_and(|stored| {
-            stored.is_disabled()
-                || self.address.is_some_and(|from| !is_address_allowed(stored, from))
+            self.address.is_some_and(|from| !is_address_allowed(stored, from))
         });
         if is_blocked { refused(ORIGIN_NOT_ALLOWED) } else { Ok(()) }
     }

@@ -69,9 +69,12 @@ pub struct ResourceDocument {
     layers: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restricted_to: Option<Vec<String>>,
-    /// Present and true if an administrator has disabled the user.
+    /// Present and true if the user or host is disabled, whether by an administrator, a policy or LDAP Sync.
     #[serde(skip_serializing_if = "Option::is_none")]
     disabled: Option<bool>,
+    /// Present and true if an administrator has disabled it, so that no policy or sync can enable it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disabled_by_administrator: Option<bool>,
     /// The caller's privileges on the resource. Returned only with `details=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     privileges: Option<Vec<&'static str>>,
@@ -256,7 +259,11 @@ pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<Resourc
         layers: (id.kind() == ResourceKind::HostFactory)
             .then(|| ids(&host_factory::layers(state, id))),
         restricted_to: id.kind().has_credentials().then(|| restricted_to(state, id)),
-        disabled: state.credential(id).is_some_and(|one| one.disabled).then_some(true),
+        disabled: state.credential(id).and_then(|one| one.is_disabled().then_some(true)),
+        disabled_by_administrator: state
+            .credential(id)
+            .is_some_and(|one| one.disabled)
+            .then_some(true),
         privileges: None,
         policy_privileges: None,
     })

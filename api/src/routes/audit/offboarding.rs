@@ -70,7 +70,7 @@ fn disabled_at(
     budget: Budget<'_>,
 ) -> Result<Option<Timestamp>, StorageError> {
     if let Some(credential) = view.state.credential(user) {
-        return Ok(view.state.incarnation(user).filter(|_| credential.disabled));
+        return Ok(view.state.incarnation(user).filter(|_| credential.is_disabled()));
     }
     let filter = AuditFilter {
         subject: Some(user.to_text()),

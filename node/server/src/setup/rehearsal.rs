@@ -62,7 +62,7 @@ fn unrestricted_login(state: &State, account: &AccountName) -> Option<(RoleId, S
     std::iter::once(&admin).chain(others).find_map(|role| {
         let credential = state.credential(role)?;
         let can_log_in = credential.restricted_to.is_empty()
-            && !credential.disabled
+            && !credential.is_disabled()
             && !mfa::is_required(state, role.into());
         can_log_in.then(|| (role.clone(), credential.api_key.clone()))
     })

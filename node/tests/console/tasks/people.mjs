@@ -84,5 +84,11 @@ await inBrowser(async (browser) => {
     await button(manager, 'Disable user').waitFor();
     await browser.openAs({ login: 'carol', key: PASSWORD });
     assert.equal(terminal.run('whoami').status, 4);
+
+    asAdmin('app', 'add', 'till');
+    await visit(manager, 'identity/host/till');
+    await button(manager, 'Disable host').click();
+    await button(manager, 'Disable').click();
+    await button(manager, 'Enable host').waitFor();
   });
 });

@@ -45,7 +45,7 @@ pub enum Kind {
 /// What a derived credential can depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Source {
-    /// Its role, until that is deleted. Disabling a user ends the same credentials.
+    /// Its role, until that is deleted. The same credentials are refused while it is disabled.
     Role,
     /// The role's API key, until that is replaced.
     ApiKey,

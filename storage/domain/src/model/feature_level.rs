@@ -141,6 +141,14 @@ pub const SECRET_IDS_END_WITH_HOST: u32 = 28;
 /// whoever issues a credential or configures an authenticator counts as controlling its roles.
 pub const IDENTITIES: u32 = 28;
 
+/// Hosts can be disabled like users, and a disabled host cannot enroll again.
+pub const DISABLED_HOSTS: u32 = 28;
+
+/// The feature level from which a role can be disabled and enabled.
+pub fn of_disabling(role: &ResourceId) -> u32 {
+    if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }
+}
+
 /// The feature level from which a resource can have permits.
 pub fn of_permit_on(resource: &ResourceId) -> u32 {
     if resource.kind() != ResourceKind::Folder {

@@ -238,7 +238,7 @@ pub struct Credential {
     pub password_hash: Option<String>,
     /// Addresses from which the role may authenticate; empty means any.
     pub restricted_to: Vec<IpNet>,
-    /// Whether an administrator has disabled the user. Use [`Self::is_disabled`] to check a login.
+    /// Whether an administrator has disabled the role. This is only one cause, so use [`Self::is_disabled`].
     pub disabled: bool,
     /// The second factors of a user who has enrolled one. If the list is empty, the user cannot log in until a reset.
     pub factors: Option<Box<[Factor]>>,

@@ -9,7 +9,7 @@ use crate::types::id::RoleId;
 /// A change of a user's credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserCommand {
-    /// The user.
+    /// The user, or for [`UserAction::SetDisabled`] also a host.
     pub user: RoleId,
     /// What happens to it.
     pub action: UserAction,

@@ -1,11 +1,12 @@
-//! Invites, disables and enables users, and decides who may change their second factors.
+//! Invites users, disables and enables users and hosts, and decides who may change second factors.
 //!
-//! Being disabled is part of a user's credential, not of policy, so that reapplying a policy file brings nobody back.
+//! Being disabled is part of a role's credential, not of policy, so that reapplying a policy file brings nobody back.
 
 use crate::access::rbac::{Subject, admin_role, controls, is_visible};
 use crate::model::effect::Row;
 use crate::model::event::Event;
 use crate::model::factor::FactorEvent;
+use crate::model::feature_level::DISABLED_HOSTS;
 use crate::model::keys::KeyEvent;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::records::Credential;
@@ -19,7 +20,7 @@ use crate::types::digest::sha256;
 use crate::types::id::{ResourceKind, RoleId};
 use crate::types::time::Timestamp;
 
-/// Checks that an actor may invite, disable, enable and reset a user, and returns the user's credential.
+/// Checks that an actor may invite and reset a user, and returns the user's credential.
 ///
 /// # Errors
 /// When the user is hidden, is `admin` or the actor, or the actor has none of these privileges.
@@ -28,22 +29,37 @@ pub fn authorize_change<'a>(
     actor: Subject<'_>,
     user: &RoleId,
 ) -> Result<&'a Credential, Rejection> {
-    let not_found = || Rejection::NotFound { resource: user.clone() };
+    if user.kind() != ResourceKind::User {
+        return Err(Rejection::NotFound { resource: user.clone() });
+    }
+    authorize_disabling(state, actor, user)
+}
+
+/// Checks that an actor may disable and enable a user or host, and returns its credential.
+///
+/// # Errors
+/// As [`authorize_change`].
+pub fn authorize_disabling<'a>(
+    state: &'a State,
+    actor: Subject<'_>,
+    target: &RoleId,
+) -> Result<&'a Credential, Rejection> {
+    let not_found = || Rejection::NotFound { resource: target.clone() };
     let credential = state
-        .credential(user)
-        .filter(|_| user.kind() == ResourceKind::User)
+        .credential(target)
+        .filter(|_| target.kind().has_credentials())
         .ok_or_else(not_found)?;
-    if actor.role == user {
+    if actor.role == target {
         return Err(Rejection::Invalid(reason::own_user()));
     }
-    if !controls(state, actor, user) {
-        if !is_visible(state, actor, user) {
+    if !controls(state, actor, target) {
+        if !is_visible(state, actor, target) {
             return Err(not_found());
         }
-        let (role, resource) = (actor.role.clone(), user.clone());
+        let (role, resource) = (actor.role.clone(), target.clone());
         return Err(Rejection::Forbidden { role, privilege: "update".into(), resource });
     }
-    if *user == admin_role(user.account()) {
+    if *target == admin_role(target.account()) {
         return Err(Rejection::Invalid(reason::admin_user()));
     }
     Ok(credential)
@@ -102,7 +118,12 @@ fn decide(
     };
     Ok(match action {
         UserAction::SetDisabled(disabled) => {
-            let has_changed = authorize_change(state, actor, user)?.disabled != *disabled;
+            let credential = if state.feature_level() >= DISABLED_HOSTS {
+                authorize_disabling(state, actor, user)?
+            } else {
+                authorize_change(state, actor, user)?
+            };
+            let has_changed = credential.disabled != *disabled;
             Vec::from_iter(has_changed.then_some(Event::UserDisabled { role, disabled: *disabled }))
         }
         UserAction::Invite(key) => {

@@ -4,6 +4,7 @@ use conclave_domain::model::command::Command;
 use conclave_domain::model::records::Digest;
 
 use super::journal::undo_last;
+use super::users::{disable_host, enable_host};
 use crate::context::{Context, Proposal};
 use crate::script::Workload;
 
@@ -15,6 +16,7 @@ pub(super) const WORKLOAD: Workload = Workload {
         (4, &[create_tokens, enroll]),
         (4, &[enroll]),
         (2, &[revoke]),
+        (1, &[create_tokens, enroll, disable_host, enroll, enroll, enable_host]),
         (1, &[delete_factory, undo_last]),
     ],
 };

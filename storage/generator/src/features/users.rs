@@ -17,6 +17,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     setup: &[],
     scripts: &[
         (2, &[disable, enable]),
+        (1, &[disable_host, enable_host]),
         (2, &[invite, accept]),
         (2, &[reset_password, accept]),
         (3, &[enroll, use_code, use_code]),
@@ -46,6 +47,19 @@ pub(super) fn disable(cx: &Context<'_>) -> Option<Proposal> {
 
 pub(super) fn enable(cx: &Context<'_>) -> Option<Proposal> {
     administer(cx, UserAction::SetDisabled(false))
+}
+
+fn set_host_disabled(cx: &Context<'_>, disabled: bool) -> Option<Proposal> {
+    let user = cx.id(cx.same(["host:web", "host:db", "host:vm1", "host:vm2"]));
+    cx.by_admin(Command::User(UserCommand { user, action: UserAction::SetDisabled(disabled) }))
+}
+
+pub(super) fn disable_host(cx: &Context<'_>) -> Option<Proposal> {
+    set_host_disabled(cx, true)
+}
+
+pub(super) fn enable_host(cx: &Context<'_>) -> Option<Proposal> {
+    set_host_disabled(cx, false)
 }
 
 fn delete(cx: &Context<'_>) -> Option<Proposal> {

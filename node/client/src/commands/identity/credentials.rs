@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use conclave_api_types::authn::WhoAmI;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::model::derived::{Kind, Source};
@@ -10,7 +10,6 @@ use reqwest::Method;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::secret_ids::{self, SecretIdCommand};
 use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use crate::args::ids::FullId;
 use crate::commands::login::session_key::is_session_key;
@@ -20,20 +19,6 @@ use crate::environment::ClientEnvironment;
 use crate::session;
 use crate::terminal::input;
 use crate::terminal::output::{self, OutputFormat};
-
-/// Manage the credentials of hosts.
-#[derive(Debug, Subcommand)]
-pub enum HostCommand {
-    /// Rotate an API key. The old key stops working immediately.
-    #[command(after_help = "\
-Examples:
-  conclave host rotate-api-key app/web-01 --key-file web-01.key
-  conclave host rotate-api-key                  # Rotate the key of the logged-in host")]
-    RotateApiKey(RotateArgs),
-    /// Manage the secret IDs with which Vault clients log in through AppRole.
-    #[command(subcommand)]
-    SecretId(SecretIdCommand),
-}
 
 /// Arguments of `rotate-api-key`.
 #[derive(Debug, Args)]
@@ -54,17 +39,6 @@ pub struct ChangePasswordArgs {
     /// Read the new password from this file (`-` for standard input) instead of prompting for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-}
-
-/// `conclave host …`.
-///
-/// # Errors
-/// When the server refuses.
-pub async fn host(command: HostCommand, output: OutputFormat) -> Result<(), Failure> {
-    match command {
-        HostCommand::RotateApiKey(args) => rotate("host", args, output).await,
-        HostCommand::SecretId(command) => secret_ids::run(command, output).await,
-    }
 }
 
 pub(crate) async fn rotate(

@@ -4,6 +4,7 @@ pub(crate) mod apps;
 pub(crate) mod credentials;
 pub(crate) mod groups;
 pub(crate) mod host_factories;
+pub(crate) mod hosts;
 pub(crate) mod ldap_sync;
 pub(crate) mod secret_ids;
 pub(crate) mod users;

@@ -161,6 +161,7 @@ reasons! {
     own_user() => "you cannot make this change to your own user; ask another administrator";
     admin_user() => "this change cannot be made to admin; to regain access, run `conclave account reset-admin` on a voter";
     user_disabled(user) => "{user} is disabled; enable the user first";
+    host_disabled(host) => "{host} is disabled; ask an administrator to enable it, or enroll with another ID";
     user_has_password(user) =>
         "{user} already has a password; to replace it, run `conclave user invite` with --reset-password";
     factor_name_too_long(bytes_max) => "the name of the factor is too long; use at most {bytes_max} bytes";

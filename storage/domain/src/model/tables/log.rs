@@ -605,15 +605,18 @@ variants! {
             level: REJECTED_ROTATIONS, journal: None, ends_logins: false, stores_reply: true,
             site_lease: true, staging: false, reauthentication: Always,
         },
-        /// Invites, disables or enables a user.
+        /// Invites a user, or disables or enables a user or host.
         51: User(command: UserCommand) => match (command.action) {
             // This ends temporary memberships, which no undo restores.
             UserAction::SetDisabled(true) => {
-                level: DISABLED_USERS, journal: Some(System), ends_logins: true, stores_reply: true,
+                level: of_disabling(&command.user), journal: Some(System), ends_logins: true, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Never,
             },
-            UserAction::SetDisabled(false) | UserAction::Invite(_) | UserAction::AcceptInvitation { .. }
-            | UserAction::ResetPassword(_) => {
+            UserAction::SetDisabled(false) => {
+                level: of_disabling(&command.user), journal: None, ends_logins: true, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
+            UserAction::Invite(_) | UserAction::AcceptInvitation { .. } | UserAction::ResetPassword(_) => {
                 level: DISABLED_USERS, journal: None, ends_logins: true, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
@@ -1126,7 +1129,7 @@ variants! {
             name: "secret-id-revoked", history: true, revokes: true, scope: Resource(&key.host),
             shows: [role = key.host, accessor = key.accessor.to_string()],
         },
-        /// A user was disabled, or enabled again.
+        /// A user or host was disabled, or enabled again.
         52: UserDisabled { role: RoleId, disabled: bool } => match disabled {
             true => {
                 name: "user-disabled", history: true, revokes: true, scope: Resource(role), shows: [role],

@@ -8,10 +8,10 @@ use super::legacy;
 use crate::access::rbac::root_policy;
 use crate::model::annotation::{self, Syntax};
 use crate::model::event::Event;
-use crate::model::feature_level::{DECLARED_ANNOTATIONS, NEWEST};
+use crate::model::feature_level::{DECLARED_ANNOTATIONS, DISABLED_HOSTS, NEWEST};
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason::{self, Reason};
-use crate::model::records::{Annotation, MembershipKey, NewApiKey};
+use crate::model::records::{Annotation, Credential, MembershipKey, NewApiKey};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
@@ -34,8 +34,8 @@ pub enum EnrolmentKind {
 /// Checks whether a factory may enrol a host with this id.
 ///
 /// # Errors
-/// [`Rejection::Invalid`] if the id is not allowed for this factory; [`Rejection::Forbidden`] if the
-/// host exists and the factory does not own it.
+/// [`Rejection::Invalid`] if the id is not allowed for this factory, or the host is disabled;
+/// [`Rejection::Forbidden`] if the host exists and the factory does not own it.
 pub fn validate_enrolment(
     state: &State,
     factory: &RoleId,
@@ -52,6 +52,12 @@ pub fn validate_enrolment(
     }
     if let Some(present) = state.resource(host) {
         if present.owner == *factory {
+            // The new key would start to work as soon as the host is enabled.
+            if state.credential(host).is_some_and(Credential::is_disabled)
+                && state.feature_level() >= DISABLED_HOSTS
+            {
+                return Err(Rejection::Invalid(reason::host_disabled(host)));
+            }
             return Ok(EnrolmentKind::Existing);
         }
         return Err(Rejection::Forbidden {

@@ -2,7 +2,7 @@
 
 mod add;
 mod delete;
-mod disable;
+pub(super) mod disable;
 mod invitation;
 mod mfa;
 mod offboard;
@@ -10,6 +10,7 @@ mod route;
 
 use clap::{Args, Subcommand};
 use conclave_common::exit::Failure;
+use conclave_domain::types::id::ResourceKind;
 
 use super::credentials::{self, ChangePasswordArgs, RotateArgs};
 use crate::terminal::output::OutputFormat;
@@ -94,8 +95,12 @@ pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Fail
         UserCommand::Add(args) => add::add(&args, output).await,
         UserCommand::Invite(args) => invitation::invite(&args, output).await,
         UserCommand::AcceptInvitation(args) => invitation::accept(&args, output).await,
-        UserCommand::Disable(args) => disable::run(&args.name, true, output).await,
-        UserCommand::Enable(args) => disable::run(&args.name, false, output).await,
+        UserCommand::Disable(args) => {
+            disable::run(ResourceKind::User, &args.name, true, output).await
+        }
+        UserCommand::Enable(args) => {
+            disable::run(ResourceKind::User, &args.name, false, output).await
+        }
         UserCommand::Offboard(args) => offboard::offboard(&args, output).await,
         UserCommand::Delete(args) => delete::delete(&args, output).await,
         UserCommand::EnrollTotp(args) => mfa::enroll_totp(args, output).await,
