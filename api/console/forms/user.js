@@ -4,7 +4,7 @@ import { part, get, send, changes, useAction, useLoaded } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { FormDialog } from '../lib/form.js';
 import { Card, CodeBlock, Command, IdLink, Time, quoted, shown, table, useFirst } from '../lib/parts.js';
-import { ROOT, account } from '../lib/session.js';
+import { ROOT, account, ways } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 import { useReauthentication } from './reauthentication.js';
 
@@ -33,6 +33,7 @@ export async function invite(name, options) {
 export function InvitationDialog({ name, url, close }) {
   return h(Dialog, { label: 'Invitation', isLarge: true }, html`<h2>Invitation for ${name}</h2>
     <p class="callout warn">Send this link over a private channel. It sets the user's first password, works once, and expires in 3 days.</p>
+    ${!ways.value.some((way) => way.type === 'password') && html`<p class="callout warn">This console accepts only LDAP or single sign-on, so the password will work only on the command line.</p>`}
     ${h(CodeBlock, { text: url, label: 'Invitation link' })}
     <p class="buttons"><button type="button" class="main" onClick=${close}>Done</button></p>`);
 }

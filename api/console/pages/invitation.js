@@ -47,7 +47,10 @@ export function Invitation({ address: { rest: invitation } }) {
     void action.run(async () => {
       if (password !== repeated) throw formError('The passwords do not match.');
       const login = await accept(invitation, password);
-      if (session.value || !ways.value.some((way) => way.type === 'password')) return `Password set. You can now log in as ${login}.`;
+      if (!ways.value.some((way) => way.type === 'password')) {
+        return 'Password set. It works only on the command line, because this console accepts only LDAP or single sign-on.';
+      }
+      if (session.value) return `Password set. You can now log in as ${login}.`;
       await logIn({ login, password });
       return go(link('overview'), true);
     });

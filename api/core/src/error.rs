@@ -48,6 +48,8 @@ pub enum ApiError {
         /// The identifier asked for.
         identifier: String,
     },
+    /// As [`Self::RecordMissing`], with a text that suggests other names.
+    RecordMisnamed(String),
     /// The secret does not exist, has no value, or the caller may not see it.
     SecretMissing {
         /// The full id asked for.
@@ -289,6 +291,7 @@ impl ApiError {
             | Self::IssuerMissing { .. }
             | Self::SecretMissing { .. }
             | Self::CredentialMissing { .. }
+            | Self::RecordMisnamed(_)
             | Self::AccountMissing { .. } => StatusCode::NOT_FOUND,
             Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
             Self::InvalidArgument(_)
@@ -336,6 +339,7 @@ impl ApiError {
             | Self::AlreadyApplied(text)
             | Self::ValueExists(text)
             | Self::ConcurrentChange(text)
+            | Self::RecordMisnamed(text)
             | Self::MissingPrivilege(text)
             | Self::LeaseLimit(text)
             | Self::MethodNotAllowed(text) => text.into(),
@@ -422,7 +426,9 @@ impl ApiError {
                     "message": format!("{account}:{kind}:{identifier}"),
                 },
             }}),
-            Self::SecretMissing { .. } | Self::CredentialMissing { .. } => plain("not_found"),
+            Self::SecretMissing { .. }
+            | Self::CredentialMissing { .. }
+            | Self::RecordMisnamed(_) => plain("not_found"),
             Self::Unauthorized(_) => plain("unauthorized"),
             Self::InvalidArgument(_) => plain("argument_error"),
             Self::ParameterMissing { .. } => plain("parameter_missing"),

@@ -307,3 +307,31 @@ async fn user_whom_policy_disables_is_reported_as_disabled_and_cannot_be_enabled
         assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn name_without_its_branch_or_after_a_rename_suggests_only_visible_users() {
+    let server = start(NEWEST).await;
+    let renamed = "- !policy {id: team, owner: !user lead, body: [!user {id: dave, annotations: {ldap-sync/upstream-name: david}}]}";
+    succeed(&server, "admin", Method::PATCH, ROOT, renamed).await;
+    for (actor, is_visible) in [("admin", true), ("auditor", false)] {
+        for name in ["dave", "david", "david@team"] {
+            let uri = format!("/offboarding/demo/{name}");
+            let report = server.send_as(&format!("demo/{actor}"), &Method::GET, &uri, "").await;
+            for reply in [report, set_disabled(&server, actor, name, true).await] {
+                assert_eq!(reply.status, 404);
+                assert_eq!(reply.text().contains("dave@team"), is_visible, "{actor}, {name}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invitation_says_whether_the_console_will_refuse_the_password() {
+    for (way, is_refused) in [("password", false), ("authn-ldap/corp", true)] {
+        let server = TestServer::at_level(NEWEST, |settings| {
+            settings.console.log_in = vec![way.to_owned()];
+        });
+        server.load_policy("demo", "- !user carol").await;
+        assert_eq!(invite(&server).await.json()["console_refuses_password"], is_refused);
+    }
+}

@@ -32,6 +32,9 @@ pub struct IssuedInvitation {
     pub invitation: SecretText,
     /// The time at which it expires.
     pub expires_at: String,
+    /// Whether the web console refuses local passwords, as it does by default once LDAP is enabled.
+    #[serde(default)]
+    pub console_refuses_password: bool,
 }
 
 /// An invitation, and the password that its user has chosen.

@@ -27,7 +27,7 @@ use conclave_storage::{StorageError, View};
 
 use super::predecessor::first_own_record;
 use super::request;
-use crate::routes::users::named_user;
+use crate::routes::users::{named_user, suggestions};
 
 /// Most records of the user that one request examines.
 const EXAMINED_MAX: usize = 20_000;
@@ -43,6 +43,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         return Err(ApiError::not_found(&user));
     }
     let (since, now, cipher) = (access.since(None), call.now, call.services.cipher()?);
+    let caller = call.caller()?.clone();
     let page = access.search(call, move |view, budget| {
         let unreadable = |fault| request::unreadable_chain(&fault);
         let first = first_own_record(view, user.account(), budget)?;
@@ -56,7 +57,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             && disabled_at.is_none()
             && view.state.role(&user).is_none()
         {
-            return Err(ApiError::not_found(&user));
+            return Err(suggestions::not_found(view.state, caller.as_subject(), &user));
         }
         Ok(ApiResponse::json(&page))
     });

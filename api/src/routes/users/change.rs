@@ -6,13 +6,14 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::users::{UserChange, UserStatus};
 use conclave_domain::model::annotation;
 use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::outcome::Rejection;
 use conclave_domain::model::records::allows_no_address;
 use conclave_domain::model::user::{UserAction, UserCommand};
 use conclave_domain::rules::user::authorize_disabling;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceKind, RoleId};
 
-use super::{add_audit_event, named_user};
+use super::{add_audit_event, named_user, suggestions};
 
 const BODY_BYTES_MAX: usize = 1024;
 
@@ -38,7 +39,12 @@ async fn set_disabled(call: &mut RequestContext, role: RoleId) -> Result<ApiResp
     add_audit_event(call, &role, operation, (did, operation));
     let disabled_by_policy = call
         .check_write(|view, caller| {
-            let credential = authorize_disabling(view.state, caller.as_subject(), &role)?;
+            let credential = match authorize_disabling(view.state, caller.as_subject(), &role) {
+                Err(Rejection::NotFound { .. }) => {
+                    return Err(suggestions::not_found(view.state, caller.as_subject(), &role));
+                }
+                decision => decision?,
+            };
             let by_policy = allows_no_address(&credential.restricted_to);
             if by_policy && !disabled {
                 return Err(stays_disabled(view.state, &role));

@@ -1,5 +1,6 @@
 //! `POST /invitations/{account}/{id}`: invites a user to set a first password.
 
+use conclave_api_core::console::ways::{PASSWORD, ways_in};
 use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
 use conclave_api_core::credentials::invitation::Invitation;
 use conclave_api_core::error::ApiError;
@@ -36,6 +37,10 @@ pub(crate) async fn create(
             Ok(Invitation::new(&cipher, (user.clone(), view.state.incarnation(&user)), &next, now))
         })
         .await?;
+    let configured = call.services.settings().console.log_in.clone();
+    let ways = call.with_view(|view, _| {
+        Ok(ways_in(view.state, user.account(), &configured, |id| logins.is_enabled(view.state, id)))
+    })?;
     // A repeated request gets a new invitation, which ends the one whose response was lost.
     let (id, actor) = (call.command_id(&key.digest.0)?, Actor::Role(call.caller()?.role.clone()));
     let action = if resets_password { UserAction::ResetPassword } else { UserAction::Invite };
@@ -45,5 +50,6 @@ pub(crate) async fn create(
         role: user.to_text(),
         invitation: SecretText(invitation.to_text(&cipher)),
         expires_at: whole_seconds(invitation.expires_at),
+        console_refuses_password: !ways.iter().any(|way| way == PASSWORD),
     }))
 }

@@ -4,6 +4,7 @@ pub(crate) mod accept;
 pub(crate) mod change;
 pub(crate) mod factors;
 pub(crate) mod invite;
+pub(super) mod suggestions;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;

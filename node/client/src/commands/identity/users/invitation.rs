@@ -62,6 +62,12 @@ pub(super) async fn create(
     let request = route::request(Method::POST, "invitations", user)
         .query_opt("reset_password", resets_password.then_some(true));
     let issued: IssuedInvitation = route::send(session, request).await?;
+    if issued.console_refuses_password {
+        print_note(
+            "Warning: the web console will refuse this user's password, because it accepts only LDAP or single sign-on. \
+             The password works on the command line. To allow it in the console, list \"password\" in the setting console.log_in.",
+        );
+    }
     let url = [&session.api.console_url(), PAGE, &issued.invitation.0].concat().into();
     let result = WithUrl { issued, url };
     if output == OutputFormat::Json {
