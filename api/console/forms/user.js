@@ -9,7 +9,10 @@ import { h, html, useState } from '../lib/ui.js';
 import { useReauthentication } from './reauthentication.js';
 
 /** @typedef {{kind: keyof typeof KINDS, id: string, seen_at: string}} KnownSecret */
-/** @typedef {{items: KnownSecret[], users_to_verify: string[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage */
+/**
+ * @typedef {{items: KnownSecret[], deleted_variables?: KnownSecret[], omits_copies?: boolean, users_to_verify: string[], roles_to_review?: string[],
+ *   authenticators_to_review?: string[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage
+ */
 
 /** In the order of rotation. */
 const KINDS = {
@@ -86,26 +89,34 @@ function SetDisabled({ kind, name, disabled, close }) {
   );
 }
 
-/** All pages as one. @param {string} name @param {AbortSignal} signal @returns {Promise<OffboardingPage>} */
+/** All pages as one. @param {string} name @param {AbortSignal} signal */
 async function loadReport(name, signal) {
+  /** @type {OffboardingPage[]} */
+  const pages = [];
+  do pages.push(await get(pathOf('offboarding', name), { query: { before: pages.at(-1)?.next ?? undefined }, signal }));
+  while (pages.at(-1)?.next);
   /** @type {Map<string, KnownSecret>} */
   const found = new Map();
-  /** @type {Set<string>} */
-  const users = new Set();
-  let hasGaps = false;
-  for (let before; ; ) {
-    /** @type {OffboardingPage} */
-    const page = await get(pathOf('offboarding', name), { query: { before }, signal });
-    for (const item of page.items) if (!found.has(item.kind + item.id)) found.set(item.kind + item.id, item);
-    for (const user of page.users_to_verify) users.add(user);
-    hasGaps ||= page.has_gaps;
-    before = page.next ?? undefined;
-    if (before !== undefined) continue;
-    const order = Object.keys(KINDS);
-    const items = [...found.values()].sort((one, other) => order.indexOf(one.kind) - order.indexOf(other.kind));
-    return { ...page, items, users_to_verify: [...users], has_gaps: hasGaps };
-  }
+  for (const item of pages.flatMap((page) => page.items)) if (!found.has(item.kind + item.id)) found.set(item.kind + item.id, item);
+  /** @param {(page: OffboardingPage) => string[] | undefined} pick */
+  const all = (pick) => [...new Set(pages.flatMap((page) => pick(page) ?? []))];
+  const order = Object.keys(KINDS);
+  return {
+    items: [...found.values()].sort((one, other) => order.indexOf(one.kind) - order.indexOf(other.kind)),
+    deleted: all((page) => page.deleted_variables?.map((item) => item.id)),
+    users: all((page) => page.users_to_verify),
+    roles: all((page) => page.roles_to_review),
+    authenticators: all((page) => page.authenticators_to_review),
+    doubts: [
+      pages.some((page) => page.audited_since !== null) && 'older audit records have been deleted',
+      pages.some((page) => page.has_gaps) && 'a node has lost audit records',
+      pages.some((page) => page.omits_copies) && 'finding copies requires the update privilege on the root policy',
+    ].filter(Boolean),
+  };
 }
+
+/** @param {string[]} ids @param {string} advice */
+const review = (ids, advice) => ids.length > 0 && html`<p>${advice}</p><ul class="list">${ids.map((id) => html`<li>${h(IdLink, { id })}</li>`)}</ul>`;
 
 /** @param {{name: string}} props */
 export function Offboarding({ name }) {
@@ -113,13 +124,15 @@ export function Offboarding({ name }) {
   const { some, more } = useFirst(found.data?.items ?? [], 'secrets', 100);
   /** @param {KnownSecret} item */
   const cells = ({ kind, id, seen_at }) => [h(IdLink, { id }), KINDS[kind], h(Time, { at: seen_at, isRelative: true })];
-  /** @param {OffboardingPage} report */
-  const show = ({ items, users_to_verify: users, has_gaps, audited_since }) => html`
-    ${audited_since !== null && html`<p class="callout warn">This list may be incomplete, because older audit records have been deleted.</p>`}
-    ${has_gaps && html`<p class="callout warn">This list may be incomplete, because a node has lost audit records.</p>`}
-    <p>${items.length ? 'These secrets have not changed since this user saw them.' : 'No secret that this user has seen remains to be rotated.'}</p>
-    ${items.length > 0 && table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}
-    ${users.length > 0 && html`<p>This user could also have set the passwords of these users. Confirm that each belongs to a colleague who has chosen the password.</p>
-      <ul class="list">${users.map((id) => html`<li>${h(IdLink, { id })}</li>`)}</ul>`}`;
+  /** @param {Awaited<ReturnType<typeof loadReport>>} report */
+  const show = ({ items, deleted, users, roles, authenticators, doubts }) => html`
+    ${doubts.map((cause) => html`<p class="callout warn">This list may be incomplete, because ${cause}.</p>`)}
+    ${items.length > 0
+      ? html`<p>These secrets have not changed since this user saw them.</p>${table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}`
+      : html`<p>${doubts.length || deleted.length ? 'No secret to rotate was found, but this user may still know one.' : 'No secret that this user has seen remains to be rotated.'}</p>`}
+    ${review(deleted, 'These variables were deleted after this user saw them. Confirm that the old values no longer work in any system, and rotate their copies.')}
+    ${review(users, 'This user could also have set the passwords of these users. Confirm that each belongs to a colleague who has chosen the password.')}
+    ${review(roles, 'This user issued or reset the current credentials of these roles. Replace each API key and password, or disable the role.')}
+    ${review(authenticators, 'This user could configure these authenticators. Confirm that each trusts only your own provider or directory.')}`;
   return h(Card, { title: 'Secrets to rotate', isWide: true }, shown({ from: found, show }), h(Command, { text: `conclave user offboard ${quoted(name)}` }));
 }

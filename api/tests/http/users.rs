@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::{DISABLED_HOSTS, DISABLED_USERS, NEWEST};
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::time::LogIndex;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -333,5 +336,88 @@ async fn invitation_says_whether_the_console_will_refuse_the_password() {
         });
         server.load_policy("demo", "- !user carol").await;
         assert_eq!(invite(&server).await.json()["console_refuses_password"], is_refused);
+    }
+}
+
+async fn report_for(server: &TestServer, actor: &str) -> Value {
+    succeed(server, actor, Method::GET, "/offboarding/demo/carol", "").await.json()
+}
+
+fn names(items: &Value) -> Vec<&str> {
+    let ids = items.as_array().unwrap().iter().map(|item| item["id"].as_str().unwrap());
+    ids.map(|id| id.rsplit(':').next().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_follows_values_that_are_moved_deleted_or_created_again() {
+    let server = start(NEWEST).await;
+    let seen = ["read", "rotated", "same", "written"];
+    for name in seen {
+        set(&server, "carol", name, name).await;
+    }
+    server.clock.advance(Duration::from_mins(1));
+    set(&server, "admin", "forbidden", "read").await;
+    set(&server, "admin", "rotated", "new").await;
+    let deletions = seen.map(|name| format!("- !delete {{record: !variable {name}}}")).join("\n");
+    succeed(&server, "admin", Method::PATCH, ROOT, &deletions).await;
+    succeed(&server, "admin", Method::POST, ROOT, "[!variable same, !variable written]").await;
+    set(&server, "admin", "same", "same").await;
+    set(&server, "admin", "written", "new").await;
+    ship_audit_records(&server);
+    for (actor, current) in [("admin", vec!["forbidden", "same"]), ("auditor", vec!["same"])] {
+        let page = report_for(&server, actor).await;
+        assert_eq!(names(&page["items"]), current);
+        assert_eq!(names(&page["deleted_variables"]), ["read"]);
+        assert_eq!(page["omits_copies"], actor == "auditor");
+    }
+
+    let trash_through = Some(LogIndex(server.state.applied_index()));
+    let expiry = JournalCommand::Expire { deltas_through: None, trash_through, undo_days: 7 };
+    server.propose(Actor::Node, Command::Journal(expiry));
+    assert_eq!(names(&report_for(&server, "admin").await["deleted_variables"]), seen);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_lists_the_hosts_that_the_users_tokens_have_enrolled() {
+    let server = start(NEWEST).await;
+    let own = factory_token(&server, "carol", "2050-12-31").await;
+    let other = factory_token(&server, "admin", "2050-12-30").await;
+    assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    server.clock.advance(Duration::from_mins(1));
+    assert_eq!(enroll(&server, &own, "hers").await.status, 201);
+    assert_eq!(enroll(&server, &other, "other").await.status, 201);
+    succeed(&server, "admin", Method::DELETE, &format!("/host_factory_tokens/{own}"), "").await;
+    ship_audit_records(&server);
+    assert_eq!(known_secrets(&server).await, ["host-api-key demo:host:hers"]);
+    server.clock.advance(Duration::from_mins(1));
+    succeed(&server, "admin", Method::PUT, "/authn/demo/api_key?role=host:hers", "").await;
+    assert!(known_secrets(&server).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_names_the_visible_roles_and_authenticators_to_review() {
+    let server = start(NEWEST).await;
+    let policy =
+        "- !policy\n  id: conjur/authn-oidc/wiki\n  owner: !user carol\n  body:\n  - !webservice\n";
+    server.load_policy("demo", policy).await;
+    succeed(&server, "carol", Method::PUT, "/authn/demo/api_key?role=host:web", "").await;
+    assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
+    let (all, hidden) = (report_for(&server, "admin").await, report_for(&server, "auditor").await);
+    for (list, id) in [
+        ("roles_to_review", "demo:host:web"),
+        ("authenticators_to_review", "demo:webservice:conjur/authn-oidc/wiki"),
+    ] {
+        assert_eq!((&all[list], &hidden[list]), (&json!([id]), &json!([])));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_without_the_audit_webservice_is_only_for_those_who_could_declare_it() {
+    let server = start(NEWEST).await;
+    let deletion = "- !delete {record: !webservice conjur/audit}";
+    succeed(&server, "admin", Method::PATCH, ROOT, deletion).await;
+    for (actor, status) in [("demo/admin", 200), ("demo/lead", 404), ("demo/auditor", 404)] {
+        let reply = server.send_as(actor, &Method::GET, "/offboarding/demo/carol", "").await;
+        assert_eq!(reply.status, status, "{actor}");
     }
 }

@@ -60,6 +60,18 @@ pub struct InvitedUser {
 pub struct OffboardingPage {
     /// The secrets that have not changed since. Another page can repeat one.
     pub items: Vec<KnownSecret>,
+    /// The variables that were deleted without evidence of a rotation. Their values may still be valid elsewhere.
+    #[serde(default)]
+    pub deleted_variables: Vec<KnownSecret>,
+    /// Whether other variables with the same values are omitted, because the caller cannot update the root policy.
+    #[serde(default)]
+    pub omits_copies: bool,
+    /// On the first page, the visible roles whose current credentials this user has issued or reset.
+    #[serde(default)]
+    pub roles_to_review: Vec<String>,
+    /// On the first page, the visible webservices of the authenticators that this user controls.
+    #[serde(default)]
+    pub authenticators_to_review: Vec<String>,
     /// The enabled users whose password this user could have chosen, with their invitation or API key.
     pub users_to_verify: Vec<String>,
     /// The value of `before` for the next page, or null if this is the last one.

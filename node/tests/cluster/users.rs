@@ -84,6 +84,12 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
     admin(&cluster, "user delete carol").await.assert_exit_code(2);
     admin(&cluster, "user delete carol --yes").await.assert_success();
     assert_eq!(secrets_to_rotate(&cluster).await, ["b"]);
+
+    admin(&cluster, "secret delete shop/b").await.assert_success();
+    admin(&cluster, "user offboard carol --dry-run --check").await.assert_exit_code(1);
+    admin(&cluster, "user offboard carol --dry-run --check --ignore-deleted")
+        .await
+        .assert_success();
 }
 
 #[tokio::test]

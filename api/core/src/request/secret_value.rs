@@ -8,7 +8,6 @@ use conclave_domain::access::rbac::Permit;
 use conclave_domain::model::pki::records::LeafId;
 use conclave_domain::model::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
 use conclave_domain::types::id::{ResourceId, ResourceKind};
-use conclave_domain::types::time::Timestamp;
 use conclave_policy::dynamic::ISSUER_ANNOTATION;
 
 use crate::credentials::api_keys::matches_digest;
@@ -162,19 +161,19 @@ pub fn seal_value(
     Ok((sealed, cipher.fingerprint(resource, secret)))
 }
 
-/// When the newest stored value of a variable was first set, which reveals no value. A deleted value can be restored, so
-/// it counts, and so does one that cannot be read.
-pub fn first_set(view: &View<'_>, cipher: &Cipher, variable: &ResourceId) -> Option<Timestamp> {
-    let secret = view.state.secret(variable)?;
-    let stored = || secret.versions.iter().filter(|(_, one)| one.is_stored());
-    // The stored fingerprints may have been made with different root keys.
-    let fingerprint = |version| {
-        let sealed = view.stored_value(variable, version).ok()??;
-        Some(cipher.fingerprint(variable, &cipher.open(variable, &sealed).ok()?))
-    };
-    let current = fingerprint(*stored().next_back()?.0);
-    let same = stored().filter(|(version, _)| {
-        current.zip(fingerprint(**version)).is_none_or(|(one, other)| one == other)
-    });
-    same.map(|(_, one)| one.created_at).min()
+/// A keyed digest that is the same for equal values, even of different variables; `None` if the value cannot be read.
+/// A client who learns the result of a comparison can test guesses.
+pub fn comparable(cipher: &Cipher, variable: &ResourceId, sealed: &Sealed) -> Option<[u8; 32]> {
+    let value = cipher.open(variable, sealed).ok()?;
+    Some(*cipher.hmac_tag("compare values", &[value.expose_secret()]))
+}
+
+/// As [`comparable`], for a stored version. That includes a deleted one, because it can be restored.
+pub fn comparable_version(
+    view: &View<'_>,
+    cipher: &Cipher,
+    variable: &ResourceId,
+    version: Version,
+) -> Option<[u8; 32]> {
+    comparable(cipher, variable, &view.stored_value(variable, version).ok()??)
 }

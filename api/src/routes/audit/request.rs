@@ -13,8 +13,9 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
-use conclave_domain::access::rbac::{Permit, audit_resource};
+use conclave_domain::access::rbac::{Permit, audit_resource, is_allowed, root_policy};
 use conclave_domain::types::budget::Budget;
+use conclave_domain::types::id::ResourceId;
 use conclave_storage::{StateVersion, StorageError, View};
 use http::StatusCode;
 
@@ -64,10 +65,28 @@ pub(super) fn unreadable_chain(fault: &StorageError) -> ApiError {
 }
 
 pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
+    let webservice = audit_resource(&call.caller()?.account);
+    authorize_with(call, "read", &webservice)
+}
+
+/// As [`authorize`]. While the webservice does not exist, it also admits the roles that could declare it for themselves.
+pub(super) fn authorize_offboarding(call: &mut RequestContext) -> Result<Access, ApiError> {
+    let root = root_policy(&call.caller()?.account);
+    let could_declare = call.with_view(|view, caller| {
+        Ok(view.state.resource(&audit_resource(&caller.account)).is_none()
+            && is_allowed(view.state, caller.as_subject(), "update", &root))
+    })?;
+    if could_declare { authorize_with(call, "update", &root) } else { authorize(call) }
+}
+
+fn authorize_with(
+    call: &mut RequestContext,
+    privilege: &str,
+    resource: &ResourceId,
+) -> Result<Access, ApiError> {
     let version = call.version();
     call.with_view(|view, caller| {
-        let webservice = audit_resource(&caller.account);
-        let permit = require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
+        let permit = require_privilege(view.state, caller.as_subject(), privilege, resource)?;
         let account =
             view.state.account(&caller.account).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
         let account_created_at = milliseconds(account.created_at);

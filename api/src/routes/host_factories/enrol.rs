@@ -9,7 +9,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::query::Query;
-use conclave_api_core::wire::{documents, json};
+use conclave_api_core::wire::{documents, json, time};
 use conclave_authn::UNKNOWN_ROLE;
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::outcome::Rejection;
@@ -46,9 +46,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let known = call.with_unauthenticated_view(|view| {
         let known = view.state.host_factory_token(&token);
         let known = known.filter(|known| known.is_valid_for(now, Some(from)));
-        Ok(known.map(|known| (known.factory.clone(), known.is_used_up())))
+        Ok(known.map(|known| (known.factory.clone(), known.is_used_up(), known.expires_at)))
     })?;
-    let Some((factory, is_used_up)) = known else {
+    let Some((factory, is_used_up, expires_at)) = known else {
         call.audit_reason = Some(
             "the host factory token is unknown, expired, or not valid from this address".into(),
         );
@@ -61,6 +61,10 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let params = call.take_params().await?;
     let host = host_id(&factory, &params, call)?;
+    // The offboarding report finds the token's creator by it.
+    if let Some(event) = call.audit_events.first_mut() {
+        event.subject.push(("expiration".into(), time::whole_seconds(expires_at)));
+    }
     let requested = annotations(&params);
     let annotations = call.with_unauthenticated_view(|view| {
         let kind =

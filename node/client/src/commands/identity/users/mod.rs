@@ -46,7 +46,8 @@ Examples:
   conclave user offboard carol
   conclave user offboard carol --check      # Exit with code 1 until all secrets have been rotated
 
-The list requires the read privilege on webservice:conjur/audit.")]
+The list requires the read privilege on webservice:conjur/audit or, if that is not declared, the update
+privilege on policy:root.")]
     Offboard(offboard::OffboardArgs),
     /// Delete a user and everything that they own, after a preview.
     Delete(delete::DeleteArgs),

@@ -29,6 +29,9 @@ pub struct OffboardArgs {
     /// Exit with code 1 if the list is not empty.
     #[arg(long)]
     check: bool,
+    /// Let --check pass despite deleted variables, once you have confirmed that their values no longer work.
+    #[arg(long, requires = "check")]
+    ignore_deleted: bool,
 }
 
 pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -56,11 +59,29 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     if report.has_gaps {
         print_note("Warning: the list may be incomplete, because a node has lost audit records.");
     }
-    let OffboardingPage { items, users_to_verify, has_gaps, audited_since, .. } = &report;
-    let document = json!({ "role": user, "items": items, "users_to_verify": users_to_verify, "has_gaps": has_gaps, "audited_since": audited_since });
-    output.show(&document, || with_users(text(&user, items), users_to_verify))?;
-    if args.check && !items.is_empty() {
+    if report.omits_copies {
+        print_note(
+            "Warning: the list omits copies of the secrets, because finding them requires the update privilege on policy:root.",
+        );
+    }
+    let document = json!({
+        "role": user,
+        "items": report.items,
+        "deleted_variables": report.deleted_variables,
+        "users_to_verify": report.users_to_verify,
+        "roles_to_review": report.roles_to_review,
+        "authenticators_to_review": report.authenticators_to_review,
+        "omits_copies": report.omits_copies,
+        "has_gaps": report.has_gaps,
+        "audited_since": report.audited_since,
+    });
+    output.show(&document, || text(&user, &report).then(reviews(&report)))?;
+    if args.check && !report.items.is_empty() {
         return Err(Failure::new(Exit::Failed, "some secrets have not been rotated"));
+    }
+    if args.check && !args.ignore_deleted && !report.deleted_variables.is_empty() {
+        let message = "the values of deleted variables may still work; confirm that they do not, and add --ignore-deleted";
+        return Err(Failure::new(Exit::Failed, message));
     }
     Ok(())
 }
@@ -73,15 +94,19 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
         let request =
             route::request(Method::GET, "offboarding", user).query_opt("before", report.next);
         let page: OffboardingPage = route::send(session, request).await?;
-        let mut items = [report.items, page.items].concat();
-        // The sort is stable, so the latest time of each secret remains.
-        items.sort_by(|one, other| (one.kind, &one.id).cmp(&(other.kind, &other.id)));
-        items.dedup_by(|one, other| (one.kind, &one.id) == (other.kind, &other.id));
         let mut users_to_verify = [report.users_to_verify, page.users_to_verify].concat();
         users_to_verify.sort();
         users_to_verify.dedup();
         report = OffboardingPage {
-            items,
+            items: merge(report.items, page.items),
+            deleted_variables: merge(report.deleted_variables, page.deleted_variables),
+            omits_copies: report.omits_copies || page.omits_copies,
+            roles_to_review: [report.roles_to_review, page.roles_to_review].concat(),
+            authenticators_to_review: [
+                report.authenticators_to_review,
+                page.authenticators_to_review,
+            ]
+            .concat(),
             users_to_verify,
             has_gaps: report.has_gaps || page.has_gaps,
             ..page
@@ -92,7 +117,26 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
     }
 }
 
-fn text(user: &Id, items: &[KnownSecret]) -> Text {
+fn merge(mut items: Vec<KnownSecret>, older: Vec<KnownSecret>) -> Vec<KnownSecret> {
+    items.extend(older);
+    // The sort is stable, so the latest time of each secret remains.
+    items.sort_by(|one, other| (one.kind, &one.id).cmp(&(other.kind, &other.id)));
+    items.dedup_by(|one, other| (one.kind, &one.id) == (other.kind, &other.id));
+    items
+}
+
+fn text(user: &Id, report: &OffboardingPage) -> Text {
+    let items = &report.items;
+    let is_uncertain = report.has_gaps
+        || report.omits_copies
+        || report.audited_since.is_some()
+        || !report.deleted_variables.is_empty();
+    if items.is_empty() && is_uncertain {
+        return Text::line(format_args!(
+            "Found no secret to rotate, but cannot rule out that {} still knows one.",
+            short(user)
+        ));
+    }
     if items.is_empty() {
         return Text::line(format_args!(
             "No secret that {} has seen remains to be rotated.",
@@ -120,13 +164,36 @@ fn text(user: &Id, items: &[KnownSecret]) -> Text {
     .then(Text::table(&rows))
 }
 
-fn with_users(text: Text, users: &[String]) -> Text {
-    if users.is_empty() {
-        return text;
-    }
-    let head = "They could also have set the passwords of these users. Confirm that each belongs to a colleague who \
-                has chosen the password. Otherwise, run `conclave user disable NAME`:";
-    text.then("")
-        .then(head)
-        .then(Text::lines(users.iter().map(|id| format!("  {}", without_account(id)))))
+/// What only a person can judge.
+fn reviews(report: &OffboardingPage) -> Text {
+    let deleted: Vec<String> = report.deleted_variables.iter().map(|one| one.id.clone()).collect();
+    let sections = [
+        (
+            "These variables were deleted after they saw them. Confirm that the old values no longer work in any \
+             system, and rotate their copies:",
+            &deleted,
+        ),
+        (
+            "They could also have set the passwords of these users. Confirm that each belongs to a colleague who \
+             has chosen the password. Otherwise, run `conclave user disable NAME`:",
+            &report.users_to_verify,
+        ),
+        (
+            "They issued or reset the current credentials of these roles. Replace each API key and password, or \
+             disable the role:",
+            &report.roles_to_review,
+        ),
+        (
+            "They could configure these authenticators. Confirm that each trusts only your own provider or directory:",
+            &report.authenticators_to_review,
+        ),
+    ];
+    sections
+        .into_iter()
+        .filter(|(_, ids)| !ids.is_empty())
+        .map(|(head, ids)| {
+            let lines = ids.iter().map(|id| format!("  {}", without_account(id)));
+            Text::line("").then(head).then(Text::lines(lines))
+        })
+        .collect()
 }

@@ -3,6 +3,8 @@
 //! The audit trail says what the user saw and when, and the state says when each secret was set. The list is therefore
 //! stored nowhere, and shrinks as secrets are rotated.
 
+mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
@@ -10,21 +12,23 @@ use std::time::Duration;
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
-use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_core::request::secret_value;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601, whole_seconds};
 use conclave_api_types::users::{KnownSecret, KnownSecretKind as Kind, OffboardingPage};
+use conclave_domain::access::control::{authenticators_controlled_by, issued_by};
+use conclave_domain::access::rbac::{Subject, is_allowed, is_visible, root_policy};
 use conclave_domain::model::annotation;
 use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord};
 use conclave_domain::model::records::Credential;
+use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 
+use self::values::{Sighting, Values};
 use super::predecessor::first_own_record;
 use super::request;
 use crate::routes::users::{named_user, suggestions};
@@ -38,7 +42,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let user = named_user(call)?;
     request::add_audit_event(call, &format!("the secrets that {} has seen", user.to_login()));
     let before = request::number(&call.query, "before")?.unwrap_or(u64::MAX);
-    let access = request::authorize(call)?;
+    let access = request::authorize_offboarding(call)?;
     if *user.account() != call.caller()?.account {
         return Err(ApiError::not_found(&user));
     }
@@ -48,20 +52,49 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let unreadable = |fault| request::unreadable_chain(&fault);
         let first = first_own_record(view, user.account(), budget)?;
         let disabled_at = disabled_at(view, &user, budget).map_err(unreadable)?;
-        let leaver = Leaver { view, cipher: &cipher, user: &user, disabled_at, now };
-        let (page, is_active) =
+        let leaver = Leaver { view, user: &user, disabled_at, now };
+        let (mut page, mut trail) =
             leaver.search(since, first..before.max(first), budget).map_err(unreadable)?;
-        // A misspelled name must not look like a clean result.
-        if before == u64::MAX
-            && !is_active
-            && disabled_at.is_none()
-            && view.state.role(&user).is_none()
-        {
-            return Err(suggestions::not_found(view.state, caller.as_subject(), &user));
+        let (state, subject) = (view.state, caller.as_subject());
+        if before == u64::MAX {
+            // A misspelled name must not look like a clean result.
+            if !trail.is_active && disabled_at.is_none() && state.role(&user).is_none() {
+                return Err(suggestions::not_found(state, subject, &user));
+            }
+            page.roles_to_review = visible(state, subject, &issued_by(state, &user));
+            page.authenticators_to_review =
+                visible(state, subject, &authenticators_controlled_by(state, &user));
         }
+        for (factory, tokens) in &trail.tokens {
+            for (host, at) in leaver.enrolled_hosts(factory, tokens, budget)? {
+                trail.credentials.entry((Kind::HostApiKey, host)).or_insert(at);
+            }
+        }
+        // Anyone else could store a guess in a variable, and learn which secrets have that value.
+        let may_compare = is_allowed(state, subject, "update", &root_policy(user.account()));
+        let values = Values { view, cipher: &cipher, budget };
+        let exposure = values.exposure(&trail.variables, may_compare.then_some(user.account()))?;
+        let credentials = trail.credentials.iter().map(|((kind, id), at)| item(*kind, id, *at));
+        let variable = |(id, at): (Id, Timestamp)| item(Kind::Variable, &id, at);
+        page.items = credentials.chain(exposure.current.into_iter().map(variable)).collect();
+        page.deleted_variables = exposure.deleted.into_iter().map(variable).collect();
+        page.omits_copies = !may_compare && !trail.variables.is_empty();
+        page.users_to_verify = trail.users.into_iter().collect();
         Ok(ApiResponse::json(&page))
     });
     page.await
+}
+
+fn item(kind: Kind, id: &Id, seen_at: Timestamp) -> KnownSecret {
+    KnownSecret { kind, id: id.to_text(), seen_at: milliseconds(seen_at) }
+}
+
+fn visible(state: &State, caller: Subject<'_>, ids: &[Id]) -> Vec<String> {
+    ids.iter().filter(|id| is_visible(state, caller, id)).map(Id::to_text).collect()
+}
+
+fn field<'a>(record: &'a StoredRecord, wanted: &str) -> Option<&'a str> {
+    record.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
 }
 
 /// When the user was disabled. After a deletion, only the audit trail knows.
@@ -98,22 +131,38 @@ fn disabled_at(
     Ok(found)
 }
 
+/// When a user first created tokens of one host factory, by their expiry. Audit records identify a token only by its
+/// expiry, and those of earlier releases can lack it.
+type Tokens = BTreeMap<Option<Timestamp>, Timestamp>;
+
+/// What a user has done in one section of the audit trail.
+#[derive(Default)]
+struct Trail {
+    /// Whether any request has succeeded. A failed login can name a user who has never existed.
+    is_active: bool,
+    variables: BTreeMap<Id, Sighting>,
+    /// The credentials that are still valid, and when the user last saw them.
+    credentials: BTreeMap<(Kind, Id), Timestamp>,
+    tokens: BTreeMap<Id, Tokens>,
+    /// The users whose password this user could have chosen.
+    users: BTreeSet<String>,
+}
+
 struct Leaver<'a> {
     view: &'a View<'a>,
-    cipher: &'a Cipher,
     user: &'a RoleId,
     disabled_at: Option<Timestamp>,
     now: Timestamp,
 }
 
 impl Leaver<'_> {
-    /// Also returns whether the user has made any request.
+    /// The page says only how far the search got, and whether records are missing.
     fn search(
         &self,
         since: Option<String>,
         numbers: Range<u64>,
         budget: Budget<'_>,
-    ) -> Result<(OffboardingPage, bool), StorageError> {
+    ) -> Result<(OffboardingPage, Trail), StorageError> {
         let (state, chain) = (self.view.state, self.view.audit_chain());
         let result = Some("success".to_owned());
         let mut filter = AuditFilter {
@@ -122,23 +171,14 @@ impl Leaver<'_> {
             since,
             ..AuditFilter::default()
         };
-        let (mut page, mut seen, mut examined) = (OffboardingPage::default(), BTreeMap::new(), 0);
-        let (mut users, mut compared, mut is_active) = (BTreeSet::new(), BTreeMap::new(), false);
+        let (mut page, mut trail, mut examined) = (OffboardingPage::default(), Trail::default(), 0);
         let visit = |_, record: AuditRecord| {
             if let Some(stored) = StoredRecord::from_text(&record.text) {
-                is_active |= stored.user == filter.user;
                 if stored.user == filter.user
                     && filter.matches_content(&[], &stored)
-                    && let Some((kind, id, is_known)) = self.shown_secret(&stored, &mut compared)
+                    && let Some(at) = parse_iso8601(&stored.at)
                 {
-                    let can_log_in =
-                        |one: &Credential| one.password_hash.is_some() && !one.is_disabled();
-                    if kind == Kind::UserApiKey && state.credential(&id).is_some_and(can_log_in) {
-                        users.insert(id.to_text());
-                    }
-                    if is_known {
-                        seen.entry((kind, id)).or_insert(stored.at);
-                    }
+                    self.add_to(&mut trail, &stored, at);
                 }
             } else {
                 page.has_gaps |= AuditCheckpoint::from_text(&record.text).is_none();
@@ -152,12 +192,6 @@ impl Leaver<'_> {
         };
         let remaining =
             chain.search(&filter.query(), numbers, Order::NewestFirst, visit)?.remaining;
-        let items = seen.into_iter().map(|((kind, id), seen_at)| KnownSecret {
-            kind,
-            id: id.to_text(),
-            seen_at,
-        });
-        (page.items, page.users_to_verify) = (items.collect(), users.into_iter().collect());
         if remaining.is_empty() {
             filter.since =
                 filter.since.max(state.resource(self.user).map(|row| milliseconds(row.created_at)));
@@ -165,30 +199,47 @@ impl Leaver<'_> {
         } else {
             page.next = Some(remaining.end);
         }
-        Ok((page, is_active))
+        Ok((page, trail))
     }
 
-    /// The secret that a successful request has shown to the user, and whether it is still the same. `compared` caches
-    /// [`secret_value::first_set`].
-    fn shown_secret(
+    /// Adds a successful request. Newer ones must be added first.
+    fn add_to(&self, trail: &mut Trail, record: &StoredRecord, at: Timestamp) {
+        trail.is_active = true;
+        let until = self.seen_until(at);
+        let action = (record.msgid.as_str(), record.operation.as_str());
+        if matches!(action, ("fetch", "fetch") | ("update", "update"))
+            && let Some(id) = self.id(record, "resource")
+            && id.kind() == ResourceKind::Variable
+        {
+            trail.variables.entry(id).or_insert(Sighting { at, until });
+        }
+        let Some((kind, id, is_known)) = self.shown_credential(record, until) else { return };
+        let can_log_in = |one: &Credential| one.password_hash.is_some() && !one.is_disabled();
+        if kind == Kind::UserApiKey && self.view.state.credential(&id).is_some_and(can_log_in) {
+            trail.users.insert(id.to_text());
+        }
+        if kind == Kind::HostFactoryToken {
+            let expiry = field(record, "expiration").and_then(parse_iso8601);
+            trail.tokens.entry(id.clone()).or_default().insert(expiry, at);
+        }
+        if is_known {
+            trail.credentials.entry((kind, id)).or_insert(at);
+        }
+    }
+
+    fn id(&self, record: &StoredRecord, name: &str) -> Option<Id> {
+        Id::parse(field(record, name)?, Some(self.user.account())).ok()
+    }
+
+    /// The credential that a successful request has shown to the user, and whether it is still the same.
+    fn shown_credential(
         &self,
         record: &StoredRecord,
-        compared: &mut BTreeMap<Id, Option<Timestamp>>,
+        seen_until: Timestamp,
     ) -> Option<(Kind, Id, bool)> {
         let (state, user, now) = (self.view.state, self.user, self.now);
-        let field = |wanted: &str| {
-            record.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
-        };
-        let id = |name| Id::parse(field(name)?, Some(user.account())).ok();
-        let seen_until = self.seen_until(parse_iso8601(&record.at)?);
+        let id = |name| self.id(record, name);
         Some(match (record.msgid.as_str(), record.operation.as_str()) {
-            ("fetch", "fetch") | ("update", "update") => {
-                let variable = id("resource").filter(|id| id.kind() == ResourceKind::Variable)?;
-                let is_known = (*compared.entry(variable.clone()).or_insert_with(|| {
-                    secret_value::first_set(self.view, self.cipher, &variable)
-                }))? <= seen_until;
-                (Kind::Variable, variable, is_known)
-            }
             // The records of memberships and permits name a role too.
             ("policy", "add")
                 if record.subject.iter().any(|(name, _)| name != "role" && name != "account") =>
@@ -223,13 +274,55 @@ impl Leaver<'_> {
                 // Tokens have no time of creation, and the records of release 0.1.0 have no expiry.
                 let is_known = state.host_factory_tokens(&factory).any(|(_, token)| {
                     token.expires_at > now
-                        && field("expiration")
+                        && field(record, "expiration")
                             .is_none_or(|at| at == whole_seconds(token.expires_at))
                 });
                 (Kind::HostFactoryToken, factory, is_known)
             }
             _ => return None,
         })
+    }
+
+    /// The hosts that may have received their current API keys for one of the tokens, and when.
+    fn enrolled_hosts(
+        &self,
+        factory: &Id,
+        tokens: &Tokens,
+        budget: Budget<'_>,
+    ) -> Result<Vec<(Id, Timestamp)>, ApiError> {
+        let last_expiry = tokens.keys().flatten().max().filter(|_| !tokens.contains_key(&None));
+        let filter = AuditFilter {
+            user: Some(factory.to_text()),
+            operation: Some("create-host".to_owned()),
+            result: Some("success".to_owned()),
+            since: tokens.values().min().map(|at| milliseconds(at.before(CLOCK_SKEW_MAX))),
+            until: last_expiry
+                .filter(|at| **at < self.now)
+                .map(|at| milliseconds(at.after(CLOCK_SKEW_MAX))),
+            ..AuditFilter::default()
+        };
+        let (chain, mut hosts, mut numbers) = (self.view.audit_chain(), Vec::new(), 0..u64::MAX);
+        while !numbers.is_empty() {
+            budget.check()?;
+            let progress =
+                chain.search(&filter.query(), numbers, Order::NewestFirst, |_, record| {
+                    let stored = StoredRecord::from_text(&record.text)
+                        .filter(|one| filter.matches_content(&[], one));
+                    hosts.extend(stored.and_then(|one| self.enrolled_host(&one, tokens)));
+                    ControlFlow::Continue(())
+                });
+            numbers = progress.map_err(|fault| request::unreadable_chain(&fault))?.remaining;
+        }
+        Ok(hosts)
+    }
+
+    fn enrolled_host(&self, record: &StoredRecord, tokens: &Tokens) -> Option<(Id, Timestamp)> {
+        let (host, at) = (self.id(record, "role")?, parse_iso8601(&record.at)?);
+        let expiry = field(record, "expiration").and_then(parse_iso8601);
+        let may_be_own =
+            expiry.is_none() || tokens.contains_key(&None) || tokens.contains_key(&expiry);
+        let is_known = self.view.state.credential(&host)?.rotated_at <= self.seen_until(at);
+        (may_be_own && is_known).then_some((host, at))
     }
 
     /// The latest time at which a secret can have been set, if a request at this time returned it.
