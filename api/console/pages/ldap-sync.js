@@ -124,7 +124,7 @@ function Details({ address, profile }) {
 }
 
 /** @param {SyncRun} run */
-const summary = ({ created, updated, removed }) => `${created} created, ${updated} updated, ${removed} removed`;
+const summary = ({ created, updated, removed, held }) => `${created} created, ${updated} updated, ${removed} removed${held ? `, ${held} held back` : ''}`;
 
 /** @param {SyncPreview} props */
 function Preview({ people, groups, guard, created, updated, removed, skipped, notes = [], changes }) {

@@ -246,6 +246,7 @@ interface SyncRun {
   created: number;
   updated: number;
   removed: number;
+  held?: number;
 }
 
 /** A response of `/ui/session`. The status is 0 if the user has canceled a second factor. */

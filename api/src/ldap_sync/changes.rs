@@ -1,41 +1,37 @@
-//! Compares a directory with policy and generates two policy texts: one of the whole directory, and
-//! one of the changes only, which is loaded. Pure.
+//! Compares a directory with policy, and generates the policy of the whole directory and the loads that make the
+//! changes. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::model::annotation;
-use conclave_domain::model::records::{MembershipKey, NO_ADDRESS};
+use conclave_domain::rules::mfa::REQUIRED_GROUP;
 use conclave_domain::state::State;
-use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
+use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_outbound::ldap::binding::Binding;
-use ipnet::IpNet;
 
+use crate::ldap_sync::absent::Whereabouts;
 use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot};
-use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
-use crate::ldap_sync::ssh_keys;
-use crate::ldap_sync::synced::{
-    MemberId, PolicyBranch, SyncedRecord, SyncedRecords, annotation_text,
+use crate::ldap_sync::guard::{Guard, Removals};
+use crate::ldap_sync::loads::Loads;
+use crate::ldap_sync::matching::Baseline;
+use crate::ldap_sync::memberships::{Memberships, omits_primary_members};
+use crate::ldap_sync::policy_record::{
+    PolicyRecord, declared_ssh_keys, desired_record, is_up_to_date, synced_ssh_keys,
 };
-
-const ANY_ADDRESS: &str = "any";
-/// How many names the guard lists.
-const GUARD_NAMES_MAX: usize = 20;
-/// The default guard allows this percentage of removals, or [`GUARD_FEW`] if that is more.
-const GUARD_PERCENT: u32 = 10;
-/// In a small team, a single person who leaves exceeds any useful percentage.
-const GUARD_FEW: usize = 3;
-/// Further users wait for the next load. The rest of a policy's size limit is for groups and removals.
-const USER_BYTES_MAX: usize = 3 << 20;
+use crate::ldap_sync::policy_text::PolicyText;
+use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
+use crate::ldap_sync::synced::{MemberId, PolicyBranch, Safeguard, SyncedRecord};
 
 /// What a run would change.
 #[derive(Debug, Default)]
 pub(super) struct SyncChanges {
     /// The policy of the whole directory.
     pub(super) policy: String,
-    /// The policy of the next load; empty if there are no changes.
-    pub(super) changes: String,
+    /// The policies of the loads that remain to be planned.
+    pub(super) loads: VecDeque<String>,
+    /// Whether the first load deletes records that another comparison must then create again.
+    pub(super) replaces: bool,
     /// Records that a later load of the run creates.
     pub(super) created_later: Vec<ResourceId>,
     /// Records that a later load of the run updates.
@@ -48,6 +44,8 @@ pub(super) struct SyncChanges {
     pub(super) revoked: usize,
     pub(super) skipped: Vec<SkippedEntry>,
     pub(super) notes: Vec<SkippedEntry>,
+    /// Records that need the decision of an administrator. Each has a note.
+    pub(super) held: usize,
     pub(super) unknown_members: usize,
     /// Why the run needs confirmation; `None` if it does not.
     pub(super) guard: Option<String>,
@@ -58,201 +56,242 @@ pub(super) fn compute_changes(
     state: &State,
     profile: &SyncProfile,
     snapshot: &DirectorySnapshot,
-    known: &SyncedRecords,
+    baseline: Baseline<'_>,
 ) -> SyncChanges {
-    let branch = PolicyBranch(&profile.branch);
-    let is_held = |member: &MemberId| snapshot.report.held.contains_key(member);
-    let removal = |member: &MemberId| {
-        if snapshot.report.replaced.contains(member) {
-            RemovalPolicy::Delete
-        } else {
-            profile.removal
-        }
+    let mut comparison = Comparison {
+        state,
+        profile,
+        snapshot,
+        baseline,
+        whole: PolicyText::default(),
+        loads: Loads::new(snapshot),
+        present: HashSet::new(),
+        removals: Removals::default(),
+        changes: SyncChanges {
+            replaces: !snapshot.report.replaced.is_empty(),
+            skipped: snapshot.report.skipped.clone(),
+            notes: snapshot.report.notes.clone(),
+            unknown_members: snapshot.unknown_members,
+            ..SyncChanges::default()
+        },
     };
-    let mut proposal = SyncChanges {
-        skipped: snapshot.report.skipped.clone(),
-        notes: snapshot.report.notes.clone(),
-        unknown_members: snapshot.unknown_members,
-        ..SyncChanges::default()
-    };
-    let (mut whole, mut part) = (PolicyText::default(), PolicyText::default());
-    let mut desired: BTreeMap<MemberId, ResourceId> = BTreeMap::new();
-    let mut spare_keys: Vec<(&str, String)> = Vec::new();
-    let (mut postponed, mut without_primary) = (BTreeSet::new(), BTreeSet::new());
-    let mut deactivated = Vec::new();
-    let users = snapshot.users.iter().map(|(id, record)| (ResourceKind::User, id, record));
-    let groups = snapshot.groups.iter().map(|(id, record)| (ResourceKind::Group, id, record));
-    for (kind, name, record) in users.chain(groups) {
-        let member = (kind, name.clone());
-        let id = match branch.id(kind, name) {
-            Ok(id) if known.contains_key(&member) || state.resource(&id).is_none() => id,
-            Ok(id) => {
-                let reason = format!("{id} already exists, and this profile did not create it");
-                proposal.skipped.push(SkippedEntry { what: record.dn.clone(), reason });
-                continue;
-            }
-            Err(error) => {
-                let (what, reason) = (record.dn.clone(), error.to_string());
-                proposal.skipped.push(SkippedEntry { what, reason });
-                continue;
-            }
-        };
-        let was_disabled = known.get(&member).is_some_and(|known| known.disabled);
-        let mut stated = desired_record(state, profile, (&id, name), record, was_disabled);
-        if kind == ResourceKind::Group && omits_primary_members(state, snapshot, known, &member) {
-            stated
-                .annotations
-                .insert(annotation::SYNC_PRIMARY_MEMBERS.to_owned(), "false".to_owned());
-            let reason = format!(
-                "the users who have it as their primary group are not added; to add them, set its annotation {} to true",
-                annotation::SYNC_PRIMARY_MEMBERS
-            );
-            proposal.notes.push(SkippedEntry { what: id.to_string(), reason });
-            without_primary.insert(name);
-        }
-        whole.record(kind, name, &stated);
-        let is_deactivated = record.is_inactive && !was_disabled;
-        deactivated.extend(is_deactivated.then(|| id.clone()));
-        if !known.contains_key(&member) || !is_up_to_date(state, profile, &id, &stated) {
-            if kind == ResourceKind::Group || is_deactivated || part.0.len() < USER_BYTES_MAX {
-                part.record(kind, name, &stated);
-            } else if known.contains_key(&member) {
-                proposal.updated_later.push(id.clone());
-            } else {
-                proposal.created_later.push(id.clone());
-                postponed.insert(member.clone());
-            }
-        }
-        if let Some(keys) = &stated.ssh_keys {
-            for key in
-                synced_ssh_keys(state, profile, &id).iter().filter(|key| !keys.contains_key(*key))
-            {
-                spare_keys.push((name, key.clone()));
-            }
-        }
-        *(if kind == ResourceKind::User { &mut proposal.people } else { &mut proposal.groups }) +=
-            1;
-        desired.insert(member, id);
-    }
-    let held = known.iter().filter(|(member, _)| is_held(member));
-    desired.extend(held.map(|(member, one)| (member.clone(), one.id.clone())));
-    let absent: Vec<(&MemberId, &SyncedRecord)> =
-        known.iter().filter(|(member, _)| !desired.contains_key(*member)).collect();
-    for (member @ (kind, name), one) in &absent {
-        let mut marks = marks_of_absent(snapshot, name, one);
-        // Other systems may trust the published keys, and a later user of this name would inherit them.
-        let keys = match removal(member) {
-            RemovalPolicy::Delete => declared_ssh_keys(state, profile, &one.id),
-            RemovalPolicy::Disable if !one.disabled => {
-                marks.insert(annotation::SYNC_DISABLED.to_owned(), "true".to_owned());
-                synced_ssh_keys(state, profile, &one.id)
-            }
-            RemovalPolicy::Disable | RemovalPolicy::Keep => BTreeSet::new(),
-        };
-        spare_keys.extend(keys.into_iter().map(|key| (name.as_str(), key)));
-        let is_disabled_now = marks.contains_key(annotation::SYNC_DISABLED);
-        if removal(member) == RemovalPolicy::Delete || is_disabled_now {
-            proposal.removed.push(one.id.clone());
-        }
-        if removal(member) != RemovalPolicy::Delete && !marks.is_empty() {
-            let restricted_to = restrictions(state, &one.id);
-            let mut stated =
-                PolicyRecord { number: None, annotations: marks, restricted_to, ssh_keys: None };
-            if is_disabled_now && *kind == ResourceKind::User {
-                stated.disable();
-            }
-            part.record(*kind, name, &stated);
-        }
-    }
-    for (name, key) in &spare_keys {
-        part.delete_key(name, key);
-    }
-    // Memberships follow the directory. For groups that are gone, the removal setting decides.
-    let nobody = BTreeSet::new();
-    let (mut current_count, mut expected_count) = (0, 0);
-    let mut revoked: Vec<(&str, MemberId)> = Vec::new();
-    let mut of_deleted_groups: Vec<MemberId> = Vec::new();
-    for (member, id) in known
-        .iter()
-        .map(|(member, one)| (member, &one.id))
-        .chain(desired.iter().filter(|(member, _)| !known.contains_key(*member)))
+    for (kind, records) in
+        [(ResourceKind::User, &snapshot.users), (ResourceKind::Group, &snapshot.groups)]
     {
-        let (ResourceKind::Group, group) = member else { continue };
-        let current = current_members(state, profile, known, id);
-        current_count += current.len();
-        let required = match (desired.contains_key(member), removal(member)) {
-            (true, _) => snapshot.members.get(group).unwrap_or(&nobody),
-            (false, RemovalPolicy::Disable) => &nobody,
-            (false, RemovalPolicy::Keep) => continue,
-            (false, RemovalPolicy::Delete) => {
-                of_deleted_groups.extend(current);
-                continue;
-            }
-        };
-        let primary = snapshot.primary_members.get(group).filter(|_| desired.contains_key(member));
-        let primary = primary
-            .into_iter()
-            .flatten()
-            .filter(|one| !without_primary.contains(group) || current.contains(*one));
-        let required =
-            required.iter().chain(primary).filter(|member| desired.contains_key(*member));
-        let expected: BTreeSet<&MemberId> = required
-            .filter(|one| current.contains(*one) || !(is_held(member) || is_held(one)))
-            .collect();
-        expected_count += expected.len();
-        whole.grant(group, expected.iter().copied());
-        let is_added = |one: &&MemberId| !current.contains(*one) && !postponed.contains(*one);
-        part.grant(group, expected.iter().copied().filter(is_added));
-        for removed in current.into_iter().filter(|member| !expected.contains(member)) {
-            // A deleted record loses its memberships anyway.
-            if desired.contains_key(&removed) || removal(&removed) != RemovalPolicy::Delete {
-                revoked.push((group, removed));
-            }
+        for (name, record) in records {
+            comparison.import((kind, name.clone()), record);
         }
     }
-    for (group, member) in &revoked {
-        part.revoke(group, member);
-    }
-    proposal.revoked = revoked.len();
-    for (member @ (kind, name), one) in &absent {
-        if removal(member) == RemovalPolicy::Delete {
-            part.delete(*kind, name);
-        }
-        // One load cannot delete a record and declare it again.
-        if snapshot.report.replaced.contains(*member) {
-            proposal.created_later.push(one.id.clone());
+    for (member, record) in baseline.known {
+        if !comparison.present.contains(member) {
+            comparison.settle_unmatched(member, record);
         }
     }
-    let guard =
-        Guard { profile, known, desired: &desired, replaces: !snapshot.report.replaced.is_empty() };
-    let mut lost: Vec<MemberId> = revoked.into_iter().map(|(_, member)| member).collect();
-    // An explicit percentage applies to deleted groups only as groups.
-    if profile.guard_percent.is_none() {
-        lost.append(&mut of_deleted_groups);
-    }
-    let memberships = guard.membership_loss(&lost, current_count, expected_count);
-    proposal.guard = guard.reason(&proposal.removed, &memberships);
-    // No wrong filter can cause these, so the guard does not count them.
-    proposal.removed.append(&mut deactivated);
-    (proposal.policy, proposal.changes) = (whole.0, part.0);
-    proposal
+    comparison.finish()
 }
 
-/// Whether a group does without its primary members. One that was imported without them must not give them access
-/// until an administrator says so.
-fn omits_primary_members(
-    state: &State,
-    snapshot: &DirectorySnapshot,
-    known: &SyncedRecords,
-    group: &MemberId,
-) -> bool {
-    let record = known.get(group).filter(|_| snapshot.primary_members.contains_key(&group.1));
-    record.is_some_and(|record| {
-        match annotation_text(state, &record.id, annotation::SYNC_PRIMARY_MEMBERS) {
-            Some(flag) => flag != "true",
-            None => !matches!(record.binding, Binding::Id(_)),
+struct Comparison<'a> {
+    state: &'a State,
+    profile: &'a SyncProfile,
+    snapshot: &'a DirectorySnapshot,
+    baseline: Baseline<'a>,
+    whole: PolicyText,
+    loads: Loads<'a>,
+    /// The records that have an entry.
+    present: HashSet<MemberId>,
+    removals: Removals,
+    changes: SyncChanges,
+}
+
+impl Comparison<'_> {
+    fn import(&mut self, member: MemberId, record: &DirectoryRecord) {
+        let known = self.baseline.known.get(&member);
+        let reason = match PolicyBranch(&self.profile.branch).id(member.0, &member.1) {
+            Ok(id) if known.is_some() || self.state.resource(&id).is_none() => {
+                self.declare(&member, &id, record, known);
+                self.present.insert(member);
+                return;
+            }
+            Ok(id) => format!("{id} already exists, and this profile did not create it"),
+            Err(error) => error.to_string(),
+        };
+        self.changes.skipped.push(SkippedEntry { what: record.dn.clone(), reason });
+    }
+
+    fn declare(
+        &mut self,
+        member: &MemberId,
+        id: &ResourceId,
+        record: &DirectoryRecord,
+        known: Option<&SyncedRecord>,
+    ) {
+        let (state, profile, kind, name) = (self.state, self.profile, member.0, member.1.as_str());
+        let was_disabled = known.is_some_and(|known| known.disabled);
+        let mut stated = desired_record(state, profile, (id, name), record, was_disabled);
+        if kind == ResourceKind::Group {
+            self.changes.groups += 1;
+            self.mark_omitted_members(member, id, &mut stated);
+        } else {
+            self.changes.people += 1;
         }
-    })
+        self.whole.record(kind, name, &stated);
+        let deactivation = record.inactivity.filter(|_| !was_disabled);
+        if let Some(account) = deactivation {
+            self.removals.add_inactive(id, account);
+        }
+        if let Some(keys) = &stated.ssh_keys {
+            let mut spare = synced_ssh_keys(state, profile, id);
+            spare.retain(|key| !keys.contains_key(key));
+            self.delete_keys(name, &spare);
+        }
+        if known.is_some() && is_up_to_date(state, profile, id, &stated) {
+            return;
+        }
+        if kind == ResourceKind::Group || deactivation.is_some() {
+            self.loads.first().record(kind, name, &stated);
+        } else if !self.loads.add_user(member, &stated, known.is_none()) {
+            let SyncChanges { created_later, updated_later, .. } = &mut self.changes;
+            let later = if known.is_some() { updated_later } else { created_later };
+            later.push(id.clone());
+        }
+    }
+
+    fn mark_omitted_members(
+        &mut self,
+        group: &MemberId,
+        id: &ResourceId,
+        stated: &mut PolicyRecord,
+    ) {
+        if omits_primary_members(self.state, self.snapshot, self.baseline.known, group) {
+            let flag = annotation::SYNC_PRIMARY_MEMBERS;
+            stated.annotations.insert(flag.to_owned(), "false".to_owned());
+            let reason = format!(
+                "the users who have it as their primary group are not added; to add them, set its annotation {flag} to true"
+            );
+            self.note(id, reason);
+        }
+    }
+
+    /// Keeps, disables or deletes a record that no entry has matched.
+    fn settle_unmatched(&mut self, member: &MemberId, record: &SyncedRecord) {
+        let (state, profile, snapshot) = (self.state, self.profile, self.snapshot);
+        let (kind, name, id) = (member.0, member.1.as_str(), &record.id);
+        let removal = snapshot.report.removal(member, profile.removal);
+        let is_kept_user =
+            removal == RemovalPolicy::Keep && kind == ResourceKind::User && !record.disabled;
+        self.report_hold(member, record, is_kept_user);
+        self.report_lost_safeguard(record, removal);
+        let disables = match removal {
+            RemovalPolicy::Delete => return self.delete(member, id),
+            RemovalPolicy::Disable if record.disabled => false,
+            RemovalPolicy::Disable => {
+                self.delete_keys(name, &synced_ssh_keys(state, profile, id));
+                self.removals.disabled.push(id.clone());
+                true
+            }
+            RemovalPolicy::Keep => is_kept_user && self.deactivate_if_ended(member, record),
+        };
+        let is_held = snapshot.report.held.contains_key(member);
+        let marks = if is_held { BTreeMap::new() } else { marks_of_absent(snapshot, name, record) };
+        let mut stated = PolicyRecord::annotated(state, id, marks);
+        if disables && kind == ResourceKind::User {
+            stated.disable();
+        } else if disables {
+            stated.annotations.insert(annotation::SYNC_DISABLED.to_owned(), "true".to_owned());
+        }
+        if !stated.annotations.is_empty() {
+            self.loads.first().record(kind, name, &stated);
+        }
+    }
+
+    /// Lists a kept user as disabled if its entry is deleted or inactive, and returns whether it did.
+    fn deactivate_if_ended(&mut self, user: &MemberId, record: &SyncedRecord) -> bool {
+        let (baseline, snapshot) = (self.baseline, self.snapshot);
+        let skipped = snapshot.report.held.get(user).map(Vec::as_slice);
+        let entries = match (baseline.lookups.whereabouts(&user.1, record), skipped) {
+            (Whereabouts::Excluded(entries), _) | (_, Some(entries)) => entries,
+            (Whereabouts::Deleted, None) => {
+                self.removals.disabled.push(record.id.clone());
+                return true;
+            }
+            (Whereabouts::Unknown, None) => return false,
+        };
+        // Any of them may be the user's entry.
+        let accounts: Option<Vec<_>> =
+            entries.iter().map(|entry| baseline.inactivity(entry)).collect();
+        let Some(&[account, ..]) = accounts.as_deref() else { return false };
+        self.removals.add_inactive(&record.id, account);
+        true
+    }
+
+    fn delete(&mut self, member: &MemberId, id: &ResourceId) {
+        // Other systems may trust the published keys, and a later user of this name would inherit them.
+        let keys = declared_ssh_keys(self.state, self.profile, id);
+        self.delete_keys(&member.1, &keys);
+        self.loads.first().delete(member.0, &member.1);
+        self.removals.deleted.push(id.clone());
+        // One load cannot delete a record and declare it again.
+        if self.snapshot.report.replaced.contains(member) {
+            self.changes.created_later.push(id.clone());
+        }
+    }
+
+    fn delete_keys(&mut self, user: &str, keys: &BTreeSet<String>) {
+        for key in keys {
+            self.loads.first().delete_key(user, key);
+        }
+    }
+
+    fn report_hold(&mut self, member: &MemberId, record: &SyncedRecord, is_kept_user: bool) {
+        let report = &self.snapshot.report;
+        let whereabouts = self.baseline.lookups.whereabouts(&member.1, record);
+        let cause = if let Some(reason) = report.contested.get(member) {
+            format!("another entry has its name, and {reason}")
+        } else if report.held.contains_key(member) {
+            "its entry may be among the skipped ones, so it gains no memberships".to_owned()
+        } else if is_kept_user && matches!(whereabouts, Whereabouts::Unknown) {
+            "its entry may have been deleted; allow the bind user to search by its ID, or delete the record".to_owned()
+        } else {
+            return;
+        };
+        self.changes.held += 1;
+        self.note(&record.id, format!("it is held back: {cause}"));
+    }
+
+    fn report_lost_safeguard(&mut self, record: &SyncedRecord, removal: RemovalPolicy) {
+        let reason = match (record.safeguard, removal) {
+            (Some(Safeguard::Disabled), RemovalPolicy::Delete) => {
+                "an administrator has disabled it; once it is deleted, a new entry of its name becomes an enabled user".to_owned()
+            }
+            (Some(Safeguard::SecondFactor), RemovalPolicy::Disable | RemovalPolicy::Delete) if !record.disabled => {
+                format!("it is in {REQUIRED_GROUP}; once it is removed, its members may no longer need a second factor")
+            }
+            _ => return,
+        };
+        self.note(&record.id, reason);
+    }
+
+    fn note(&mut self, id: &ResourceId, reason: String) {
+        self.changes.notes.push(SkippedEntry { what: id.to_string(), reason });
+    }
+
+    /// Adds the memberships, and asks the guard.
+    fn finish(mut self) -> SyncChanges {
+        let (state, profile, snapshot) = (self.state, self.profile, self.snapshot);
+        self.present.extend(snapshot.report.held.keys().cloned());
+        let (known, present) = (self.baseline.known, &self.present);
+        let memberships = Memberships { state, profile, snapshot, known, present }
+            .write(&mut self.whole, &mut self.loads);
+        let guard = Guard { profile, known, present, replaces: self.changes.replaces };
+        SyncChanges {
+            guard: guard.reason(&self.removals, &memberships),
+            removed: self.removals.into_ids(),
+            revoked: memberships.revoked.len(),
+            policy: self.whole.0,
+            loads: self.loads.into_texts(),
+            ..self.changes
+        }
+    }
 }
 
 /// The annotations that keep another entry from passing for a record whose own entry is gone.
@@ -274,292 +313,4 @@ fn marks_of_absent(
         marks.insert(annotation::SYNC_UPSTREAM_NAME.to_owned(), name.to_owned());
     }
     marks
-}
-
-/// The members of a group that this profile added.
-fn current_members(
-    state: &State,
-    profile: &SyncProfile,
-    known: &SyncedRecords,
-    group: &ResourceId,
-) -> BTreeSet<MemberId> {
-    let branch = PolicyBranch(&profile.branch);
-    let rows = state.members(group).into_iter();
-    let members = rows.filter_map(|(MembershipKey { member, ownership, .. }, row)| {
-        let is_ours = !ownership && row.policy.as_ref() == Some(&profile.branch);
-        let member = is_ours.then(|| Some((member.kind(), branch.name(&member)?)))??;
-        known.contains_key(&member).then_some(member)
-    });
-    members.collect()
-}
-
-/// A record as the policy text must state it.
-struct PolicyRecord {
-    number: Option<(&'static str, u64)>,
-    annotations: BTreeMap<String, String>,
-    restricted_to: Vec<String>,
-    /// SSH keys by name, if they are synchronized.
-    ssh_keys: Option<BTreeMap<String, String>>,
-}
-
-impl PolicyRecord {
-    /// Keeps a user from logging in, and saves the address restrictions for the user's return.
-    fn disable(&mut self) {
-        let before = std::mem::replace(&mut self.restricted_to, vec![NO_ADDRESS.to_owned()]);
-        let before = if before.is_empty() { ANY_ADDRESS.to_owned() } else { before.join(" ") };
-        self.annotations.insert(annotation::SYNC_RESTRICTED_TO.to_owned(), before);
-        self.annotations.insert(annotation::SYNC_DISABLED.to_owned(), "true".to_owned());
-    }
-}
-
-/// The names of a user's SSH keys that came from the profile's directory.
-fn synced_ssh_keys(state: &State, profile: &SyncProfile, id: &ResourceId) -> BTreeSet<String> {
-    let mut keys = declared_ssh_keys(state, profile, id);
-    keys.retain(|name| ssh_keys::is_from_directory(name));
-    keys
-}
-
-/// The names of a user's SSH keys that the profile's branch declares.
-fn declared_ssh_keys(state: &State, profile: &SyncProfile, id: &ResourceId) -> BTreeSet<String> {
-    let prefix = format!("{}/{}/", id.kind(), id.identifier());
-    let below = state.resources_with_prefix(id.account(), &prefix).filter_map(|(key, record)| {
-        let is_ours = key.kind() == ResourceKind::PublicKey
-            && record.policy.as_ref() == Some(&profile.branch);
-        let name = key.identifier().strip_prefix(&prefix)?;
-        is_ours.then(|| name.to_owned())
-    });
-    below.collect()
-}
-
-fn desired_record(
-    state: &State,
-    profile: &SyncProfile,
-    (id, name): (&ResourceId, &str),
-    record: &DirectoryRecord,
-    was_disabled: bool,
-) -> PolicyRecord {
-    let mut annotations = record.annotations.clone();
-    for (name, value) in [
-        (annotation::SYNC_PROFILE, profile.name.clone()),
-        (annotation::SYNC_SOURCE, profile.source()),
-        (annotation::SYNC_UPSTREAM_DN, record.dn.clone()),
-    ] {
-        annotations.insert(name.to_owned(), value);
-    }
-    annotations
-        .extend(record.stable_id.clone().map(|id| (annotation::SYNC_UPSTREAM_ID.to_owned(), id)));
-    // An update cannot remove the annotation once the entry has its first name again.
-    if record.name != name || state.annotation(id, annotation::SYNC_UPSTREAM_NAME).is_some() {
-        annotations.insert(annotation::SYNC_UPSTREAM_NAME.to_owned(), record.name.clone());
-    }
-    let restricted_to = if was_disabled {
-        annotations.insert(annotation::SYNC_DISABLED.to_owned(), "false".to_owned());
-        let before = annotation_text(state, id, annotation::SYNC_RESTRICTED_TO)
-            .unwrap_or(ANY_ADDRESS)
-            .split(' ');
-        before.filter(|text| text.parse::<IpNet>().is_ok()).map(str::to_owned).collect()
-    } else {
-        restrictions(state, id)
-    };
-    let name = if id.kind() == ResourceKind::User { "uidnumber" } else { "gidnumber" };
-    let number = record.number.map(|number| (name, number));
-    let mut stated =
-        PolicyRecord { number, annotations, restricted_to, ssh_keys: record.ssh_keys.clone() };
-    if record.is_inactive {
-        stated.disable();
-    }
-    stated
-}
-
-/// The current address restrictions of a user. A policy load without them would lift them.
-fn restrictions(state: &State, id: &ResourceId) -> Vec<String> {
-    let restricted = state.credential(id).map(|one| &one.restricted_to);
-    restricted.into_iter().flatten().map(ToString::to_string).collect()
-}
-
-/// Whether a record already is as it must be.
-fn is_up_to_date(
-    state: &State,
-    profile: &SyncProfile,
-    id: &ResourceId,
-    stated: &PolicyRecord,
-) -> bool {
-    let number = stated.number.is_none_or(|(name, number)| {
-        annotation_text(state, id, &format!("conjur/{name}")) == Some(number.to_string().as_str())
-    });
-    // A key's name contains its digest.
-    let keys = stated.ssh_keys.as_ref().is_none_or(|keys| {
-        let there = synced_ssh_keys(state, profile, id);
-        keys.keys().all(|name| there.contains(name))
-    });
-    let is_said =
-        |(name, value): (&String, &String)| annotation_text(state, id, name) == Some(value);
-    number && keys && stated.annotations.iter().all(is_said)
-}
-
-/// What a run takes away from the users, the groups or the memberships.
-struct Loss {
-    removed: usize,
-    total: usize,
-    /// How many separate changes in the directory explain it.
-    causes: usize,
-    /// Whether nothing remains, as after a wrong filter or a lost permission in the directory.
-    is_complete: bool,
-}
-
-/// Decides whether a run removes so much that it needs confirmation.
-struct Guard<'a> {
-    profile: &'a SyncProfile,
-    known: &'a SyncedRecords,
-    desired: &'a BTreeMap<MemberId, ResourceId>,
-    replaces: bool,
-}
-
-impl Guard<'_> {
-    fn reason(&self, removed: &[ResourceId], memberships: &Loss) -> Option<String> {
-        let verb = match self.profile.removal {
-            RemovalPolicy::Delete | RemovalPolicy::Keep => "delete",
-            RemovalPolicy::Disable if self.replaces => "disable or delete",
-            RemovalPolicy::Disable => "disable",
-        };
-        let advice =
-            if self.replaces { ", or `--rebind` if the same people have new entries" } else { "" };
-        let mut reasons = Vec::new();
-        for (kind, what) in [(ResourceKind::User, "users"), (ResourceKind::Group, "groups")] {
-            let names: Vec<&str> =
-                removed.iter().filter(|id| id.kind() == kind).map(Id::identifier).collect();
-            let removed = names.len();
-            let total = self.known.keys().filter(|(known, _)| *known == kind).count();
-            let is_complete = self.are_all_gone(kind);
-            if self.is_exceeded_by(&Loss { removed, total, causes: removed, is_complete }) {
-                let mut names = names[..removed.min(GUARD_NAMES_MAX)].join(", ");
-                if removed > GUARD_NAMES_MAX {
-                    names.push_str(", and more");
-                }
-                reasons.push(format!("{verb} {removed} of {total} {what} ({names})"));
-            }
-        }
-        if self.is_exceeded_by(memberships) {
-            let Loss { removed, total, .. } = memberships;
-            reasons.push(format!("revoke {removed} of {total} memberships"));
-        }
-        (!reasons.is_empty()).then(|| {
-            let limit = match self.profile.guard_percent {
-                Some(percent) => format!("ldap-sync/guard_percent = {percent}"),
-                None => format!(
-                    "the default limit (ldap-sync/guard_percent = {GUARD_PERCENT} or {GUARD_FEW} \
-                     removals, whichever is more, but never all)"
-                ),
-            };
-            format!(
-                "the run would {}, which exceeds {limit}; to run it anyway, use `conclave \
-                 ldap-sync apply {} --force`{advice}",
-                reasons.join(" and "),
-                self.profile.name
-            )
-        })
-    }
-
-    fn is_exceeded_by(&self, loss: &Loss) -> bool {
-        let exceeds =
-            |percent: u32| loss.removed as u128 * 100 > u128::from(percent) * loss.total as u128;
-        match self.profile.guard_percent {
-            Some(percent) => exceeds(percent),
-            None if loss.is_complete => loss.removed > 0,
-            None => loss.causes > GUARD_FEW && exceeds(GUARD_PERCENT),
-        }
-    }
-
-    /// Records that earlier runs disabled are ignored, because they accumulate.
-    fn are_all_gone(&self, kind: ResourceKind) -> bool {
-        let active = self.known.iter().filter(|(member, one)| member.0 == kind && !one.disabled);
-        let mut active = active.peekable();
-        active.peek().is_some() && active.all(|(member, _)| !self.desired.contains_key(member))
-    }
-
-    /// `lost` has the member of each membership that ends. A member is one cause, however many groups it leaves. One
-    /// that the run removes is none, because it is counted as a user or group.
-    fn membership_loss(&self, lost: &[MemberId], total: usize, left: usize) -> Loss {
-        let members: BTreeSet<&MemberId> = lost.iter().collect();
-        let remaining = members.iter().filter(|member| self.desired.contains_key(**member)).count();
-        let causes =
-            if self.profile.removal == RemovalPolicy::Keep { members.len() } else { remaining };
-        // A single person can be the last member of the only group.
-        let is_complete = left == 0 && remaining > 1 || self.are_all_gone(ResourceKind::User);
-        Loss { removed: lost.len(), total, causes, is_complete }
-    }
-}
-
-/// Policy text.
-#[derive(Default)]
-struct PolicyText(String);
-
-impl PolicyText {
-    fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        // Writing to a string does not fail.
-        let _written = self.0.write_fmt(text);
-        self.0.push('\n');
-    }
-
-    fn record(&mut self, kind: ResourceKind, name: &str, stated: &PolicyRecord) {
-        self.line(format_args!("- !{kind}\n  id: {}", quote(name)));
-        if let Some((field, number)) = stated.number {
-            self.line(format_args!("  {field}: {number}"));
-        }
-        if !stated.restricted_to.is_empty() {
-            let nets: Vec<String> = stated.restricted_to.iter().map(|net| quote(net)).collect();
-            self.line(format_args!("  restricted_to: [{}]", nets.join(", ")));
-        }
-        if let Some(keys) = stated.ssh_keys.as_ref().filter(|keys| !keys.is_empty()) {
-            self.line(format_args!("  public_keys:"));
-            for key in keys.values() {
-                self.line(format_args!("  - {}", quote(key)));
-            }
-        }
-        self.line(format_args!("  annotations:"));
-        for (name, value) in &stated.annotations {
-            self.line(format_args!("    {}: {}", quote(name), quote(value)));
-        }
-    }
-
-    fn grant<'a>(&mut self, group: &str, members: impl Iterator<Item = &'a MemberId>) {
-        let mut members = members.peekable();
-        if members.peek().is_some() {
-            self.line(format_args!("- !grant\n  role: !group {}\n  members:", quote(group)));
-            for (kind, name) in members {
-                self.line(format_args!("  - !{kind} {}", quote(name)));
-            }
-        }
-    }
-
-    fn revoke(&mut self, group: &str, (kind, name): &MemberId) {
-        let (group, name) = (quote(group), quote(name));
-        self.line(format_args!("- !revoke\n  role: !group {group}\n  member: !{kind} {name}"));
-    }
-
-    fn delete_key(&mut self, user: &str, key: &str) {
-        let id = quote(&format!("user/{user}/{key}"));
-        self.line(format_args!("- !delete\n  record: !resource {{kind: public_key, id: {id}}}"));
-    }
-
-    fn delete(&mut self, kind: ResourceKind, name: &str) {
-        self.line(format_args!("- !delete\n  record: !{kind} {}", quote(name)));
-    }
-}
-
-/// Quotes a text for YAML.
-fn quote(text: &str) -> String {
-    let mut quoted = String::with_capacity(text.len() + 2);
-    quoted.push('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => quoted.extend(['\\', c]),
-            c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}') => {
-                quoted.extend([format!("\\u{:04X}", u32::from(c))]);
-            }
-            c => quoted.push(c),
-        }
-    }
-    quoted.push('"');
-    quoted
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::types::id::ResourceKind;
-use conclave_outbound::ldap::account::STATE_ATTRIBUTES;
+use conclave_outbound::ldap::account::{AccountState, STATE_ATTRIBUTES};
 use conclave_outbound::ldap::dn;
 use conclave_outbound::ldap::entry::{CREATED_ATTRIBUTE, DirectoryEntry, ID_ATTRIBUTES};
 
@@ -29,7 +29,7 @@ pub(super) struct DirectoryRecord {
     pub(super) name: String,
     pub(super) stable_id: Option<String>,
     /// Whether its account is disabled or has expired.
-    pub(super) is_inactive: bool,
+    pub(super) inactivity: Option<AccountState>,
     /// Its `uidnumber` or `gidnumber`.
     pub(super) number: Option<u64>,
     /// Further annotations, by name.
@@ -216,7 +216,7 @@ fn read_records<'e>(
             dn: dn.clone(),
             name: name.to_owned(),
             stable_id: entry.ids(id_attribute).next(),
-            is_inactive: baseline.inactivity(entry).is_some(),
+            inactivity: baseline.inactivity(entry),
             number,
             annotations,
             ssh_keys: None,
@@ -301,6 +301,7 @@ mod tests {
     use conclave_domain::types::time::Timestamp;
 
     use super::*;
+    use crate::ldap_sync::absent::Lookups;
     use crate::ldap_sync::matching::Rebind;
 
     fn entry(dn: &str, attributes: &[(&str, &str)]) -> DirectoryEntry {
@@ -312,8 +313,12 @@ mod tests {
     }
 
     fn read(people: &[DirectoryEntry], groups: &[DirectoryEntry]) -> DirectorySnapshot {
-        let baseline =
-            Baseline { known: &BTreeMap::new(), rebind: &Rebind::Nothing, now: Timestamp(0) };
+        let baseline = Baseline {
+            known: &BTreeMap::new(),
+            lookups: &Lookups::default(),
+            rebind: &Rebind::Nothing,
+            now: Timestamp(0),
+        };
         DirectorySnapshot::from_entries(&mapping(), baseline, people, groups)
     }
 

@@ -6,50 +6,57 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_api_types::ldap_sync::SkippedEntry;
+use conclave_domain::rules::mfa::REQUIRED_GROUP;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_domain::types::time::Timestamp;
 use conclave_outbound::ldap::account::AccountState;
 use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::entry::DirectoryEntry;
 
-use crate::ldap_sync::synced::{MemberId, SyncedRecord, SyncedRecords, bound_attributes};
+use crate::ldap_sync::absent::{Lookups, Whereabouts};
+use crate::ldap_sync::profile::RemovalPolicy;
+use crate::ldap_sync::synced::{
+    MemberId, Safeguard, SyncedRecord, SyncedRecords, bound_attributes,
+};
 
 /// Longest accepted id, and longest value of an annotation, in bytes.
 const ID_BYTES_MAX: usize = 200;
 const VALUE_BYTES_MAX: usize = 4096;
 
-/// Which records go to another entry of their name, if their own entry is gone.
+/// Which records go to another entry of their name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Rebind {
     #[default]
     Nothing,
     Only(ResourceId),
+    /// Except those whose own entry still exists.
     All,
-}
-
-impl Rebind {
-    fn includes(&self, record: &SyncedRecord) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::Only(id) => *id == record.id,
-            Self::All => true,
-        }
-    }
 }
 
 /// What entries are compared with.
 #[derive(Clone, Copy)]
 pub(super) struct Baseline<'a> {
     pub(super) known: &'a SyncedRecords,
+    pub(super) lookups: &'a Lookups,
     pub(super) rebind: &'a Rebind,
     pub(super) now: Timestamp,
 }
 
 impl Baseline<'_> {
     /// Why an entry's user is disabled. A lockout does not count, because it would last until the next run.
-    pub(super) fn inactivity(&self, entry: &DirectoryEntry) -> Option<&'static str> {
+    pub(super) fn inactivity(&self, entry: &DirectoryEntry) -> Option<AccountState> {
         let state = AccountState::of(entry, self.now);
-        state.refusal().filter(|_| state != AccountState::Locked)
+        (!matches!(state, AccountState::Active | AccountState::Locked)).then_some(state)
+    }
+
+    fn rebinds(&self, name: &str, record: &SyncedRecord) -> bool {
+        match self.rebind {
+            Rebind::Nothing => false,
+            Rebind::Only(id) => *id == record.id,
+            Rebind::All => {
+                !matches!(self.lookups.whereabouts(name, record), Whereabouts::Excluded(_))
+            }
+        }
     }
 }
 
@@ -62,6 +69,26 @@ pub(super) struct Report {
     pub(super) held: BTreeMap<MemberId, Vec<DirectoryEntry>>,
     /// Records whose entry is gone, and whose name another entry has.
     pub(super) replaced: BTreeSet<MemberId>,
+    /// Records whose name another entry has, with the reason why they are not replaced.
+    pub(super) contested: BTreeMap<MemberId, String>,
+    /// The contested groups through which users need a second factor. They keep their members.
+    pub(super) frozen: BTreeSet<MemberId>,
+}
+
+impl Report {
+    /// What happens to a record that no entry has matched.
+    pub(super) fn removal(&self, member: &MemberId, configured: RemovalPolicy) -> RemovalPolicy {
+        if self.replaced.contains(member) {
+            RemovalPolicy::Delete
+        } else if self.held.contains_key(member) || self.frozen.contains(member) {
+            RemovalPolicy::Keep
+        } else if configured == RemovalPolicy::Delete && self.contested.contains_key(member) {
+            // The next run would give the name to the other entry.
+            RemovalPolicy::Disable
+        } else {
+            configured
+        }
+    }
 }
 
 /// Matches the users, or the groups.
@@ -91,8 +118,9 @@ impl<'a> Matcher<'a> {
                     record.id, by_id[&name][0].dn
                 );
                 self.skip(&entries, &reason);
-            } else if let Some(entry) =
-                self.choose(&name, &entries, &format!("the {} {name:?}", self.name_attribute))
+            } else if !self.withholds(&name, &entries)
+                && let Some(entry) =
+                    self.choose(&name, &entries, &format!("the {} {name:?}", self.name_attribute))
                 && self.accepts(&name, entry)
             {
                 matched.insert(name, entry);
@@ -140,8 +168,9 @@ impl<'a> Matcher<'a> {
         for entry in entries {
             match name_of(entry, self.name_attribute) {
                 Ok(name) => {
-                    let former = renamed.get(name).filter(|(_, record)| {
-                        self.baseline.rebind.includes(record)
+                    let former = renamed.get(name).filter(|(first_name, record)| {
+                        self.baseline.rebinds(first_name, record)
+                            || record.safeguard.is_some()
                             || record.binding.is_same(entry) != Some(false)
                     });
                     by_name
@@ -175,12 +204,33 @@ impl<'a> Matcher<'a> {
         chosen.first().copied()
     }
 
+    /// Skips the new entries of a name if its record must not be replaced, and returns whether it did.
+    fn withholds(&mut self, name: &str, entries: &[&DirectoryEntry]) -> bool {
+        let Some(record) = self.record(name) else { return false };
+        if self.baseline.rebinds(name, record)
+            || entries.iter().any(|entry| record.binding.is_same(entry) != Some(false))
+        {
+            return false;
+        }
+        let Some(reason) = obstacle(record, self.baseline.lookups.whereabouts(name, record)) else {
+            return false;
+        };
+        self.skip(entries, &format!("{} belongs to another entry, and {reason}", record.id));
+        let member = (self.kind, name.to_owned());
+        if record.safeguard == Some(Safeguard::SecondFactor) {
+            self.report.frozen.insert(member.clone());
+        }
+        self.report.contested.insert(member, reason);
+        true
+    }
+
     /// Whether an entry gets the record of its name in the next load.
     fn accepts(&mut self, name: &str, entry: &DirectoryEntry) -> bool {
         let record = self.record(name).map(|record| (record, record.binding.is_same(entry)));
-        let reason = match (record, self.baseline.inactivity(entry)) {
+        let reason = match (record, self.baseline.inactivity(entry).and_then(AccountState::refusal))
+        {
             (None, None) | (Some((_, Some(true))), _) => return true,
-            (Some((record, _)), _) if self.baseline.rebind.includes(record) => {
+            (Some((record, _)), _) if self.baseline.rebinds(name, record) => {
                 self.note(
                     record,
                     format!("it is rebound to the entry {}, which gets its access; its credentials work again", entry.dn),
@@ -192,10 +242,6 @@ impl<'a> Matcher<'a> {
                 record.id
             ),
             (_, Some(reason)) => reason.to_owned(),
-            (Some((record, _)), None) if record.is_protected => format!(
-                "{} belongs to a former entry and owns resources; give them another owner, or delete that record",
-                record.id
-            ),
             (Some((record, _)), None) => {
                 self.note(
                     record,
@@ -243,6 +289,29 @@ impl<'a> Matcher<'a> {
     fn note(&mut self, record: &SyncedRecord, reason: String) {
         self.report.notes.push(SkippedEntry { what: record.id.to_string(), reason });
     }
+}
+
+/// Why a record cannot be replaced, and the remedy.
+fn obstacle(record: &SyncedRecord, whereabouts: Whereabouts<'_>) -> Option<String> {
+    let cause = match (record.safeguard, whereabouts) {
+        (Some(Safeguard::SecondFactor), _) => {
+            format!("it is in {REQUIRED_GROUP}, which a new group would not be")
+        }
+        (Some(Safeguard::Disabled), _) => {
+            "an administrator has disabled it, but a new user would be enabled".to_owned()
+        }
+        (None, Whereabouts::Excluded(_)) => {
+            "its own entry still exists outside the filter or base".to_owned()
+        }
+        (None, Whereabouts::Unknown) => {
+            "the directory cannot be searched for its own entry".to_owned()
+        }
+        (None, Whereabouts::Deleted) => {
+            let reason = "it owns resources; give them another owner, or delete the record";
+            return record.is_protected.then(|| reason.to_owned());
+        }
+    };
+    Some(format!("{cause}; use --rebind-only to give it to the new entry, or delete the record"))
 }
 
 /// The name of an entry, or why it cannot be that of a record.

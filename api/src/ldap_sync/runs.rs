@@ -132,3 +132,16 @@ pub(crate) fn past_runs(
         Ok(all)
     })
 }
+
+/// The audit event of a run.
+pub(crate) fn audit_event(webservice: &ResourceId, user: &str) -> AuditEvent {
+    AuditEvent {
+        message_id: "ldap-sync",
+        operation: "run".into(),
+        user: Some(user.to_owned()),
+        subject: vec![("resource".into(), webservice.to_string())],
+        success_message: format!("{user} ran {webservice}"),
+        failure_message: format!("{user} tried to run {webservice}"),
+        ..AuditEvent::default()
+    }
+}

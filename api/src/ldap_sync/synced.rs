@@ -1,10 +1,11 @@
 //! The users and groups that a profile has imported.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use conclave_domain::model::annotation;
+use conclave_domain::rules::mfa;
 use conclave_domain::state::State;
-use conclave_domain::types::id::{Id, IdError, ResourceId, ResourceKind};
+use conclave_domain::types::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
 use conclave_outbound::ldap::binding::Binding;
 
 use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
@@ -49,30 +50,71 @@ pub(super) struct SyncedRecord {
     pub(super) renamed_to: Option<String>,
     /// Whether its deletion would also delete resources, which the profile has not been told to do.
     pub(super) is_protected: bool,
+    pub(super) safeguard: Option<Safeguard>,
+}
+
+impl SyncedRecord {
+    /// What its entry is looked up by: the stable ID, or else the name.
+    pub(super) fn lookup_key(&self, name: &str) -> (ResourceKind, String) {
+        let key = if let Binding::Id(id) = &self.binding { id.as_str() } else { name };
+        (self.id.kind(), key.to_owned())
+    }
+}
+
+/// A restriction that an administrator has put on a record, and that a new record would not have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Safeguard {
+    /// The user is disabled or offboarded.
+    Disabled,
+    /// The members of the group need a second factor.
+    SecondFactor,
 }
 
 pub(super) fn synced_records(state: &State, profile: &SyncProfile) -> SyncedRecords {
     let branch = PolicyBranch(&profile.branch);
-    let declared = state.declared_by(&profile.branch).resources.into_iter();
-    let records = declared.filter_map(|id| {
-        let text = |name| annotation_text(state, &id, name);
-        if !matches!(id.kind(), ResourceKind::User | ResourceKind::Group)
+    let account = profile.branch.account();
+    let need_factor = groups_that_require_mfa(state, account);
+    let [users, groups] = [ResourceKind::User, ResourceKind::Group]
+        .map(|kind| state.resources(Some(account), Some(kind)));
+    let records = users.chain(groups).filter_map(|(id, row)| {
+        let text = |name| annotation_text(state, id, name);
+        if row.policy.as_ref() != Some(&profile.branch)
             || text(annotation::SYNC_PROFILE) != Some(&profile.name)
         {
             return None;
         }
         let record = SyncedRecord {
             disabled: text(annotation::SYNC_DISABLED) == Some("true"),
-            binding: Binding::of(state, &id),
+            binding: Binding::of(state, id),
             dn: text(annotation::SYNC_UPSTREAM_DN).unwrap_or_default().to_owned(),
             renamed_to: text(annotation::SYNC_UPSTREAM_NAME).map(str::to_owned),
             is_protected: profile.removal != RemovalPolicy::Delete
-                && !state.owned_resources(&id).is_empty(),
-            id,
+                && !state.owned_resources(id).is_empty(),
+            safeguard: if state.credential(id).is_some_and(|credential| credential.disabled) {
+                Some(Safeguard::Disabled)
+            } else {
+                need_factor.contains(id).then_some(Safeguard::SecondFactor)
+            },
+            id: id.clone(),
         };
         Some(((record.id.kind(), branch.name(&record.id)?), record))
     });
     records.collect()
+}
+
+/// The groups in [`mfa::REQUIRED_GROUP`], directly or through other roles. Ownership does not count.
+fn groups_that_require_mfa(state: &State, account: &AccountName) -> HashSet<ResourceId> {
+    let mut pending: Vec<ResourceId> = mfa::required_group(state, account).into_iter().collect();
+    let mut found = HashSet::<ResourceId>::new();
+    while let Some(role) = pending.pop() {
+        for (key, _) in state.members(&role) {
+            if !key.ownership && found.insert(key.member.clone()) {
+                pending.push(key.member);
+            }
+        }
+    }
+    found.retain(|role| role.kind() == ResourceKind::Group);
+    found
 }
 
 /// The attributes by which records are bound, which the profile may no longer name.

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
-use conclave_domain::journal::{Archive, RowChange};
+use conclave_domain::journal::{Archive, RowChange, Summary};
 use conclave_domain::model::annotation;
 use conclave_domain::model::effect::{Row, RowKey};
 use conclave_domain::model::event::Event;
@@ -21,24 +21,34 @@ pub(crate) fn check_overtaken(
     began: LogIndex,
     plan: &Plan,
 ) -> Result<(), ApiError> {
-    check_overtaken_except(view, began, plan, &BTreeSet::new())
+    check_overtaken_except(view, began, plan, &OwnLoads::default())
 }
 
-/// As [`check_overtaken`], for a caller that has itself deleted some records in order to create them again.
+/// The loads that a caller has itself committed since it began.
+#[derive(Default)]
+pub(crate) struct OwnLoads {
+    /// Their rows are not read, which would make a series of loads quadratic.
+    pub(crate) entries: Vec<LogIndex>,
+    /// The records that they deleted, which the caller may create again.
+    pub(crate) deleted: BTreeSet<Id>,
+}
+
+/// As [`check_overtaken`], for one of several loads.
 pub(crate) fn check_overtaken_except(
     view: &View<'_>,
     began: LogIndex,
     plan: &Plan,
-    deleted: &BTreeSet<Id>,
+    OwnLoads { entries: own, deleted }: &OwnLoads,
 ) -> Result<(), ApiError> {
     let Some(retention) = view.state.retention().filter(|_| began < view.applied) else {
         return Ok(());
     };
     let unreadable = |error| ApiError::Internal(format!("cannot read the journal: {error}"));
     let (journal, mut is_overtaken) = (view.journal(), began < retention.deltas_after);
-    let note = |_summary| {
-        is_overtaken = true;
-        Ok(ControlFlow::Break(()))
+    let is_foreign = |summary: &Summary| !own.contains(&summary.index);
+    let note = |summary: Summary| {
+        is_overtaken |= is_foreign(&summary);
+        Ok(if is_overtaken { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     };
     journal.summaries(began, view.applied, note).map_err(unreadable)?;
     if !is_overtaken {
@@ -57,7 +67,7 @@ pub(crate) fn check_overtaken_except(
         return Err(conflict("the changes since this load began are no longer known"));
     }
     let entries = journal
-        .changes_after(began, &|_| true, &rows.keys().cloned().collect())
+        .changes_after(began, &is_foreign, &rows.keys().cloned().collect())
         .map_err(unreadable)?;
     let reverted = entries
         .iter()

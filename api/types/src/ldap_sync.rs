@@ -21,7 +21,7 @@ pub struct LdapSyncDraft {
     /// The reason that the run would be blocked unless `force` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guard: Option<String>,
-    /// The records that are renamed, replaced, rebound or incomplete.
+    /// The records that are renamed, replaced, rebound, held back or incomplete.
     #[serde(default)]
     pub notes: Vec<SkippedEntry>,
     /// Always true.
@@ -84,6 +84,9 @@ pub struct SyncRun {
     pub groups: usize,
     /// The number of skipped entries.
     pub skipped: usize,
+    /// The number of users and groups that were held back. The notes of the preview explain each.
+    #[serde(default)]
+    pub held: usize,
     /// The number of records that were created.
     pub created: usize,
     /// The number of records that were changed.

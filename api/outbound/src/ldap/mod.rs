@@ -7,6 +7,7 @@ pub mod connection;
 pub mod dn;
 pub mod entry;
 mod groups;
+pub mod lookup;
 mod password_policy;
 pub mod pool;
 mod ranged_attributes;

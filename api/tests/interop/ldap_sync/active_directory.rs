@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use http::Method;
 use ldap3::{Ldap, Mod};
 
 use super::identity::BRANCH;
@@ -149,6 +150,27 @@ impl Domain {
         assert_eq!(self.fixture.run_sync("corp").await["outcome"], "unchanged");
     }
 
+    async fn guard_counts_expired_accounts_but_not_disabled_ones(&mut self) {
+        self.fixture.set_annotations("corp", &[("guard_percent", "0")]).await;
+        for (attribute, value, status) in
+            [("accountExpires", "132000000000000000", 409), ("userAccountControl", "514", 200)]
+        {
+            self.set("ben", attribute, value).await;
+            let reply = self.fixture.send(&Method::POST, "/ldap-sync/demo/corp", "").await;
+            assert_eq!(reply.status, status, "{attribute}: {}", reply.text());
+        }
+    }
+
+    async fn user_outside_the_filter_is_found_by_its_guid(&mut self) {
+        let filter = format!("(&{PEOPLE}(!(cn=ann)))");
+        let settings =
+            [("user_filter", filter.as_str()), ("removal", "keep"), ("guard_percent", "100")];
+        self.fixture.set_annotations("corp", &settings).await;
+        self.fixture.expect_run(0, 0).await;
+        self.admin.delete(&dn("ann")).await.unwrap().success().unwrap();
+        self.fixture.expect_run(1, 0).await;
+    }
+
     async fn group_of_an_earlier_import_gains_primary_members_only_on_request(&self) {
         let fixture = &self.fixture;
         fixture.update(BRANCH, "- !delete {record: !group Domain Users}").await;
@@ -179,4 +201,6 @@ async fn users_and_groups_follow_the_domain() {
     domain.user_follows_its_guid_and_not_its_name().await;
     domain.inactive_accounts_are_refused_with_their_reason().await;
     domain.group_of_an_earlier_import_gains_primary_members_only_on_request().await;
+    domain.guard_counts_expired_accounts_but_not_disabled_ones().await;
+    domain.user_outside_the_filter_is_found_by_its_guid().await;
 }

@@ -205,7 +205,7 @@ async fn user_gone_from_the_directory_is_kept_disabled_or_deleted_as_configured(
     fixture.add_entry("cn=sre", sre).await;
     fixture.set_directory_members("devs", &["uid=ann", "uid=cat", "cn=leads"]).await;
     let kept = fixture.run_sync("kept").await;
-    assert_eq!((kept["created"].as_u64(), kept["removed"].as_u64()), (Some(1), Some(0)), "{kept}");
+    assert_eq!((kept["created"].as_u64(), kept["removed"].as_u64()), (Some(1), Some(1)), "{kept}");
     assert!(fixture.annotations("user", "dan@ldap-sync-kept").await.is_some());
     assert_eq!(
         fixture.group_members("ldap-sync/kept/devs").await,

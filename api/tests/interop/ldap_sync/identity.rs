@@ -12,7 +12,7 @@ use crate::harness::{Reply, basic_header};
 use crate::slapd::Slapd;
 
 pub(super) const BRANCH: &str = "/policies/demo/policy/ldap-sync%2Fcorp";
-const SECRET: &str = "- !variable pay\n- !permit {role: !user dan@ldap-sync-corp, privilege: execute, resource: !variable pay}";
+pub(super) const SECRET: &str = "- !variable pay\n- !permit {role: !user dan@ldap-sync-corp, privilege: execute, resource: !variable pay}";
 
 impl LdapSyncFixture {
     pub(super) async fn log_in(&self, name: &str, password: &str) -> Reply {
@@ -43,7 +43,7 @@ impl LdapSyncFixture {
         assert!(reply.status.is_success(), "{}", reply.text());
     }
 
-    async fn hire(&self, rdn: &str, uid: &str) {
+    pub(super) async fn hire(&self, rdn: &str, uid: &str) {
         let person: &[(&str, &[&str])] = &[
             ("objectClass", &["inetOrgPerson", "posixAccount"]),
             ("uid", &[uid]),
@@ -57,7 +57,7 @@ impl LdapSyncFixture {
         self.add_entry(rdn, person).await;
     }
 
-    async fn set_attribute(&self, rdn: &str, name: &str, values: &[&str]) {
+    pub(super) async fn set_attribute(&self, rdn: &str, name: &str, values: &[&str]) {
         let change = Mod::Replace(name, values.iter().copied().collect::<HashSet<_>>());
         let mut root = self.slapd.connect_as_root().await;
         root.modify(&format!("{rdn},dc=example,dc=org"), vec![change])
@@ -67,12 +67,12 @@ impl LdapSyncFixture {
             .unwrap();
     }
 
-    async fn dan_has_the_secret(&self) -> bool {
+    pub(super) async fn dan_has_the_secret(&self) -> bool {
         let uri = "/resources/demo/variable/pay?permitted_roles=true&privilege=execute";
         self.send_for_json(&Method::GET, uri).await.to_string().contains("dan@")
     }
 
-    async fn is_skipped(&self, rdn: &str) -> bool {
+    pub(super) async fn is_skipped(&self, rdn: &str) -> bool {
         let draft = self.preview_sync("corp").await;
         draft["skipped"]
             .as_array()
@@ -306,7 +306,9 @@ async fn users_that_exceed_the_size_of_a_policy_are_imported_in_several_loads() 
     let fixture = LdapSyncFixture::new(Some(ldif)).await;
     let mappings = ["a", "b", "c", "d"].map(|name| format!("user_attribute_mapping/{name}"));
     fixture.add_profile("corp", &mappings.each_ref().map(|name| (name.as_str(), "sn"))).await;
-    assert_eq!(fixture.run_sync("corp").await["created"], 701);
+    assert_eq!(fixture.preview_sync("corp").await["created"].as_array().unwrap().len(), 701);
+    let run = fixture.run_sync("corp").await;
+    assert!(run["created"] == 701 && run["updated"] == 0, "{run}");
     assert_eq!(fixture.group_members("ldap-sync/corp/all").await.len(), 700);
     assert_eq!(fixture.run_sync("corp").await["outcome"], "unchanged");
 }

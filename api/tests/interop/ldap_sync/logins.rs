@@ -45,9 +45,11 @@ async fn run_does_not_revive_the_api_key_of_a_deleted_user() {
     let fixture = start_with_service().await;
     let server = &fixture.server;
     fixture.send(&Method::POST, "/policies/demo/policy/ldap-sync%2Fcorp", "- !user local").await;
+    // A run after the deletion would disable both users, and hide a missing recheck.
+    fixture.set_directory_members("ops", &["uid=ann"]).await;
+    fixture.run_sync("corp").await;
     fixture.delete_entry("uid=dan").await;
     fixture.delete_entry("uid=ben").await;
-    fixture.run_sync("corp").await;
     for (user, status) in [("dan", 401), ("ben", 401), ("ann", 200), ("cat", 200), ("local", 200)] {
         let rotate = format!("/authn/demo/api_key?role=user:{user}%40ldap-sync-corp");
         let key = fixture.send(&Method::PUT, &rotate, "").await;

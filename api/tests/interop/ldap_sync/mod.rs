@@ -1,5 +1,6 @@
 //! LDAP Sync with real directory servers.
 
+mod absent;
 mod active_directory;
 mod changes;
 mod identity;

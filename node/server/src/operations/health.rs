@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use conclave_api::ldap_sync::has_held_ldap_records;
 use conclave_api_core::outage::Outage;
 use conclave_common::clock::format_time;
 use conclave_common::exit::Failure;
@@ -74,7 +75,7 @@ pub(super) fn problems(
     problems
 }
 
-pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
+pub(super) fn advice(node: &RunningNode, status: &AdminStatus) -> Vec<Advice> {
     let advice = |code: &str, message: &str, remedy: &str| Advice {
         code: code.to_owned(),
         message: message.to_owned(),
@@ -111,7 +112,14 @@ pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
             "Run `conclave cluster status` with --config to see the risks of each issuer.",
         )
     });
-    rehearsal.into_iter().chain(backups).chain(voters).chain(issuers).collect()
+    let held = has_held_ldap_records(&node.app).then(|| {
+        advice(
+            "ldap-sync-held",
+            "LDAP Sync has held back users or groups that need an administrator's decision.",
+            "Run `conclave ldap-sync show PROFILE`, and follow its notes.",
+        )
+    });
+    rehearsal.into_iter().chain(backups).chain(voters).chain(issuers).chain(held).collect()
 }
 
 fn invalid_ca(node: &RunningNode) -> Option<Problem> {

@@ -72,7 +72,7 @@ async fn status(node: &RunningNode) -> protocol::AdminStatus {
     status.jobs.sort_by(|one, other| one.name.cmp(&other.name));
     status.issuers = issuers.unwrap_or_default();
     protocol::AdminStatus {
-        health: Some(Health { advice: health::advice(&status), ..Health::of(problems) }),
+        health: Some(Health { advice: health::advice(node, &status), ..Health::of(problems) }),
         ..status
     }
 }

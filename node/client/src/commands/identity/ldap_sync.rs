@@ -139,11 +139,15 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
 fn run_text(run: &SyncRun) -> String {
     let (outcome, SyncRun { created, updated, removed, people, groups, skipped, .. }) =
         (run.outcome.as_str(), run);
+    let held = match run.held {
+        0 => String::new(),
+        count => format!(", {count} held back"),
+    };
     match &run.reason {
         Some(reason) => format!("{outcome}: {reason}"),
         None => format!(
             "{outcome}: {created} created, {updated} updated, {removed} removed, of {}; \
-             {skipped} left out",
+             {skipped} left out{held}",
             totals(*people, *groups)
         ),
     }
@@ -202,8 +206,9 @@ mod tests {
             "at": "", "by": "", "outcome": "failed", "reason": "the directory: gone",
             "people": 0, "groups": 0, "skipped": 0, "created": 0, "updated": 0, "removed": 0,
         });
-        let run = serde_json::from_value(run).unwrap();
+        let run: SyncRun = serde_json::from_value(run).unwrap();
         assert_eq!(run_text(&run), "failed: the directory: gone");
+        assert!(run_text(&SyncRun { reason: None, held: 2, ..run }).ends_with("2 held back"));
         assert_eq!(totals(1, 1), "1 user and 1 group");
     }
 }
