@@ -115,6 +115,9 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
             let text = format!("only the owner of {webservice} can rebind its users and groups");
             return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
         }
+        if call.needs_reauthentication() {
+            return Err(ApiError::ReauthenticationRequired);
+        }
     }
     let force = call.query.value("force").is_some_and(|value| value.trim() == "true");
     let order = SyncRequest {

@@ -93,6 +93,23 @@ async fn api_keys_require_the_proof_even_right_after_reauthentication() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rebinding_imported_users_requires_the_proof() {
+    let server = server().await;
+    server.load_policy("demo", "- !webservice conjur/ldap-sync/corp").await;
+    let mut admin = Browser::new(&server, "admin").await;
+    admin.reauthenticate(credentials(&server, "admin")).await;
+    let copy = Browser { server: &server, cookie: admin.cookie.clone(), proof: None };
+    for query in ["rebind=true", "rebind_only=demo:user:alice"] {
+        let uri = format!("/ui/api/ldap-sync/demo/corp?{query}");
+        let refused = copy.assert_refused(Method::POST, &uri, "").await;
+        assert_eq!(refused.json()["error"]["code"], "reauthentication_required");
+        // The run begins, and finds that the profile names no server.
+        let reply = admin.send(Method::POST, &uri, "").await;
+        assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_to_how_roles_log_in_require_the_proof() {
     const ROWS: &str = "\
 - !host app
