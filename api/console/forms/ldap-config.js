@@ -2,7 +2,6 @@
 
 import { get, part } from '../lib/api.js';
 import { SETUP_ANNOTATION } from '../lib/ldap.js';
-import { annotation } from '../lib/parts.js';
 import { account } from '../lib/session.js';
 
 /** @typedef {typeof INITIAL} Draft */
@@ -17,6 +16,8 @@ export const PRESETS = {
       attribute: 'sAMAccountName',
       userFilter: '(&(objectCategory=person)(objectClass=user)(!(userAccountControl:1.2.840.113556.1.4.803:=2)))',
       groupFilter: '(objectClass=group)',
+      // A cn is unique only within its organizational unit.
+      groupAttribute: 'sAMAccountName',
     },
   },
   openldap: {
@@ -26,6 +27,7 @@ export const PRESETS = {
       attribute: 'uid',
       userFilter: '(|(objectClass=inetOrgPerson)(objectClass=posixAccount))',
       groupFilter: '(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))',
+      groupAttribute: 'cn',
     },
   },
   freeipa: {
@@ -33,7 +35,12 @@ export const PRESETS = {
     bind: 'uid=conclave,cn=sysaccounts,cn=etc',
     users: 'cn=users,cn=accounts,',
     groups: 'cn=groups,cn=accounts,',
-    fields: { attribute: 'uid', userFilter: '(&(objectClass=posixAccount)(!(nsAccountLock=TRUE)))', groupFilter: '(objectClass=ipaUserGroup)' },
+    fields: {
+      attribute: 'uid',
+      userFilter: '(&(objectClass=posixAccount)(!(nsAccountLock=TRUE)))',
+      groupFilter: '(objectClass=ipaUserGroup)',
+      groupAttribute: 'cn',
+    },
   },
 };
 
@@ -42,10 +49,12 @@ export const NO_GROUP = '/';
 
 export const INITIAL = {
   step: 0,
-  preset: 'ad', name: 'corp', uri: '', baseDn: '', bindDn: '', bindPassword: '', caCert: '',
-  userBase: '', userFilter: '', attribute: '', groupBase: '', groupFilter: '', schedule: 'PT1H',
+  preset: 'ad', name: 'corp', uri: '', baseDn: '', bindDn: '', bindPassword: '', caCert: '', domain: '',
+  userBase: '', userFilter: '', attribute: '', groupBase: '', groupFilter: '', groupAttribute: '', schedule: 'PT1H',
   ...PRESETS.ad.fields,
   username: '', password: '', adminGroup: '', loginGroups: /** @type {string[]} */ ([]),
+  /** The annotations of the incomplete setup that is being resumed. */
+  stored: /** @type {Record<string, string> | undefined} */ (undefined),
   /** The last successful login test, with its request. */
   tested: /** @type {(LdapTestResult & {request: string}) | null} */ (null),
   /** How many tasks of the last step have succeeded; -1 before the first attempt. */
@@ -56,12 +65,16 @@ export const INITIAL = {
 const SETTINGS = /** @type {const} */ ([
   ['uri', 'uri'], ['baseDn', 'base_dn'], ['bindDn', 'bind_dn'], ['userBase', 'user_base_dn'], ['userFilter', 'user_filter'],
   ['attribute', 'user_attribute_mapping/name'], ['groupBase', 'group_base_dn'], ['groupFilter', 'group_filter'],
+  ['groupAttribute', 'group_attribute_mapping/name'],
 ]);
 
-/** @param {Resource} profile */
-export const fieldsOf = (profile) => ({
-  ...Object.fromEntries(SETTINGS.map(([field, name]) => [field, annotation(profile, `ldap-sync/${name}`) ?? ''])),
-  preset: Object.keys(PRESETS).find((key) => key === annotation(profile, 'console/preset')) ?? INITIAL.preset,
+/** @param {Record<string, string>} stored */
+export const fieldsOf = (stored) => ({
+  ...Object.fromEntries(SETTINGS.map(([field, name]) => [field, stored[`ldap-sync/${name}`] ?? ''])),
+  groupAttribute: stored['ldap-sync/group_attribute_mapping/name'] || 'cn',
+  domain: stored['ldap-authn/domains'] ?? '',
+  preset: Object.keys(PRESETS).find((key) => key === stored['console/preset']) ?? INITIAL.preset,
+  stored,
 });
 
 /** @param {Draft} draft */
@@ -73,8 +86,34 @@ export function syncSettings(draft) {
   return settings;
 }
 
-/** Login accepts exactly the users that sync imports. @param {Draft} draft */
-const filterTemplate = ({ userFilter, attribute }) => `(&${userFilter.trim().replace(/^[^(].*/s, '($&)')}(${attribute.trim()}=%s))`;
+/** A NetBIOS name is usually the first label of the DNS name, up to 15 characters. @param {Draft} draft */
+export const domains = ({ domain, baseDn }) => domain.trim() || (/(?:^|,)\s*dc\s*=\s*([\w-]{1,15})/i.exec(baseDn)?.[1].toUpperCase() ?? '');
+
+const BY_PRINCIPAL_NAME = '(userPrincipalName=%s)';
+
+/** Login accepts exactly the users that sync imports. @param {Draft} draft @param {string} comparison */
+const filterTemplate = ({ userFilter }, comparison) => `(&${userFilter.trim().replace(/^[^(].*/s, '($&)')}${comparison})`;
+
+/** How the authenticator finds a user. @param {Draft} draft @returns {Record<string, string>} */
+function loginSettings(draft) {
+  const attribute = draft.attribute.trim();
+  const isAd = draft.preset === 'ad';
+  /** @type {Record<string, string>} */
+  const settings = { filter_template: filterTemplate(draft, isAd ? `(|(${attribute}=%s)${BY_PRINCIPAL_NAME})` : `(${attribute}=%s)`) };
+  // An update cannot remove the annotation, so it must follow the attribute.
+  if (isAd || draft.stored?.['ldap-authn/login_attribute']) settings.login_attribute = attribute;
+  if (isAd && domains(draft)) settings.domains = domains(draft);
+  return settings;
+}
+
+/** A test has no authenticator yet that would interpret the domain in a username. @param {Draft} draft */
+function testLogin(draft) {
+  const isAd = draft.preset === 'ad';
+  const { domain, user } = (/^(?<domain>[^\\]+)\\(?<user>.+)$/.exec(draft.username) ?? /^(?<user>.+)@(?<domain>.+)$/.exec(draft.username))?.groups ?? {};
+  const username = isAd && domain && domains(draft).toUpperCase().split(' ').includes(domain.toUpperCase()) ? user : draft.username;
+  const comparison = isAd && username.includes('@') ? BY_PRINCIPAL_NAME : `(${draft.attribute.trim()}=%s)`;
+  return { filter_template: filterTemplate(draft, comparison), login_attribute: loginSettings(draft).login_attribute, username, password: draft.password };
+}
 
 /** @param {Draft} draft @param {'connection' | 'search' | 'login'} kind */
 export function testRequest(draft, kind) {
@@ -84,7 +123,7 @@ export function testRequest(draft, kind) {
     bind_password: draft.bindPassword,
     tls_ca_cert: draft.caCert,
     search: kind !== 'connection',
-    login: kind === 'login' ? { filter_template: filterTemplate(draft), username: draft.username, password: draft.password } : undefined,
+    login: kind === 'login' ? testLogin(draft) : undefined,
   });
 }
 
@@ -118,8 +157,11 @@ export function editsBeforeSync(draft) {
   const { uri, bind_dn, user_base_dn: base_dn } = settings;
   const variables = (/** @type {string} */ parent) => secrets(draft, parent).map(([id]) => `variable:${id}`);
   const [users, admins] = [`group:${login}/users`, `group:${login}/admins`];
-  const loginAnnotations = prefixed('ldap-authn', { uri, bind_dn, base_dn, branch, filter_template: filterTemplate(draft), api_key_recheck: 'PT5M' });
-  const syncAnnotations = prefixed('ldap-sync', { ...settings, removal: 'disable' });
+  // The wizard has no fields for these two. The load is an update, which also keeps all annotations that it does not name.
+  const api_key_recheck = draft.stored?.['ldap-authn/api_key_recheck'] ?? 'PT5M';
+  const removal = draft.stored?.['ldap-sync/removal'] ?? 'disable';
+  const loginAnnotations = prefixed('ldap-authn', { uri, bind_dn, base_dn, branch, ...loginSettings(draft), api_key_recheck });
+  const syncAnnotations = prefixed('ldap-sync', { ...settings, removal });
   const marks = { [SETUP_ANNOTATION]: 'incomplete', 'console/preset': draft.preset };
   return [
     service(login, loginAnnotations, [`webservice:${login}/status`, users, ...variables(login)]),

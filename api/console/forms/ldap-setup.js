@@ -19,8 +19,8 @@ const TASKS_UNTIL_GRANTED = 4;
 export function LdapSetup({ address: { rest: name } }) {
   const canSetUp = useCanSetUp();
   const initial = useLoaded(name, async () => {
-    const profile = name && (await checkName(name));
-    return profile ? { ...INITIAL, ...fieldsOf(profile), name } : INITIAL;
+    const stored = name && (await checkName(name));
+    return stored ? { ...INITIAL, ...fieldsOf(stored), name } : INITIAL;
   });
   const show = (/** @type {boolean} */ isAllowed) =>
     isAllowed

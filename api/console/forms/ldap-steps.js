@@ -6,7 +6,7 @@ import { SCHEDULES, isIncomplete } from '../lib/ldap.js';
 import { Waiting, counted, split, useFirst } from '../lib/parts.js';
 import { account } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
-import { NO_GROUP, PRESETS, branches, runTest, syncSettings, testRequest } from './ldap-config.js';
+import { NO_GROUP, PRESETS, branches, domains, fieldsOf, runTest, syncSettings, testRequest } from './ldap-config.js';
 
 /** @typedef {import('./ldap-config.js').StepProps} StepProps */
 
@@ -33,7 +33,7 @@ const navigation = ({ draft, update }, isReady) => html`<p class="buttons">
   <button class="main" aria-disabled=${String(!isReady)}>Continue</button>
 </p>`;
 
-/** Returns the profile of an incomplete setup, and refuses any other use of the name. @param {string} name */
+/** Returns the annotations of an incomplete setup, and refuses any other use of the name. @param {string} name */
 export async function checkName(name) {
   const ids = branches(name);
   /** @type {Resource[][]} */
@@ -43,7 +43,8 @@ export async function checkName(name) {
   const existing = lists.flat().filter(({ id }) => ids.includes(split(id)[1]));
   const profile = existing.find(isIncomplete);
   if (existing.length && !profile) throw formError(`${split(existing[0].id).join(' ')} already exists. Choose a different name.`);
-  return profile;
+  const services = existing.filter(({ id }) => split(id)[0] === 'webservice');
+  return profile && Object.fromEntries(services.flatMap((one) => one.annotations).map((one) => [one.name, one.value]));
 }
 
 /** @param {StepProps} props */
@@ -56,7 +57,10 @@ export function Connection(props) {
   const onSubmit = submits(({ submitter }) =>
     action.run(async () => {
       setPassed('');
-      await checkName(draft.name);
+      const stored = await checkName(draft.name);
+      // Groups that are already imported keep their names.
+      if (stored && !draft.stored && fieldsOf(stored).preset === draft.preset) update({ groupAttribute: fieldsOf(stored).groupAttribute });
+      update({ stored });
       await runTest(draft.name, request);
       setPassed(request);
       if (submitter?.matches('.main')) update({ step: 1 });
@@ -89,6 +93,8 @@ export function Connection(props) {
       })}
       ${field('bindPassword', 'Bind password', { ...PASSWORD, required: draft.bindDn.trim() !== '' })}
     </div>
+    ${draft.preset === 'ad' &&
+    field('domain', 'NetBIOS domain (optional)', { placeholder: domains(draft), hint: 'Users can log in as user, user@example.com or DOMAIN\\user.' })}
     ${field('caCert', 'CA certificate', {
       rows: 3,
       hint: 'If the directory uses a private CA, paste or upload its certificate in PEM format.',
@@ -140,6 +146,7 @@ export function Search(props) {
       ${field('attribute', 'Username attribute', { ...REQUIRED, hint: 'Choose an attribute that users cannot modify.' })}
       ${field('groupBase', 'Group base DN (optional)', { placeholder: defaults.group_base_dn })}
       ${field('groupFilter', 'Group filter', { ...REQUIRED, rows: 3 })}
+      ${field('groupAttribute', 'Group name attribute', { ...REQUIRED, hint: 'Choose an attribute whose values are unique.' })}
       ${field('schedule', 'Sync schedule', { options: Object.fromEntries(SCHEDULES) })} ${navigation(props, isReady)}
     </form>
     <div class="preview" aria-live="polite" aria-busy=${String(!isCurrent && !error)}>

@@ -6,6 +6,9 @@ use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::{LdapTestLogin, LdapTestResult, LdapTestUser};
 use conclave_authn::test_ldap_password;
 use conclave_domain::types::id::ResourceKind;
+use conclave_outbound::ldap::client::{
+    compact_filter, validate_login_attribute, validate_template,
+};
 
 use super::directory_snapshot::DirectorySnapshot;
 use super::error::LdapSyncError;
@@ -42,7 +45,14 @@ pub(super) async fn check_login(
 ) -> Result<LdapTestUser, LdapSyncError> {
     let mut directory = profile.directory;
     directory.base_dn = profile.people.0;
-    directory.filter_template.clone_from(&login.filter_template);
+    directory.filter_template = compact_filter(&login.filter_template);
+    directory.login_attribute.clone_from(&login.login_attribute);
+    if let Some(attribute) = &login.login_attribute
+        && let Some(reason) = validate_template(&directory.filter_template, true)
+            .or_else(|| validate_login_attribute(&directory.filter_template, attribute))
+    {
+        return Err(LdapSyncError::Invalid(reason.to_owned()));
+    }
     let checked =
         test_ldap_password(&services.lookups, directory, &login.username, &login.password.0).await;
     let name = checked.map_err(LdapSyncError::Invalid)?;

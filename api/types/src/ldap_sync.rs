@@ -132,6 +132,8 @@ pub struct LdapTestRequest {
 pub struct LdapTestLogin {
     /// The search filter, in which `%s` is replaced with the username.
     pub filter_template: String,
+    /// The attribute with the name of the imported user, if the filter compares another one.
+    pub login_attribute: Option<String>,
     /// The username.
     pub username: String,
     /// The directory password.

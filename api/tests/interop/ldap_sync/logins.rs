@@ -1,6 +1,7 @@
 //! Users that LDAP Sync has created log in with `authn-ldap`.
 
 use http::{Method, StatusCode};
+use serde_json::json;
 
 use super::{LdapSyncFixture, small_directory_ldif};
 use crate::harness::TestServer;
@@ -87,6 +88,29 @@ async fn synchronized_user_logs_in_with_the_name_in_the_directory_or_the_full_id
     let reply = fixture.send(&Method::PATCH, "/policies/demo/policy/root", by_attribute).await;
     assert_eq!(reply.status, StatusCode::CREATED);
     check_logins(server).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn login_to_an_unsaved_profile_is_named_by_the_login_attribute() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    let request = json!({
+        "settings": {
+            "uri": fixture.slapd.start_tls_url(),
+            "base_dn": "dc=example,dc=org",
+            "bind_dn": "cn=searcher,dc=example,dc=org",
+        },
+        "bind_password": SEARCHER_PASSWORD,
+        "tls_ca_cert": fixture.slapd.ca_pem,
+        "login": {
+            "filter_template": "(mail=%s)",
+            "login_attribute": "uid",
+            "username": "ann@example.org",
+            "password": "ann-Secret1!",
+        },
+    });
+    let reply =
+        fixture.send(&Method::POST, "/ldap-sync/demo/corp/test", &request.to_string()).await;
+    assert_eq!(reply.json()["user"]["name"], "ann", "{}", reply.text());
 }
 
 async fn check_logins(server: &TestServer) {

@@ -53,6 +53,25 @@ await inBrowser(async (browser) => {
     await fill(connection);
     await click('Continue');
   });
+  await test('the Active Directory preset accepts domains, and names only new groups by account name', { needs: [connected] }, async () => {
+    const { annotations, logins, resumedAttribute } = await page.evaluate(async () => {
+      const config = await import(performance.getEntriesByType('resource').find(({ name }) => name.includes('/ldap-config.js')).name);
+      const draft = { ...config.INITIAL, baseDn: 'OU=Staff,DC=corp,DC=example', userFilter: '(a=b)' };
+      return {
+        annotations: Object.assign({}, ...config.editsBeforeSync(draft).map((edit) => edit.body?.[0].annotations)),
+        logins: ['corp\\ann', 'ann@CORP', 'a@corp.example'].map((username) => JSON.parse(config.testRequest({ ...draft, username }, 'login')).login),
+        resumedAttribute: config.fieldsOf({ 'console/preset': 'ad' }).groupAttribute,
+      };
+    });
+    assert.equal(annotations['ldap-authn/domains'], 'CORP');
+    assert.equal(annotations['ldap-authn/filter_template'], '(&(a=b)(|(sAMAccountName=%s)(userPrincipalName=%s)))');
+    assert.equal(annotations['ldap-authn/login_attribute'], 'sAMAccountName');
+    assert.deepEqual([annotations['ldap-sync/group_attribute_mapping/name'], resumedAttribute], ['sAMAccountName', 'cn']);
+    assert.deepEqual(
+      logins.map((login) => login.filter_template.replace('%s', login.username)),
+      ['(&(a=b)(sAMAccountName=ann))', '(&(a=b)(sAMAccountName=ann))', '(&(a=b)(userPrincipalName=a@corp.example))'],
+    );
+  });
   const searched = await test('filters show bounded live results', { needs: [connected] }, async () => {
     await sees(page, 'At least one user and one group are required');
     await click('Back');
@@ -115,6 +134,8 @@ await inBrowser(async (browser) => {
     await browser.check(page, 'ldap interrupted');
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
     await page.setViewportSize({ width: 1280, height: 800 });
+    const edited = { 'ldap-sync/removal': 'keep', 'ldap-sync/page_size': '50' };
+    await load(`- !webservice {id: conjur/ldap-sync/corp, owner: !policy conjur/ldap-sync/corp, annotations: ${JSON.stringify(edited)}}`);
     await visit(page, 'ldap-sync');
     await page.reload();
     await link(page, 'Resume setup').click();
@@ -131,6 +152,8 @@ await inBrowser(async (browser) => {
     await browser.check(page, 'ldap enabled');
     assert.ok(await isEnabled('corp'));
     await disable('corp');
+    const { annotations } = await json(`/resources/${account}/webservice/conjur/ldap-sync/corp`);
+    for (const [name, value] of Object.entries(edited)) assert.equal(annotations.find((one) => one.name === name)?.value, value);
   });
   await test('a completed setup is not overwritten', { needs: [resumed] }, async () => {
     await visit(page, 'ldap-setup');
