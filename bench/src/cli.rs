@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 
 use crate::benchmarks::{
-    audit, cost, delivery, events, idle, layers, paging, revocation, scale, stalls,
+    audit, cost, delivery, events, idle, layers, ldap_sync, paging, revocation, scale, stalls,
 };
 use crate::compare;
 use crate::compare::Timing;
@@ -76,6 +76,8 @@ enum Command {
     PolicyLoad(FigureArgs<stalls::policy_load::Sizes>),
     /// Measure how the CPU time for paging through a change grows from 5,000 to 50,000 variables, on one node.
     Paging(FigureArgs<paging::Sizes>),
+    /// Measure how the CPU time of LDAP Sync grows from 5,000 to 50,000 users, on one node.
+    LdapSync(FigureArgs<ldap_sync::Sizes>),
     /// Measure how long 2,000 watchers delay a revocation while 20,000 variables are loaded, in a cluster.
     Revocation(FigureArgs<revocation::Sizes>),
     /// Measure the disk space and search time of 10,000,000 audit records, on one node.
@@ -329,6 +331,10 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::Paging(args) => {
             let run = paging::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::LdapSync(args) => {
+            let run = ldap_sync::run(args.sizes, args.server.as_deref(), &scratch);
             args.report(arguments.json, Box::pin(run)).await
         }
         Command::Revocation(args) => {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 26] = [
+const REPORTS: [(&str, &str); 27] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
@@ -25,6 +25,7 @@ const REPORTS: [(&str, &str); 26] = [
     ("jwt", "jwt --hosts 16384 --seconds 3 --warm-up 1 --rounds 3"),
     ("ldap-argon2", "ldap --hash argon2 --seconds 3 --warm-up 1 --rounds 3"),
     ("ldap-ssha", "ldap --hash ssha --seconds 3 --warm-up 1 --rounds 3"),
+    ("ldap-sync", "ldap-sync"),
     ("stalls", "stalls"),
     ("events", "events"),
     ("revocation", "revocation"),

@@ -7,6 +7,7 @@ pub mod events;
 mod fixture;
 pub mod idle;
 pub mod layers;
+pub mod ldap_sync;
 pub mod paging;
 pub mod revocation;
 pub mod scale;

@@ -17,17 +17,18 @@ use crate::wire::{Endpoint, Protocol, Request};
 
 const NAME: &str = "slapd";
 /// The webservice's name.
-pub(super) const SERVICE: &str = "bench";
+pub(crate) const SERVICE: &str = "bench";
 const BASE: &str = "dc=bench,dc=example";
 /// The password of all users.
 pub(super) const PASSWORD: &str = "bench-Secret1!";
+const TEAM_SIZE: usize = 50;
 
 /// A running directory.
-pub(super) struct LdapServer {
+pub(crate) struct LdapServer {
     /// Its process.
     pub(super) daemon: ServerProcess,
     /// Its authority's certificate.
-    pub(super) ca_pem: String,
+    pub(crate) ca_pem: String,
     port: u16,
     endpoint: Endpoint,
 }
@@ -39,6 +40,25 @@ impl LdapServer {
         hash: PasswordHash,
         scratch: &ScratchDir,
     ) -> Result<Self, BenchError> {
+        Self::with_entries(&users_ldif(people, &hash_password(hash)?), scratch).await
+    }
+
+    /// As [`Self::start`], with each user in a team and in a group of everyone.
+    pub(crate) async fn with_groups(
+        people: usize,
+        scratch: &ScratchDir,
+    ) -> Result<Self, BenchError> {
+        let mut entries = users_ldif(people, PASSWORD) + &group_ldif("everyone", 0..people);
+        for first in (0..people).step_by(TEAM_SIZE) {
+            entries.push_str(&group_ldif(
+                &format!("team{first}"),
+                first..people.min(first + TEAM_SIZE),
+            ));
+        }
+        Self::with_entries(&entries, scratch).await
+    }
+
+    async fn with_entries(entries: &str, scratch: &ScratchDir) -> Result<Self, BenchError> {
         let program = conclave_toolbox::program("slapd")?;
         let folder = scratch.subdirectory(NAME)?;
         let material = TlsFiles::create(&folder)?;
@@ -50,7 +70,7 @@ impl LdapServer {
         let data = folder.join("data");
         std::fs::create_dir(&data).map_err(BenchError::path("make", &data))?;
         write("slapd.conf", &configuration(&conclave_toolbox::slapd_preamble()?, &folder))?;
-        write("people.ldif", &users_ldif(people, &hash_password(hash)?))?;
+        write("people.ldif", entries)?;
         let path = program.to_string_lossy();
         let (conf, ldif) = (folder.join("slapd.conf"), folder.join("people.ldif"));
         let (conf, ldif) = (conf.to_string_lossy(), ldif.to_string_lossy());
@@ -67,6 +87,26 @@ impl LdapServer {
         let endpoint = Endpoint { address, name, tls: tls::client_config(&material.ca)? };
         let daemon = daemons.swap_remove(0);
         Ok(Self { daemon, ca_pem: authority, port, endpoint })
+    }
+
+    /// A profile of LDAP Sync that searches this server anonymously, and its branch.
+    pub(crate) fn sync_policy(&self) -> String {
+        let port = self.port;
+        format!(
+            "- !policy
+  id: conjur/ldap-sync/{SERVICE}
+  body:
+  - !webservice
+    annotations:
+      ldap-sync/uri: ldaps://{SERVER_NAME}:{port}
+      ldap-sync/base_dn: {BASE}
+  - !variable tls-ca-cert
+  - !variable runs
+- !policy
+  id: ldap-sync/{SERVICE}
+  owner: !policy conjur/ldap-sync/{SERVICE}
+"
+        )
     }
 
     /// The webservice that uses this server, with `u0` as search user, and a group that may log in.
@@ -161,7 +201,7 @@ fn hash_password(hash: PasswordHash) -> Result<String, BenchError> {
 fn configuration(preamble: &str, folder: &Path) -> String {
     let here = folder.display();
     format!(
-        "{preamble}moduleload argon2\n\
+        "{preamble}moduleload argon2\nsizelimit unlimited\n\
          TLSCACertificateFile {here}/ca.pem\nTLSCertificateFile {here}/server.pem\n\
          TLSCertificateKeyFile {here}/server.key\n\
          database mdb\nsuffix \"{BASE}\"\ndirectory {here}/data\nmaxsize 1073741824\nindex objectClass,uid eq\n\
@@ -182,6 +222,12 @@ fn users_ldif(people: usize, password: &str) -> String {
         );
     }
     text
+}
+
+fn group_ldif(name: &str, members: std::ops::Range<usize>) -> String {
+    let mut text = format!("dn: cn={name},{BASE}\nobjectClass: groupOfNames\ncn: {name}\n");
+    text.extend(members.map(|person| format!("member: cn=u{person},{BASE}\n")));
+    text + "\n"
 }
 
 #[cfg(test)]

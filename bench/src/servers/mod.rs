@@ -4,7 +4,7 @@ pub(crate) mod conclave;
 mod etcd;
 pub(crate) mod fleet;
 mod jwt;
-mod ldap;
+pub(crate) mod ldap;
 mod nginx;
 mod openbao;
 pub(crate) mod postgres;
