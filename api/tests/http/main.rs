@@ -17,6 +17,7 @@ mod console;
 mod console_identity;
 mod credential_matrix;
 mod crl_listener;
+mod delegation;
 mod disk_space;
 mod dynamic_issuers;
 mod dynamic_policy;

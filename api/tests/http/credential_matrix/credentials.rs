@@ -236,11 +236,15 @@ impl Presented {
                 let [nonce, verifier] =
                     ["nonce", "code_verifier"].map(|name| provider[name].as_str().unwrap());
                 found.code_query = format!("code=x&nonce={nonce}&code_verifier={verifier}");
-                keys()[0].token(&json!({
+                let token = keys()[0].token(&json!({
                     "iss": fixture.issuer.url, "aud": "conjur/demo/host/app", "sub": "1",
                     "iat": NOW, "exp": NOW + 300, "nonce": nonce, "host": "app", "user": "alice",
                     "email_verified": true, "google": {"compute_engine": {"project_id": "acme"}},
-                }))
+                }));
+                if kind == Kind::Oidc {
+                    fixture.bind_user(&token, &found.code_query).await;
+                }
+                token
             }
             Kind::Certificate => {
                 let mut params = params_with_uri_sans(&["spiffe://acme.example/app"]);

@@ -221,6 +221,15 @@ impl<'a> Fixture<'a> {
         self.issuer.set_response("/token", MockResponse::Json(answer));
     }
 
+    /// A first login writes the user's binding even if it is refused, so that a new name cannot escape the refusal.
+    pub(super) async fn bind_user(&self, id_token: &str, code_query: &str) {
+        self.exchange_codes_for(id_token);
+        let by_code = format!("/authn-oidc/idp/demo/authenticate?{code_query}");
+        assert_eq!(self.send(HOME, &Method::GET, &by_code, &[], "").await.status, 200);
+        let (uri, body) = ("/authn-oidc/tokens/demo/authenticate", format!("id_token={id_token}"));
+        assert_eq!(self.send(HOME, &Method::POST, uri, &[], body).await.status, 200);
+    }
+
     async fn bring_about(&self, case: Case, presented: &mut Presented) {
         let delete = "- !delete {record: !user alice}\n- !delete {record: !host app}\n\
                       - !delete {record: !host-factory hf}\n";

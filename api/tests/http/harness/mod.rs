@@ -3,6 +3,7 @@
 
 pub(crate) mod acme;
 pub(crate) mod authenticators;
+mod changes;
 mod consensus;
 pub(crate) mod console;
 pub(crate) mod example;

@@ -3,6 +3,7 @@
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use super::subject;
 use crate::harness::authenticators::with_changes;
 use crate::harness::{NOW, Reply, TestServer};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
@@ -56,7 +57,7 @@ impl OidcFixture {
     /// A valid token with changes; null removes a claim.
     pub(crate) fn token(&self, changes: &Value) -> String {
         let claims = json!({
-            "iss": self.issuer.url, "aud": "conclave", "sub": "1234", "exp": NOW + 300, "iat": NOW,
+            "iss": self.issuer.url, "aud": "conclave", "sub": subject(changes), "exp": NOW + 300, "iat": NOW,
             "preferred_username": "alice",
         });
         keys()[0].token(&with_changes(claims, changes))

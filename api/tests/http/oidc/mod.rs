@@ -3,6 +3,7 @@
 
 mod codes;
 mod console;
+mod first_login;
 pub(crate) mod id_tokens;
 mod user_info;
 mod vault_cli;
@@ -91,6 +92,11 @@ pub(crate) struct LoginState {
     pub(crate) challenge: String,
 }
 
+/// The `sub` claim for a token with these changes: each person has their own.
+fn subject(changes: &Value) -> &str {
+    changes["preferred_username"].as_str().filter(|name| *name != "alice").unwrap_or("1")
+}
+
 fn percent_decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8().unwrap().into_owned()
 }
@@ -175,7 +181,7 @@ impl OidcCodeFixture {
     /// The same for a login with this redirect URI.
     fn issue_code(&self, code: &str, redirect_uri: &str, login: &LoginState, changes: &Value) {
         let claims = json!({
-            "iss": self.issuer.url, "aud": "conclave app", "sub": "1", "exp": NOW + 300, "iat": NOW,
+            "iss": self.issuer.url, "aud": "conclave app", "sub": subject(changes), "exp": NOW + 300, "iat": NOW,
             "nonce": login.nonce, "preferred_username": "alice",
         });
         let known =

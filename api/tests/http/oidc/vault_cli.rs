@@ -15,7 +15,7 @@ async fn request_url(fixture: &OidcCodeFixture, path: &str, redirect_uri: &str) 
 }
 
 /// Begins a login, for which the provider issues `good-code` to this user.
-async fn begin(fixture: &OidcCodeFixture, user: &str) -> LoginState {
+pub(super) async fn begin(fixture: &OidcCodeFixture, user: &str) -> LoginState {
     let body = request_url(fixture, "idp", REDIRECT).await.json();
     let query = parse_query(body["data"]["auth_url"].as_str().unwrap().split_once('?').unwrap().1);
     let [nonce, state, challenge] =
@@ -25,7 +25,12 @@ async fn begin(fixture: &OidcCodeFixture, user: &str) -> LoginState {
     login
 }
 
-async fn finish(fixture: &OidcCodeFixture, path: &str, state: &str, client_nonce: &str) -> Reply {
+pub(super) async fn finish(
+    fixture: &OidcCodeFixture,
+    path: &str,
+    state: &str,
+    client_nonce: &str,
+) -> Reply {
     let query = format!("code=good-code&id_token=&state={state}&client_nonce={client_nonce}");
     let uri = format!("/v1/auth/{path}/oidc/callback?{query}");
     fixture.server.send(&Method::GET, &uri, &[("x-vault-namespace", "demo")], "").await

@@ -1,0 +1,31 @@
+//! Changes in the account `demo` that must succeed.
+
+use http::Method;
+use serde_json::json;
+
+use super::{Reply, TestServer};
+
+impl TestServer {
+    pub(crate) async fn succeed_as(
+        &self,
+        login: &str,
+        method: Method,
+        uri: &str,
+        body: &str,
+    ) -> Reply {
+        let reply = self.send_as(&format!("demo/{login}"), &method, uri, body.to_owned()).await;
+        assert!(reply.status.is_success(), "{uri} {body}: {} {}", reply.status, reply.text());
+        reply
+    }
+
+    pub(crate) async fn update_root(&self, text: &str) -> Reply {
+        self.succeed_as("admin", Method::PATCH, "/policies/demo/policy/root", text).await
+    }
+
+    /// `action` is `rebind` or `unbind`, and `role` has no account.
+    pub(crate) async fn release_binding(&self, authenticator: &str, action: &str, role: &str) {
+        let body = json!({ "role": format!("demo:{role}") }).to_string();
+        self.succeed_as("admin", Method::POST, &format!("/{authenticator}/demo/{action}"), &body)
+            .await;
+    }
+}
