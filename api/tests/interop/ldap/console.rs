@@ -43,13 +43,13 @@ async fn people_log_in_by_ldap_alone_where_that_is_enabled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn session_ends_within_eight_minutes_when_the_directory_disables_its_user() {
+async fn session_ends_within_five_minutes_when_the_directory_disables_its_user() {
     let fixture = LdapFixture::with_key_recheck("people", &[]).await;
     let server = &fixture.server;
     let alice = json!({ "login": "alice", "password": "alice-Secret1!", "service": "people" });
     let cookie = cookie(&log_in(server, &alice).await);
     fixture.set_disabled("alice", true).await;
-    for (minutes, status) in [(7, StatusCode::OK), (1, StatusCode::UNAUTHORIZED)] {
+    for (minutes, status) in [(4, StatusCode::OK), (1, StatusCode::UNAUTHORIZED)] {
         server.clock.advance(minutes * MINUTE);
         assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, status);
     }

@@ -43,7 +43,7 @@ impl LdapFixture {
     }
 
     /// Replaces the values of an attribute of a user's entry.
-    async fn set_attribute(&self, person: &str, attribute: &str, values: &[&str]) {
+    pub(super) async fn set_attribute(&self, person: &str, attribute: &str, values: &[&str]) {
         let dn = format!("cn={person},ou=people,dc=example,dc=org");
         let change = Mod::Replace(attribute, values.iter().copied().collect::<HashSet<_>>());
         self.slapd

@@ -70,5 +70,7 @@ async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
             attribute_sets(&[("objectClass", "groupOfNames"), ("cn", &name), ("member", member)]);
         root.add(&format!("cn={name},{base}"), attributes).await.unwrap().success().unwrap();
     }
+    assert_eq!(who("alice", "alice-Secret1!").await, (json!([eng]), StatusCode::NOT_FOUND));
+    fixture.server.release_binding("authn-ldap/teams", "rebind", &format!("group:{ops}")).await;
     assert_eq!(who("alice", "alice-Secret1!").await, (json!([eng, ops]), StatusCode::OK));
 }

@@ -35,7 +35,7 @@ impl LdapFixture {
     }
 
     /// Authenticates with the API key at the default authenticator.
-    async fn authenticate_by_key(&self, login: &str) -> Reply {
+    pub(super) async fn authenticate_by_key(&self, login: &str) -> Reply {
         let key = self.server.api_key(&format!("demo/{login}"));
         let login = utf8_percent_encode(login, NON_ALPHANUMERIC);
         self.server
@@ -236,4 +236,13 @@ async fn user_who_loses_the_privilege_is_still_checked_but_a_local_user_is_not()
     for (user, status) in [("alice", 401), ("absent", 200)] {
         assert_eq!(fixture.authenticate_by_key(user).await.status, status, "{user}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn login_at_another_service_does_not_lift_a_configured_check() {
+    let fixture = LdapFixture::with_key_recheck("people", &[]).await;
+    assert_eq!(fixture.login("corp", "alice", "alice-Secret1!").await.status, 200);
+    fixture.set_disabled("alice", true).await;
+    fixture.server.clock.advance(RECHECK);
+    assert_eq!(fixture.authenticate_by_key("alice").await.status, 401);
 }

@@ -1,6 +1,9 @@
 //! `authn-ldap` with a real OpenLDAP server: who may log in, and who is refused and why.
 
+mod active_directory;
+mod changes;
 mod console;
+mod credentials;
 mod directory_habits;
 mod entries;
 mod example;
@@ -8,6 +11,7 @@ mod failures;
 mod groups;
 mod key_recheck;
 mod lockout;
+mod names;
 
 use std::time::Duration;
 
@@ -154,7 +158,7 @@ async fn directory_users_log_in_and_authenticate() {
         message.contains("successfully authenticated with authenticator authn-ldap service corp"),
         "{message}"
     );
-    // The API key works, too, and needs no directory.
+    // The API key works, too, and needs no directory until the next check.
     let key = fixture.server.api_key("demo/alice");
     fixture.slapd.signal("STOP");
     let reply = fixture.authenticate("corp", "alice", &key).await;
