@@ -24,7 +24,7 @@ from keycloak_server import (
     account, client, component, keycloak, mapper, person, realm, rsa_key)
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, Case, free_port, header, request, run_all, set_up  # noqa: E402
+from around import ACCOUNT, Case, free_port, header, nodes, request, run_all, set_up, until  # noqa: E402
 
 URL = os.environ["CONJUR_APPLIANCE_URL"]
 WORK = pathlib.Path(tempfile.mkdtemp())
@@ -42,12 +42,13 @@ def job(name, mappers=(FOR_CONCLAVE,), **attributes):
 DOCUMENTED = single_sign_on.registration(SECRET)
 ACME = realm(
     "acme",
+    editUsernameAllowed=True,
     groups=[{"name": "platform", "subGroups": [{"name": "eng"}, {"name": "jobs"}]}],
     roles={"realm": [{"name": "developer"}]},
     users=[
         person("carol", PASSWORD, ["/platform/eng"], ["developer"]),
         account("deploy", ["/platform/jobs"]),
-        account("keeper", **{"realm-management": ["manage-realm"]}),
+        account("keeper", **{"realm-management": ["manage-realm", "manage-users"]}),
     ],
     clients=[
         client("conclave", SECRET, standardFlowEnabled=True, redirectUris=[BACK],
@@ -101,10 +102,10 @@ def browse(address, password=PASSWORD, press="accept"):
     raise SystemExit("the browser is in a redirect loop")
 
 
-def ask(address, form, **headers):
+def ask(address, form, method=None, **headers):
     """Sends a request to Keycloak and returns the body."""
     context = ssl.create_default_context(cafile=WORK / "ca.pem")
-    question = urllib.request.Request(address, data=form, headers=headers)
+    question = urllib.request.Request(address, data=form, headers=headers, method=method)
     with urllib.request.urlopen(question, context=context, timeout=60) as answer:
         return answer.read()
 
@@ -118,8 +119,8 @@ def token_of_job(provider, name):
     return tokens(provider, name, grant_type="client_credentials", client_secret=SECRET)["access_token"]
 
 
-def id_token_of_carol(provider):
-    return tokens(provider, "terminal", grant_type="password", username="carol", password=PASSWORD,
+def id_token_of(provider, name):
+    return tokens(provider, "terminal", grant_type="password", username=name, password=PASSWORD,
                   scope="openid")["id_token"]
 
 
@@ -137,9 +138,9 @@ def reads(answer):
         assert answer == (200, b"the value"), (variable, answer)
 
 
-def post(service, field, token):
+def post(service, field, token, url=URL):
     body = urllib.parse.urlencode({field: token}).encode()
-    return request("POST", URL, f"/{service}/{ACCOUNT}/authenticate", body)
+    return request("POST", url, f"/{service}/{ACCOUNT}/authenticate", body)
 
 
 def by_login_form():
@@ -158,7 +159,7 @@ def by_login_form():
 
 def by_tokens(provider):
     """Carol and a job; their tokens."""
-    hers, its = id_token_of_carol(provider), token_of_job(provider, "deploy")
+    hers, its = id_token_of(provider, "carol"), token_of_job(provider, "deploy")
     reads(post("authn-oidc/terminal", "id_token", hers))
     reads(post("authn-jwt/keycloak", "jwt", its))
     return hers, its
@@ -179,7 +180,7 @@ def others_are_refused(provider):
     for name in ("preview", "unknown"):
         answer = post("authn-jwt/keycloak", "jwt", token_of_job(provider, name))
         assert answer == (401, b""), (name, answer)
-    answer = post("authn-jwt/keycloak", "jwt", id_token_of_carol(provider))
+    answer = post("authn-jwt/keycloak", "jwt", id_token_of(provider, "carol"))
     assert answer == (401, b""), answer
 
 
@@ -233,14 +234,17 @@ def from_a_terminal(provider):
             assert login.returncode == 4 and "denied in the browser" in also, also
 
 
+def administer(provider, method, path, body):
+    headers = {"Authorization": f"Bearer {token_of_job(provider, 'keeper')}", "Content-Type": "application/json"}
+    ask(provider.replace("/realms/", "/admin/realms/") + path, json.dumps(body).encode(), method, **headers)
+
+
 def new_keys(provider):
     """Adds new signing keys to the realm; the old public keys remain published."""
-    bearer = f"Bearer {token_of_job(provider, 'keeper')}"
     for key in (rsa_key("rsa", "RS256", priority="200"),
                 component("ecdsa-generated", "ES256", priority="200")):
         key["providerType"] = "org.keycloak.keys.KeyProvider"
-        ask(provider.replace("/realms/", "/admin/realms/") + "/components", json.dumps(key).encode(),
-            **{"Authorization": bearer, "Content-Type": "application/json"})
+        administer(provider, "POST", "/components", key)
 
 
 def everything(keycloak_url):
@@ -303,11 +307,67 @@ def everything(keycloak_url):
     set_up(URL, policy, {"shared": "the value", "team": "the value", **values}, services)
     run_all([by_login_form, Case(tokens_log_in, provider), Case(others_are_refused, provider),
              Case(tokens_are_tried, provider), Case(from_a_terminal, provider),
-             Case(with_new_keys, provider, needs=[by_login_form]), Case(as_the_manual_says, provider)])
+             Case(with_new_keys, provider, needs=[by_login_form]), Case(as_the_manual_says, provider),
+             Case(first_login_at_a_follower_binds_or_creates_the_user, provider),
+             Case(delegate_cannot_admit_a_user, provider)])
+
+
+def add_service(provider, name, policy):
+    """Adds a service for ID tokens, whose webservice `policy` declares."""
+    variables = {"provider-uri": provider, "ca-cert": (WORK / "ca.pem").read_text(), "client-id": "terminal",
+                 "id-token-user-property": "preferred_username", "groups-claim": "groups"}
+    values = {f"conjur/{name}/{variable}": value for variable, value in variables.items()}
+    policy += f"- !webservice conjur/{name}/status\n" + "".join(f"- !variable {one}\n" for one in values)
+    return set_up(URL, policy, values, [name])
+
+
+def first_login_at_a_follower_binds_or_creates_the_user(provider):
+    service = "authn-oidc/staff"
+    admin, _ = add_service(provider, service, f"""
+- [!user erin, !policy staff, !group conjur/{service}/groups/platform/eng]
+- !webservice {{id: conjur/{service}, annotations: {{oidc/create-users-in: staff}}}}
+- !permit
+  roles: [!user erin, !group conjur/{service}/groups/platform/eng]
+  privilege: authenticate
+  resource: !webservice conjur/{service}
+""")
+    urls = {node["role"]: node["url"] for node in nodes()}
+    until("the follower has the service",
+          lambda: request("GET", urls["follower"], f"/{service}/{ACCOUNT}/status", None, admin)[0] == 200)
+
+    def hire(name):
+        administer(provider, "POST", "/users", person(name, PASSWORD, ["/platform/eng"]))
+        return id_token_of(provider, name)
+
+    def user_at(role, id_token):
+        status, token = post(service, "id_token", id_token, urls[role])
+        assert status == 200, (role, status, token)
+        return json.loads(request("GET", urls[role], "/whoami", None, header(token))[1])["username"]
+
+    for name, user, namesake in (("dave", "dave@staff", "dave-2@staff"), ("erin", "erin", "erin@staff")):
+        first = hire(name)
+        assert user_at("follower", first) == user
+        administer(provider, "PUT", f"/users/{parts(first)[1]['sub']}", person(f"ex-{name}", PASSWORD))
+        assert user_at("voter", hire(name)) == namesake
+        assert user_at("voter", id_token_of(provider, f"ex-{name}")) == user
+
+
+def delegate_cannot_admit_a_user(provider):
+    service = "authn-oidc/wiki"
+    admin, keys = add_service(provider, service, f"""
+- !user it
+- !policy {{id: conjur/{service}, owner: !user it, body: [!webservice ]}}
+""")
+    delegate = header(request("POST", URL, f"/authn/{ACCOUNT}/it/authenticate", keys[f"{ACCOUNT}:user:it"].encode())[1])
+    permit = b"- !permit {role: !user /carol, privilege: authenticate, resource: !webservice }"
+    for actor, expected in ((delegate, (422, 403)), (admin, (201, 200))):
+        load = request("POST", URL, f"/policies/{ACCOUNT}/policy/conjur/{service}", permit, actor)
+        login = post(service, "id_token", id_token_of(provider, "carol"))
+        assert (load[0], login[0]) == expected, (load, login[0])
 
 
 def as_the_manual_says(provider):
-    subject = parts(id_token_of_carol(provider))[1]["sub"]
+    subject = parts(id_token_of(provider, "carol"))[1]["sub"]
     single_sign_on.set_up(WORK, provider, SECRET, subject)
     environment = single_sign_on.environment(WORK)
     environment.pop("CONCLAVE_CASE", None)
@@ -321,7 +381,7 @@ def tokens_log_in(provider):
 
 def tokens_are_tried(provider):
     assert re.search(r"ok +annotation groups", tried(token_of_job(provider, "deploy"), 0))
-    assert re.search(r"no +aud .*does not match the expected audience", tried(id_token_of_carol(provider), 4))
+    assert re.search(r"no +aud .*does not match the expected audience", tried(id_token_of(provider, "carol"), 4))
 
 
 def with_new_keys(provider):

@@ -104,7 +104,7 @@ fn users_and_jobs_log_in_with_keycloak_tokens_and_groups() {
     let mut command = conclave();
     command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
     command.env("NODE_PATH", installed("npm/console/node_modules").unwrap());
-    command.args(["dev", "--voters", "1", "--followers", "0", "--run"]).arg(python);
+    command.args(["dev", "--voters", "1", "--followers", "1", "--run"]).arg(python);
     command
         .arg(scripts_dir().join("keycloak.py"))
         .arg(installed("maven/keycloak/keycloak-26.7.3").unwrap());
