@@ -12,6 +12,7 @@ mod ldap_sync;
 #[expect(dead_code, reason = "this tier uses only a part of it")]
 #[path = "../http/mocks/mod.rs"]
 mod mocks;
+mod people;
 mod pkits;
 mod samba;
 mod slapd;

@@ -136,6 +136,11 @@ impl Slapd {
 
     /// With the entries of an LDIF text.
     pub(crate) fn with_ldif(ldif: &str) -> Self {
+        Self::with_config(ldif, "", "stats")
+    }
+
+    /// With more lines for the database, which precede its access rules.
+    pub(crate) fn with_config(ldif: &str, more: &str, log_level: &str) -> Self {
         let preamble = slapd_preamble().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path();
@@ -154,7 +159,7 @@ impl Slapd {
              disallow bind_anon\n\
              database mdb\nsuffix \"dc=example,dc=org\"\nrootdn \"cn=root,dc=example,dc=org\"\n\
              rootpw root-4711\n\
-             directory {}\nmaxsize 67108864\nindex objectClass,uid eq\n\
+             directory {}\nmaxsize 67108864\nindex objectClass,uid eq\n{more}\
              limits dn.exact=\"cn=searcher,dc=example,dc=org\" size.soft=100 size.hard=100 size.prtotal=unlimited\n\
              access to attrs=userPassword by anonymous auth by * none\n\
              access to * by dn.exact=\"cn=searcher,dc=example,dc=org\" read by anonymous auth by * none\n\
@@ -179,7 +184,7 @@ impl Slapd {
         let urls = format!("ldap://127.0.0.1:{plain_port} ldaps://127.0.0.1:{tls_port}");
         let log = fs::File::create(at.join("log")).unwrap();
         let server = Command::new(program("slapd").unwrap())
-            .args(["-d", "stats", "-f", &path("slapd.conf"), "-h", &urls])
+            .args(["-d", log_level, "-f", &path("slapd.conf"), "-h", &urls])
             .stderr(log)
             .stdout(Stdio::null())
             .stdin(Stdio::null())
