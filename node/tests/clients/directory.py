@@ -9,8 +9,9 @@ import sys
 import time
 import urllib.parse
 
-sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import free_port, installed, program  # noqa: E402
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from ports import free_port
+from toolbox import installed, program
 
 SCHEMAS = installed("servers/etc/ldap/schema")
 MODULES = installed("servers/usr/lib/ldap")
@@ -25,15 +26,17 @@ dc: example
 
 
 class Slapd:
-    """A server on localhost for `dc=example,dc=org`, with ca.pem, server.pem and server.key of the directory `work`. It
-    stops with this process."""
+    """A server on localhost for `dc=example,dc=org`. For TLS, it uses ca.pem, server.pem and server.key of the
+    directory `work`. It stops with this process."""
 
-    def __init__(self, work, entries):
+    def __init__(self, work, entries, tls=True):
         self.port = free_port()
         self.work, self.server = work, None
         # This user can modify entries through a local socket, which identifies the user by the kernel.
         self.local = "ldapi://" + urllib.parse.quote(str(work / "ldapi"), safe="")
         (work / "data").mkdir()
+        certificates = (f"TLSCACertificateFile {work}/ca.pem\nTLSCertificateFile {work}/server.pem\n"
+                        f"TLSCertificateKeyFile {work}/server.key")
         (work / "slapd.conf").write_text(f"""
 include {SCHEMAS}/core.schema
 include {SCHEMAS}/cosine.schema
@@ -41,9 +44,7 @@ include {SCHEMAS}/nis.schema
 include {SCHEMAS}/inetorgperson.schema
 modulepath {MODULES}
 moduleload back_mdb
-TLSCACertificateFile {work}/ca.pem
-TLSCertificateFile {work}/server.pem
-TLSCertificateKeyFile {work}/server.key
+{certificates if tls else ""}
 database mdb
 suffix "dc=example,dc=org"
 rootdn "gidNumber={os.getgid()}+uidNumber={os.getuid()},cn=peercred,cn=external,cn=auth"

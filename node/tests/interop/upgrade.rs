@@ -27,6 +27,11 @@ fn data_directory_backup_seed_and_audit_export_of_the_first_release_stay_usable(
 }
 
 #[test]
+fn directory_users_of_the_previous_release_keep_their_access_and_gain_none() {
+    run_script("python3", "earlier_directory.py", "previous");
+}
+
+#[test]
 fn removed_site_of_the_first_release_is_reported_and_fenced_once_it_is_upgraded() {
     run_script("python3", "earlier_site.py", "0.1.0");
 }
