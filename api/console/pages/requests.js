@@ -76,8 +76,10 @@ function Details({ id }) {
     key: verb,
     isMain: verb === 'approve',
     onClick: () => action.run(async () => {
-      await get(path(`/${part(id)}/${verb}`), { method: 'POST' });
+      /** @type {{warnings?: string[]}} */
+      const changed = await get(path(`/${part(id)}/${verb}`), { method: 'POST' });
       changes.policy.value += 1;
+      return changed.warnings?.join(' ') ?? '';
     }),
   });
   /** @param {string} label @param {import('../lib/ui.js').Children} value */

@@ -1,7 +1,8 @@
 //! Describes the routes for temporary access.
 
 use conclave_api_types::requests::{
-    AccessRequestDetails, AccessRequestDocument, AccessRequestList, NewAccessRequest,
+    AccessRequestDetails, AccessRequestDocument, AccessRequestList, ApprovedAccessRequest,
+    NewAccessRequest,
 };
 
 use super::operation::ParameterType::{Number, Text};
@@ -45,7 +46,9 @@ pub(super) fn operations() -> Vec<Operation> {
                 "The request, which may still be pending",
             )
             .errors([404, 422]),
-        change("requests.approve", "Approve a request"),
+        operation("requests.approve", "Approve a request")
+            .responds(200, json::<ApprovedAccessRequest>(), "The request after the change")
+            .errors([403, 404, 409, 422]),
         change("requests.deny", "Deny a request"),
         change("requests.end", "Withdraw a request, or end its membership early"),
     ]

@@ -227,7 +227,7 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/requests/:account/:name/decision", Token Watch, "request" "watch", "requests.decision"
         => routes::requests::show::decision),
     route!(POST "/requests/:account/:name/approve", Token Write, "request" "approve", "requests.approve"
-        => routes::requests::change::approve),
+        => @logins routes::requests::approve::create),
     route!(POST "/requests/:account/:name/deny", Token Write, "request" "deny", "requests.deny"
         => routes::requests::change::deny),
     route!(POST "/requests/:account/:name/end", Token Write, "request" "end", "requests.end"

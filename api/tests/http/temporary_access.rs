@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_api_core::ports::Clock as _;
 use conclave_api_core::wire::time::milliseconds;
-use conclave_domain::model::access_request::AccessCommand;
+use conclave_domain::model::access_request::{AccessCommand, Confirmation};
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::{NEWEST, TEMPORARY_ACCESS};
 use conclave_domain::rules::access_request::due;
@@ -421,4 +421,67 @@ async fn load_warns_about_a_wrong_annotation_and_about_deleted_requests() {
     let corrected = "- !group {id: prod, annotations: {access/approvals: 3}}";
     let reply = team.send("admin", Method::PATCH, ROOT, corrected).await;
     assert!(reply.json()["warnings"][0].as_str().unwrap().contains("access/aprovals"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn next_approver_learns_why_an_approval_was_dropped() {
+    for level in [TEMPORARY_ACCESS, NEWEST] {
+        let mut causes = Vec::new();
+        for change in [
+            "- !revoke {role: !group leads, members: [!user ann, !user deputy]}",
+            "- !user {id: ann, restricted_to: [0.0.0.0/32]}",
+            "- !permit {role: !user eng, privilege: update, resource: !user ann}",
+        ] {
+            let team = Team::at_level(level).await;
+            let request = team.request("eng", "prod").await;
+            assert_eq!(team.act("ann", "approve", &request).await, "pending");
+            team.load(Method::PATCH, change).await;
+            let shown = team.get("ben", &request).await["warnings"].take();
+            assert!(shown[0].as_str().unwrap().contains("demo:user:ann"), "{shown}");
+            let reply = team.send("ben", Method::POST, &format!("{request}/approve"), "").await;
+            assert_eq!(reply.json()["warnings"], shown);
+            assert!(!causes.contains(&shown), "{shown}");
+            causes.push(shown);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn confirmation_adds_no_group() {
+    let team = Team::new().await;
+    team.request("eng", "prod").await;
+    let stored = || {
+        team.0.state.read(|view| {
+            let (key, request) = view.state.access_requests().open().next().unwrap();
+            (key.clone(), request.clone())
+        })
+    };
+    let (key, before) = stored();
+    let groups = ["demo:user:eng", "demo:user:ann"]
+        .map(|user| (user.parse().unwrap(), vec!["demo:group:prod".parse().unwrap()]));
+    let confirmation = Confirmation { based_on: before.changed_in, groups: groups.into() };
+    team.0.propose(
+        Actor::Role("demo:user:ann".parse().unwrap()),
+        Command::Access(AccessCommand::ApproveConfirmed(key, confirmation)),
+    );
+    let (_, after) = stored();
+    assert_eq!((after.groups.len(), after.approvals[0].groups.len()), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn approver_counts_again_once_another_administrator_has_replaced_the_issued_key() {
+    let team = Team::new().await;
+    let request = team.request("eng", "prod").await;
+    let rotate = async |who: &str| {
+        let reply = team.send(who, Method::PUT, "/authn/demo/api_key?role=user:ben", "").await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        team.0.api_keys.lock().unwrap().insert("demo/ben".to_owned(), reply.text());
+    };
+    let permit = "{role: !user eng, privilege: update, resource: !user ben}";
+    team.load(Method::PATCH, &format!("- !permit {permit}")).await;
+    rotate("eng").await;
+    team.load(Method::PATCH, &format!("- !deny {permit}")).await;
+    assert_eq!(team.act("ben", "approve", &request).await, "422");
+    rotate("admin").await;
+    assert_eq!(team.act("ben", "approve", &request).await, "pending");
 }

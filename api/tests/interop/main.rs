@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
+mod approvals;
 mod dotenv;
 #[expect(dead_code, reason = "this tier uses only a part of it")]
 #[path = "../http/harness/mod.rs"]

@@ -78,6 +78,17 @@ pub struct RequestableGroup {
     pub approvals_required: u8,
 }
 
+/// A request after an approval.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ApprovedAccessRequest {
+    /// The request.
+    #[serde(flatten)]
+    pub request: AccessRequestDocument,
+    /// Which earlier approvals no longer count, and why.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
 /// A request with its consequences.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AccessRequestDetails {

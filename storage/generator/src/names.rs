@@ -103,6 +103,6 @@ named!(SiteCommand: Name, Switch, SetLease, ResumeLease, Promote);
 named!(Cause: Uptime, Downtime, Correction);
 named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);
 named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode);
-named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire);
+named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed);
 named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind);
 named!(StageCommand: Add, Commit, Discard);

@@ -1,4 +1,4 @@
-//! `POST /requests/{account}`, and `POST /requests/{account}/{id}/approve`, `deny` and `end`.
+//! `POST /requests/{account}`, and `POST /requests/{account}/{id}/deny` and `end`.
 
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
@@ -63,11 +63,6 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     Ok(ApiResponse::json(&document).status(StatusCode::CREATED))
 }
 
-pub(crate) async fn approve(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let key = named(call, "approve", "approved")?;
-    change(call, &key, AccessCommand::Approve(key.clone())).await
-}
-
 pub(crate) async fn deny(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let key = named(call, "deny", "denied")?;
     change(call, &key, AccessCommand::Deny(key.clone())).await
@@ -83,6 +78,16 @@ async fn change(
     key: &RequestKey,
     command: AccessCommand,
 ) -> Result<ApiResponse, ApiError> {
+    audit_membership(call, key).await?;
+    let id = call.command_id(&[0; 32])?;
+    Ok(ApiResponse::json(&commit(call, id, key, command).await?))
+}
+
+/// Adds the group and the member to the audit event, if the caller can see the request.
+pub(super) async fn audit_membership(
+    call: &mut RequestContext,
+    key: &RequestKey,
+) -> Result<(), ApiError> {
     let TemporaryKey { group, member } = call
         .check_write(|view, caller| {
             Ok(find(view.state, caller.as_subject(), key)?.terms.key.clone())
@@ -94,12 +99,11 @@ async fn change(
             .subject
             .extend([("role".into(), group.to_text()), ("member".into(), member.to_text())]);
     }
-    let id = call.command_id(&[0; 32])?;
-    Ok(ApiResponse::json(&commit(call, id, key, command).await?))
+    Ok(())
 }
 
 /// The log checks all rules. The caller may have lost sight of the request by ending it, so that is not checked again.
-async fn commit(
+pub(super) async fn commit(
     call: &mut RequestContext,
     id: RequestId,
     key: &RequestKey,

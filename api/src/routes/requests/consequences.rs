@@ -15,7 +15,7 @@ use conclave_domain::model::access_request::{
 use conclave_domain::model::audit::AuditRecord;
 use conclave_domain::model::effect::{Effect, Row, RowKey};
 use conclave_domain::preview::access_change::{ALL_PRIVILEGES, AccessChange, Preview};
-use conclave_domain::rules::access_request::reviewed;
+use conclave_domain::rules::access_request::{Objection, reviewed};
 use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{Id, ResourceKind};
@@ -53,13 +53,29 @@ pub(super) fn review(
             current.request
         ));
     }
-    let current = reviewed(state, request).unwrap_or_else(|refusal| {
+    let (current, void) = reviewed(state, request).unwrap_or_else(|refusal| {
         warnings.push(format!("This request cannot be approved: {refusal}."));
-        request.clone()
+        (request.clone(), Vec::new())
     });
-    let void = request.approvals.iter().filter(|one| !current.approvals.contains(one));
-    warnings.extend(void.map(|one| format!("The approval by {} no longer counts.", one.approver)));
+    warnings.extend(void.into_iter().map(explain_objection));
     current
+}
+
+pub(super) fn explain_objection((approver, objection): (Id, Objection)) -> String {
+    let cause = match objection {
+        Objection::OwnRequest => "that user is the requester".to_owned(),
+        Objection::NotCurrentUser => {
+            "that user has since been disabled, deleted or reset".to_owned()
+        }
+        Objection::NoPrivilege => "that user has lost the permanent approve privilege".to_owned(),
+        Objection::Controls(one, other) => format!("{one} can log in as {other}"),
+        Objection::RelatedTo(other) => format!("that user can log in as {other}, or the reverse"),
+    };
+    void_approval(&approver, &cause)
+}
+
+pub(super) fn void_approval(approver: &Id, cause: &str) -> String {
+    format!("The approval by {approver} no longer counts, because {cause}.")
 }
 
 /// It is computed as the member will see it, because an approver may have no privileges of the group.

@@ -1,5 +1,6 @@
 //! `/requests/{account}`: requests for temporary access.
 
+pub(crate) mod approve;
 pub(crate) mod change;
 mod consequences;
 mod document;

@@ -1,5 +1,6 @@
 //! Requests for temporary access. The types are stored as they are declared, so variants are only ever appended.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -183,6 +184,34 @@ pub enum AccessCommand {
     End(RequestKey),
     /// The leader closes the requests whose time is up.
     Expire(Vec<RequestKey>),
+    /// The actor approves a request, and a node has asked the directories about everyone involved.
+    ApproveConfirmed(RequestKey, Confirmation),
+}
+
+/// What their directories say about the requester and the approvers of a request. It can only take groups away.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirmation {
+    /// The request's `changed_in` when the directories were asked, so that no later approval escapes the check.
+    pub based_on: LogIndex,
+    /// The mapped groups of everyone who has not left.
+    pub groups: BTreeMap<RoleId, Vec<RoleId>>,
+}
+
+impl Confirmation {
+    /// Those of a role's groups that it still has; `None` if it has left.
+    pub fn remaining(&self, role: &RoleId, groups: &[RoleId]) -> Option<Vec<RoleId>> {
+        let confirmed = self.groups.get(role)?;
+        Some(groups.iter().filter(|group| confirmed.contains(group)).cloned().collect())
+    }
+
+    /// A request with only the groups and approvers that remain; `None` if its requester has left.
+    pub fn narrow(&self, request: &AccessRequest) -> Option<AccessRequest> {
+        let groups = self.remaining(&request.terms.key.member, &request.groups)?;
+        let approvals = request.approvals.iter().filter_map(|one| {
+            Some(Approval { groups: self.remaining(&one.approver, &one.groups)?, ..one.clone() })
+        });
+        Some(AccessRequest { groups, approvals: approvals.collect(), ..request.clone() })
+    }
 }
 
 /// A request has changed.

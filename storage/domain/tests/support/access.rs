@@ -1,8 +1,8 @@
 //! Samples of the commands and events of temporary access.
 
 use conclave_domain::model::access_request::{
-    AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, RequestKey, RequestNumber,
-    TemporaryKey, Terms,
+    AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, Confirmation, RequestKey,
+    RequestNumber, TemporaryKey, Terms,
 };
 use conclave_domain::model::command::Command;
 use conclave_domain::model::event::Event;
@@ -29,6 +29,14 @@ pub(super) fn commands() -> [Command; 6] {
         AccessCommand::Expire(vec![key()]),
     ]
     .map(Command::Access)
+}
+
+pub(super) fn confirmed_approval() -> Command {
+    let groups = [(id("user:alice"), vec![id("group:leads")]), (id("user:bob"), Vec::new())].into();
+    Command::Access(AccessCommand::ApproveConfirmed(
+        key(),
+        Confirmation { based_on: LogIndex(6), groups },
+    ))
 }
 
 pub(super) fn event() -> Event {

@@ -69,7 +69,7 @@ macro_rules! variants {
 
 variants!(TIME_CAUSES, time_cause_name, Cause, "RetentionTime": Uptime, Downtime, Correction);
 variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
-    Request, Grant, Approve, Deny, End, Expire,
+    Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed,
 );
 variants!(IDENTITY_COMMANDS, identity_command_name, IdentityCommand, "Identity":
     Bind, CreateUser, Rebind, Unbind,
@@ -449,6 +449,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             },
         ))
         .chain(identities::commands())
+        .chain([access::confirmed_approval()])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

@@ -1,10 +1,11 @@
 //! Requests for temporary memberships, and their approval and expiry.
 
 use conclave_domain::model::access_request::{
-    AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
+    AccessCommand, Confirmation, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::TEMPORARY_ACCESS;
+use conclave_domain::types::time::LogIndex;
 
 use super::journal::undo_last;
 use super::users::{disable, enable};
@@ -17,6 +18,8 @@ pub(super) const WORKLOAD: Workload = Workload {
     setup: &[declare],
     scripts: &[
         (4, &[request, approve, approve, use_access]),
+        (3, &[request, approve_confirmed, use_access]),
+        (2, &[change_rules, request, approve, approve_confirmed, undo_last]),
         (2, &[request, deny]),
         (2, &[grant, use_access, use_access]),
         (2, &[end]),
@@ -98,6 +101,20 @@ fn approve(cx: &Context<'_>) -> Option<Proposal> {
     cx.by(
         cx.one_of(["user:alice", "user:carol", "user:admin"]),
         Command::Access(AccessCommand::Approve(newest(cx)?)),
+    )
+}
+
+fn approve_confirmed(cx: &Context<'_>) -> Option<Proposal> {
+    let key = newest(cx)?;
+    let based_on =
+        LogIndex(cx.state.access_requests().get(&key)?.changed_in.0 + u64::from(cx.one_in(12)));
+    let present = ["user:admin", "user:alice", "user:bob", "user:carol"]
+        .into_iter()
+        .filter(|_| !cx.one_in(8));
+    let groups = present.map(|user| (cx.id(user), vec![cx.id("group:staff")])).collect();
+    cx.by(
+        cx.one_of(["user:alice", "user:carol"]),
+        Command::Access(AccessCommand::ApproveConfirmed(key, Confirmation { based_on, groups })),
     )
 }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use conclave_api_types::requests::{
-    AccessRequestDetails, AccessRequestDocument, AccessRequestList, NewAccessRequest,
+    AccessRequestDetails, AccessRequestDocument, AccessRequestList, ApprovedAccessRequest,
+    NewAccessRequest,
 };
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
@@ -96,12 +97,21 @@ pub async fn request(command: RequestCommand, output: OutputFormat) -> Result<()
             let details = send(&session, route(&session, Method::GET, &[&id])).await?;
             return output.show(&details, || details_text(&details));
         }
-        RequestCommand::Approve(IdArg { id }) => (id, "approve"),
+        RequestCommand::Approve(IdArg { id }) => return approve(&session, &id, output).await,
         RequestCommand::Deny(IdArg { id }) => (id, "deny"),
         RequestCommand::End(IdArg { id }) => (id, "end"),
     };
     let request = send(&session, route(&session, Method::POST, &[&id, action])).await?;
     output.show(&request, || summary(&request))
+}
+
+async fn approve(session: &Session, id: &str, output: OutputFormat) -> Result<(), Failure> {
+    let approved: ApprovedAccessRequest =
+        send(session, route(session, Method::POST, &[id, "approve"])).await?;
+    for warning in &approved.warnings {
+        print_note(format_args!("Warning: {warning}"));
+    }
+    output.show(&approved, || summary(&approved.request))
 }
 
 fn route(session: &Session, method: Method, segments: &[&str]) -> ClientRequest {

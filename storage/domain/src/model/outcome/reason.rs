@@ -193,8 +193,16 @@ reasons! {
     own_request() => "you cannot approve your own request; ask another approver";
     approver_is_no_user() => "only an enabled user can approve a request";
     approver_is_temporary(group) => "you hold approve on {group} only through a temporary membership; ask a permanent approver";
-    approver_is_not_independent(one, other) => "this approval does not count, because {one} can obtain the credentials of {other}; ask another approver";
-    approvers_are_related(one, other) => "{one} and {other} count as one approver, because one can obtain the credentials of the other; ask another approver";
+    approver_is_not_independent(one, other) =>
+        "this approval does not count, because {one} can obtain the credentials of {other}, has issued them, or \
+         configures an authenticator that can log in that role; ask another approver. To replace issued credentials, another \
+         administrator must reset the password, or rotate the API key if there is no password";
+    approvers_are_related(one, other) =>
+        "{one} and {other} count as one approver, because one can obtain the credentials of the other, has issued them, or \
+         configures an authenticator that can log in the other; ask another approver. To replace issued credentials, another \
+         administrator must reset the password, or rotate the API key if there is no password";
+    approver_has_left(role) => "{role} no longer has an active entry in the directory; ask another approver";
+    requester_has_left(role) => "{role} no longer has an active entry in the directory; deny the request";
     not_a_webservice(webservice) => "{webservice} is not a webservice";
     invalid_kind(kind) => "Invalid resource kind: {kind}";
     tokens_expired() => "the token expiration must be in the future", was

@@ -631,6 +631,10 @@ variants! {
                 level: TEMPORARY_ACCESS, journal: Some(System), ends_logins: true, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
+            AccessCommand::ApproveConfirmed(..) => {
+                level: IDENTITIES, journal: Some(System), ends_logins: true, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
             AccessCommand::Request(..) | AccessCommand::Deny(_) | AccessCommand::End(_)
             | AccessCommand::Expire(_) => {
                 level: TEMPORARY_ACCESS, journal: Some(System), ends_logins: true, stores_reply: true,

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::rules::{Rules, check_approval, may_decide, may_end, may_see};
+use super::rules::{Objection, Rules, check_approval, may_decide, may_end, may_see};
 use crate::access::rbac::{Subject, governing_policy, is_allowed, is_visible};
 use crate::model::access_request::{
-    AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, RequestKey, TemporaryKey,
-    Terms,
+    AccessCommand, AccessEvent, AccessRequest, Approval, Cause, Closure, Confirmation, RequestKey,
+    TemporaryKey, Terms,
 };
 use crate::model::event::Event;
 use crate::model::outcome::{Rejection, reason};
+use crate::model::records::Revision;
 use crate::rules::context::{Decision, DecisionContext, done};
 use crate::state::State;
 use crate::types::duration::describe;
@@ -87,6 +88,9 @@ fn decide(
         }
         (AccessCommand::Approve(key), Some(actor)) => {
             (key, approve(state, actor, find(state, actor, key)?, now)?)
+        }
+        (AccessCommand::ApproveConfirmed(key, confirmation), Some(actor)) => {
+            (key, approve_confirmed(state, actor, find(state, actor, key)?, confirmation, now)?)
         }
         (AccessCommand::Deny(key), Some(actor)) => {
             let request = find(state, actor, key)?;
@@ -255,6 +259,42 @@ fn check_decidable(
     }
 }
 
+fn check_approvable(
+    state: &State,
+    actor: Subject<'_>,
+    request: &AccessRequest,
+    now: Timestamp,
+) -> Result<(), Rejection> {
+    if *actor.role == request.terms.key.member {
+        return Err(Rejection::Invalid(reason::own_request()));
+    }
+    check_decidable(state, actor, request, now)
+}
+
+fn approve_confirmed(
+    state: &State,
+    actor: Subject<'_>,
+    request: &AccessRequest,
+    confirmation: &Confirmation,
+    now: Timestamp,
+) -> Result<AccessRequest, Rejection> {
+    check_approvable(state, actor, request, now)?;
+    if confirmation.based_on != request.changed_in {
+        // This reply is not stored, so the node can ask again and repeat the command with the same request ID.
+        return Err(Rejection::Stale {
+            planned: Revision(confirmation.based_on.0),
+            current: Revision(request.changed_in.0),
+        });
+    }
+    let groups = confirmation
+        .remaining(actor.role, actor.groups)
+        .ok_or_else(|| Rejection::Invalid(reason::approver_has_left(actor.role)))?;
+    let narrowed = confirmation
+        .narrow(request)
+        .ok_or_else(|| Rejection::Invalid(reason::requester_has_left(&request.terms.key.member)))?;
+    approve(state, Subject { role: actor.role, groups: &groups }, &narrowed, now)
+}
+
 /// Checks everything again, so that an approval counts only while its approver could still give it.
 fn approve(
     state: &State,
@@ -262,46 +302,50 @@ fn approve(
     request: &AccessRequest,
     now: Timestamp,
 ) -> Result<AccessRequest, Rejection> {
-    if *actor.role == request.terms.key.member {
-        return Err(Rejection::Invalid(reason::own_request()));
-    }
-    check_decidable(state, actor, request, now)?;
+    check_approvable(state, actor, request, now)?;
     let states = (state, &state.without_temporary_memberships());
     let rules = check_request(states.1, request).map_err(|rejection| {
         let Rejection::Forbidden { role, .. } = rejection else { return rejection };
         Rejection::Invalid(reason::requester_not_permitted(role))
     })?;
     let earlier = request.approvals.iter().filter(|earlier| earlier.approver != *actor.role);
-    let mut approvals = still_valid(states, request, earlier);
+    let (mut approvals, _) = sort_out(states, request, earlier);
     let (approver, groups) = (actor.role.clone(), actor.groups.to_vec());
     let approval =
         Approval { incarnation: state.incarnation(&approver), approver, groups, at: now };
-    check_approval(states, request, &approval, &approvals)?;
+    check_approval(states, request, &approval, &approvals)
+        .map_err(|objection| objection.into_rejection(actor.role, &request.terms.key.group))?;
     approvals.push(approval);
     Ok(started_if_approved(AccessRequest { approvals, ..request.clone() }, rules, now))
 }
 
-fn still_valid<'a>(
+/// The approvals that still count, and the approvers of the others.
+fn sort_out<'a>(
     states: (&State, &State),
     request: &AccessRequest,
     earlier: impl Iterator<Item = &'a Approval>,
-) -> Vec<Approval> {
-    let mut approvals = Vec::new();
+) -> (Vec<Approval>, Vec<(RoleId, Objection)>) {
+    let (mut approvals, mut void) = (Vec::new(), Vec::new());
     for one in earlier {
-        if check_approval(states, request, one, &approvals).is_ok() {
-            approvals.push(one.clone());
+        match check_approval(states, request, one, &approvals) {
+            Ok(()) => approvals.push(one.clone()),
+            Err(objection) => void.push((one.approver.clone(), objection)),
         }
     }
-    approvals
+    (approvals, void)
 }
 
-/// A pending request with the approvals that still count, and the number that its group now requires.
+/// A pending request with the approvals that still count, and the number that its group now requires. The list
+/// has the approvers who no longer count.
 ///
 /// # Errors
 /// Why it can no longer be approved.
-pub fn reviewed(state: &State, request: &AccessRequest) -> Result<AccessRequest, Rejection> {
+pub fn reviewed(
+    state: &State,
+    request: &AccessRequest,
+) -> Result<(AccessRequest, Vec<(RoleId, Objection)>), Rejection> {
     let states = (state, &state.without_temporary_memberships());
     let approvals_required = check_request(states.1, request)?.approvals;
-    let approvals = still_valid(states, request, request.approvals.iter());
-    Ok(AccessRequest { approvals_required, approvals, ..request.clone() })
+    let (approvals, void) = sort_out(states, request, request.approvals.iter());
+    Ok((AccessRequest { approvals_required, approvals, ..request.clone() }, void))
 }

@@ -12,4 +12,6 @@ mod rules;
 
 pub use decide::{authorize, due, reviewed};
 pub(crate) use effects::{consequences, effects_of_event};
-pub use rules::{MAX_TTL_ANNOTATION, Rules, is_rule_annotation, may_decide, may_end, may_see};
+pub use rules::{
+    MAX_TTL_ANNOTATION, Objection, Rules, is_rule_annotation, may_decide, may_end, may_see,
+};

@@ -101,6 +101,33 @@ impl Approval {
     }
 }
 
+/// Why an approval does not count.
+#[derive(Debug, Clone)]
+pub enum Objection {
+    /// The approver is the requester.
+    OwnRequest,
+    /// The approver is not a user, or has been disabled, deleted or reset.
+    NotCurrentUser,
+    /// The approver has no permanent `approve` privilege.
+    NoPrivilege,
+    /// The first role can act as the second.
+    Controls(RoleId, RoleId),
+    /// The approver can act as this other approver, or the reverse.
+    RelatedTo(RoleId),
+}
+
+impl Objection {
+    pub(super) fn into_rejection(self, approver: &RoleId, group: &RoleId) -> Rejection {
+        Rejection::Invalid(match self {
+            Self::OwnRequest => reason::own_request(),
+            Self::NotCurrentUser => reason::approver_is_no_user(),
+            Self::NoPrivilege => reason::approver_is_temporary(group),
+            Self::Controls(one, other) => reason::approver_is_not_independent(one, other),
+            Self::RelatedTo(other) => reason::approvers_are_related(approver, other),
+        })
+    }
+}
+
 /// Checks that an approval is that of another person than the requester and the other approvers. Whoever controls a role
 /// can log in as it, which gains them nothing if they hold the group anyway.
 ///
@@ -110,7 +137,7 @@ pub(super) fn check_approval(
     request: &AccessRequest,
     approval: &Approval,
     others: &[Approval],
-) -> Result<(), Rejection> {
+) -> Result<(), Objection> {
     let (TemporaryKey { group, member }, approver) = (&request.terms.key, &approval.approver);
     let requester = Subject { role: member, groups: &request.groups };
     let is_current = state.incarnation(approver) == approval.incarnation
@@ -121,20 +148,19 @@ pub(super) fn check_approval(
     let is_related = |other: &&Approval| {
         stands_for(approval.subject(), &other.approver) || stands_for(other.subject(), approver)
     };
-    let refusal = if approver == member {
-        reason::own_request()
+    if approver == member {
+        Err(Objection::OwnRequest)
     } else if approver.kind() != ResourceKind::User || !is_current {
-        reason::approver_is_no_user()
+        Err(Objection::NotCurrentUser)
     } else if !may_decide(permanent, approval.subject(), group) {
-        reason::approver_is_temporary(group)
+        Err(Objection::NoPrivilege)
     } else if can_act_as(state, requester, approver) {
-        reason::approver_is_not_independent(member, approver)
+        Err(Objection::Controls(member.clone(), approver.clone()))
     } else if stands_for(approval.subject(), member) {
-        reason::approver_is_not_independent(approver, member)
+        Err(Objection::Controls(approver.clone(), member.clone()))
     } else if let Some(other) = others.iter().find(is_related) {
-        reason::approvers_are_related(approver, &other.approver)
+        Err(Objection::RelatedTo(other.approver.clone()))
     } else {
-        return Ok(());
-    };
-    Err(Rejection::Invalid(refusal))
+        Ok(())
+    }
 }
