@@ -12,6 +12,7 @@ mod conjur;
 mod connect;
 mod console;
 mod folders;
+mod identities;
 mod kv;
 mod leases;
 mod operation;
@@ -43,6 +44,7 @@ fn operations() -> Vec<Operation> {
         connect::operations(),
         certificates::operations(),
         folders::operations(),
+        identities::operations(),
         kv::operations(),
         leases::operations(),
         requests::operations(),

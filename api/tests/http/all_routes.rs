@@ -84,6 +84,13 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("requests.approve", 404),
     ("requests.deny", 404),
     ("requests.end", 404),
+    // There is no LDAP authenticator.
+    ("identities.list", 404),
+    ("identities.list_service", 404),
+    ("identities.rebind", 404),
+    ("identities.rebind_service", 404),
+    ("identities.unbind", 404),
+    ("identities.unbind_service", 404),
     // There is no database issuer.
     ("leases.show", 404),
     ("leases.renew", 404),

@@ -5,6 +5,7 @@
 
 mod all_routes;
 mod audit;
+mod authenticator_bindings;
 mod aws_credentials;
 mod azure;
 mod batch_wait;

@@ -15,6 +15,7 @@ pub mod event_types;
 pub mod field;
 pub mod filters;
 pub mod folders;
+pub mod identities;
 pub mod issuer_status;
 pub mod issuers;
 pub mod journal;

@@ -173,6 +173,12 @@ test "$(code $conclave hostfactory tokens create -i farm/factory --one-time --ma
 $conclave authenticator enable -i authn-jwt/ci | grep -qx 'Authenticator authn-jwt/ci is enabled'
 $conclave authenticator list | grep -q '^enabled .*authn-jwt/ci'
 $conclave authenticator disable -i authn-jwt/ci
+$conclave authenticator bindings -i authn-jwt/ci --output json | grep -q '"count": 0'
+$conclave authenticator rebind -i authn-jwt/ci --all --yes --output json | grep -q '"changed": 0'
+test "$(code $conclave authenticator unbind -i authn-jwt/ci --all < /dev/null)" = 2
+test "$(code $conclave authenticator unbind -i authn-jwt/ci)" = 2
+test "$(code $conclave authenticator unbind -i authn-jwt/ci --role admin)" = 7
+test "$(code $conclave authenticator bindings -i authn-jwt/none)" = 6
 test "$(code $conclave authenticator enable -i authn-jwt/none)" = 6
 
 # Access with its grants, searches, and the history of the cluster.

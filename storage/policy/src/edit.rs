@@ -90,6 +90,26 @@ pub fn render(policy: &ResourceId, edits: &[Edit]) -> Result<String, EditError> 
     edits.iter().map(|edit| edit.statement(policy)).collect()
 }
 
+/// The text that sets annotations of an existing record when it updates `policy`. It repeats the record's owner, which
+/// the update would otherwise reset.
+///
+/// # Errors
+/// As [`render`], and when there are no annotations.
+pub fn render_annotations(
+    policy: &ResourceId,
+    id: &ResourceId,
+    owner: &RoleId,
+    annotations: &[(&str, &str)],
+) -> Result<String, EditError> {
+    if annotations.is_empty() {
+        return Err(EditError::Inexpressible(id.clone()));
+    }
+    let annotations =
+        annotations.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let edit = Edit::Declare(Declaration { id: id.clone(), annotations, body: Vec::new() });
+    Ok(format!("{}  owner: {}\n", edit.statement(policy)?, absolute(owner, policy)))
+}
+
 /// The declarations, permits, grants, denials and revocations of a text for `policy`, one for each record, privilege or
 /// membership.
 ///

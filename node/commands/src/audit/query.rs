@@ -25,7 +25,7 @@ const OPERATIONS: &str = "\
     deactivate, delete, deny, destroy, diff, disable, drop-user, enable, end, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
     get, grant, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
     lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
-    read-roots, read-status, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
+    read-roots, read-status, rebind, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
     resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
     snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
     validate, validate-status, validate-token, vote, watch, withdraw";
@@ -33,7 +33,7 @@ const OPERATIONS: &str = "\
 /// The event types that this version records.
 const EVENT_TYPES: &str = "\
     account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
-    host-factory, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
+    host-factory, identity, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
     policy, public-keys, request, resource, role, secret-id, seed, status, update, user";
 
 /// Arguments of `audit tail`.

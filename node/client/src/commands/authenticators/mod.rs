@@ -1,4 +1,7 @@
-//! `authenticator list|enable|disable|status|try`: manages authenticators and tests logins.
+//! `conclave authenticator`: manages authenticators and tests logins.
+
+mod bindings;
+mod name;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -10,8 +13,10 @@ use conclave_common::text::Text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use self::bindings::{BindingsArgs, REBIND, ReleaseArgs, UNBIND};
+pub use self::name::AuthenticatorArgs;
 use crate::api::retry::Retry;
-use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
+use crate::api::{Caller, ClientRequest, parse_response};
 use crate::session;
 use crate::terminal::input;
 use crate::terminal::output::{self, OutputFormat};
@@ -37,18 +42,20 @@ Examples:
   conclave authenticator try authn-ldap/corp --login alice --password-file password
   conclave authenticator try authn-jwt/ci --token token.jwt")]
     Try(TryArgs),
-}
-
-/// Names an authenticator.
-#[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub struct AuthenticatorArgs {
-    /// Authenticator type and service ID, such as authn-jwt/ci. For GCP, specify only authn-gcp.
-    #[arg(value_name = "AUTHENTICATOR")]
-    name: Option<String>,
-    /// The authenticator, as an alternative to the positional argument.
-    #[arg(short, long)]
-    id: Option<String>,
+    /// Show the roles that are bound to entries of a directory or provider, who can configure the authenticator, and
+    /// what an upgrade has preserved.
+    Bindings(BindingsArgs),
+    /// Forget the stable ID of a role, so that the next login with its name records a new one.
+    #[command(after_help = "\
+Examples:
+  conclave authenticator rebind authn-ldap/corp --role user:alice
+  conclave authenticator rebind authn-oidc/idp --all")]
+    Rebind(ReleaseArgs),
+    /// Remove the binding of a role, so that a user who no longer has an entry becomes a local user.
+    #[command(after_help = "\
+Example:
+  conclave authenticator unbind authn-ldap/corp --role user:alice")]
+    Unbind(ReleaseArgs),
 }
 
 /// Names an authenticator, and optionally a login to test.
@@ -66,27 +73,6 @@ pub struct TryArgs {
     /// Login name, such as host/apps/web. Required if the token does not identify the role.
     #[arg(long)]
     login: Option<String>,
-}
-
-impl AuthenticatorArgs {
-    fn id(&self) -> &str {
-        self.name.as_deref().or(self.id.as_deref()).unwrap_or_default()
-    }
-
-    fn path(&self, api: &HttpsClient) -> String {
-        // The first slash separates type and service; a service id can contain more.
-        match self.id().split_once('/') {
-            Some((kind, service)) => {
-                format!(
-                    "/{}/{}/{}",
-                    escape_segment(kind),
-                    escape_segment(service),
-                    escape_segment(api.account())
-                )
-            }
-            None => format!("/{}/{}", escape_segment(self.id()), escape_segment(api.account())),
-        }
-    }
 }
 
 /// `conclave authenticator …`.
@@ -114,6 +100,9 @@ pub async fn authenticator(
         AuthenticatorCommand::Disable(args) => set_enabled(&args, false, output).await,
         AuthenticatorCommand::Try(args) => try_login(args, output).await,
         AuthenticatorCommand::Status(args) => show_status(&args, false, output).await,
+        AuthenticatorCommand::Bindings(args) => bindings::list(&args, output).await,
+        AuthenticatorCommand::Rebind(args) => bindings::release(&args, &REBIND, output).await,
+        AuthenticatorCommand::Unbind(args) => bindings::release(&args, &UNBIND, output).await,
     }
 }
 
@@ -167,7 +156,7 @@ fn without_ruby_class(error: &str) -> &str {
 
 /// Shows the checks of a login. Fails if the login would be refused.
 async fn try_login(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
-    let service = AuthenticatorArgs { name: Some(args.id), id: None };
+    let service = AuthenticatorArgs::named(args.id);
     let (field, file) = match (args.token, args.password_file, &args.login) {
         (Some(file), _, _) => ("jwt", file),
         (None, Some(file), _) => ("password", file),
