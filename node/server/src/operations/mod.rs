@@ -3,6 +3,7 @@
 
 mod accounts;
 mod audit;
+mod authenticator_advice;
 mod backups;
 mod call;
 mod certificates;

@@ -1,5 +1,6 @@
 //! The status of a node and its cluster, as `conclave cluster status` shows it.
 
+use super::authenticator_advice;
 use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
@@ -31,6 +32,15 @@ impl Perform for GetStatus {
             // Files and CAs of other accounts are left out as well.
             status.expiring.retain(|one| one.name.starts_with(&prefix));
             status.issuers.retain(|issuer| issuer.account == account.as_str());
+        }
+        if let Some(health) = &mut status.health {
+            let account = call.only_account();
+            health.advice.extend(
+                call.node
+                    .core
+                    .state
+                    .read(|view| authenticator_advice::unreviewed(view.state, account)),
+            );
         }
         Ok(status)
     }
