@@ -195,7 +195,17 @@ fn read_records<'e>(
             report.notes.push(SkippedEntry { what: known.id.to_string(), reason });
         }
         let (name, dn) = match (named, known) {
-            (Err(_), Some(known)) => (known.renamed_to.as_deref().unwrap_or(&id), &known.dn),
+            (Err(_), Some(known)) => (
+                known
+                    .renamed_to
+                    .as_deref()
+                    .filter(|former| {
+                        !bearers.contains_key(former)
+                            || name_of(entry, name_attribute) == Ok(*former)
+                    })
+                    .unwrap_or(&id),
+                &known.dn,
+            ),
             (named, _) => (named.unwrap_or(&id), &entry.dn),
         };
         let number = number_attribute.and_then(|attribute| match entry.values(attribute) {
