@@ -64,12 +64,13 @@ async fn assert_logs_in_only_with(
 
 #[test]
 fn every_authentication_page_has_a_tested_example() {
+    let general = ["overview.md", "shared.md", "bindings.md", "delegation.md", "directory.md"];
     let tests = concat!(include_str!("examples.rs"), include_str!("../interop/ldap/example.rs"));
     let tested: BTreeSet<&str> =
         tests.split("::read(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     for entry in fs::read_dir(pages_dir()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let has_example = name != "overview.md";
+        let has_example = !name.ends_with("-reference.md") && !general.contains(&name.as_str());
         assert!(
             !has_example || tested.contains(name.as_str()),
             "no test reads the example of {name}"
@@ -246,7 +247,7 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
         assert_eq!(list.as_array().unwrap().len(), 1, "{list}");
         assert_eq!(list[0]["service_id"], "idp");
 
-        let groups = Example::read("shared.md", None);
+        let groups = Example::read("groups.md", None);
         groups.run(&server, &[]).await;
         let claims = json!({
             "iss": url, "aud": "conclave", "sub": "1234", "exp": NOW + 300, "iat": NOW,
@@ -259,6 +260,14 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
         let records = server.audit_records();
         let group = "conjur/authn-oidc/idp/groups/platform/eng";
         assert!(records.iter().any(|record| record.to_string().contains(group)));
+
+        Example::read("oidc-users.md", None).run(&server, &[]).await;
+        let claims = json!({
+            "iss": url, "aud": "conclave", "sub": "5678", "exp": NOW + 300, "iat": NOW,
+            "preferred_username": "alice", "groups": ["staff"],
+        });
+        let role = "demo:user:alice@sso";
+        assert_logs_in_only_with(&server, &example.login, "id_token", role, &claims, &[]).await;
     }
 }
 
