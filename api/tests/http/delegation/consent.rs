@@ -89,3 +89,28 @@ async fn administrator_admits_a_user_with_a_warning_and_declares_trust() {
     assert_eq!([wiki.update("admin", TRUST).await, wiki.update("it", TRUST).await], [201, 201]);
     assert_eq!(wiki.log_in("lead").await, 200);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn former_delegate_counts_until_an_administrator_stores_its_setting_again() {
+    let wiki = Wiki::new().await;
+    let other_value = format!("{}\n", wiki.issuer.url);
+    for (method, uri, body) in [
+        (
+            Method::POST,
+            "/secrets/demo/variable/conjur/authn-oidc/wiki/provider-uri",
+            other_value.as_str(),
+        ),
+        (
+            Method::PATCH,
+            BRANCH,
+            "- !webservice {annotations: {ldap-authn/uri: 'ldaps://ldap.invalid'}}",
+        ),
+    ] {
+        wiki.server.update_root("- !policy {id: conjur/authn-oidc/wiki, owner: !user it}").await;
+        wiki.server.succeed_as("it", method.clone(), uri, body).await;
+        wiki.server.update_root("- !policy {id: conjur/authn-oidc/wiki, owner: !user admin}").await;
+        assert_eq!(wiki.log_in("boss").await, 403, "{uri}");
+        wiki.server.succeed_as("admin", method, uri, body).await;
+        assert_eq!(wiki.log_in("boss").await, 200, "{uri}");
+    }
+}

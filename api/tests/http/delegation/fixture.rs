@@ -29,7 +29,7 @@ const ROOT: &str = "
 
 pub(super) struct Wiki {
     pub(super) server: TestServer,
-    issuer: MockIssuer,
+    pub(super) issuer: MockIssuer,
 }
 
 impl Wiki {

@@ -155,3 +155,28 @@ async fn new_user_is_told_that_a_second_factor_is_required() {
     assert_eq!(reply.status, 401);
     assert_eq!(reply.json()["error"]["message"], PROVIDER_NOT_TRUSTED);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn releasing_all_bindings_spares_namesakes_blocks_and_created_users() {
+    let fixture = start().await;
+    let server = &fixture.server;
+    opt_in(&fixture).await;
+    for (subject, name) in [("2", "carol"), ("3", "carol"), ("4", "dave"), ("5", "erin")] {
+        assert!(log_in(&fixture, subject, name).await.ends_with("@people"));
+    }
+    server
+        .succeed_as("admin", Method::PATCH, "/users/demo/dave@people", r#"{"disabled":true}"#)
+        .await;
+    for (action, status) in [("unbind", 422), ("rebind", 200)] {
+        let uri = format!("/authn-oidc/idp/demo/{action}");
+        assert_eq!(
+            server.send_as("demo/admin", &Method::POST, &uri, r#"{"all":true}"#).await.status,
+            status
+        );
+    }
+    for (subject, name, result) in
+        [("3", "carol", "carol-2@people"), ("4", "renamed", "401"), ("6", "erin", "erin@people")]
+    {
+        assert_eq!(log_in(&fixture, subject, name).await, result);
+    }
+}

@@ -3,6 +3,8 @@
 //! Only a node can ask a directory or verify a token. The log decides between logins that race, so that a role keeps
 //! the first entry that was recorded for it.
 
+use std::collections::BTreeMap;
+
 use super::context::{Decision, DecisionContext, already_exists, done, forbidden, not_found};
 use super::writer::EffectWriter;
 use crate::access::governance::{configures, governs};
@@ -76,6 +78,7 @@ pub fn release(
                 binding.ok_or_else(|| Rejection::Invalid(reason::not_bound(role, webservice)))?,
             )]
         }
+        None if is_delegate && is_rebind => rebindable(state, webservice),
         None if is_delegate => state.bindings_at(webservice).collect(),
         None => {
             return Err(forbidden(
@@ -92,6 +95,12 @@ pub fn release(
             only.as_ref().unwrap_or(&root_policy(webservice.account())),
         ));
     }
+    if !is_rebind
+        && state.resource(webservice).is_some()
+        && let Some((user, _)) = bound.iter().find(|(_, binding)| binding.is_creator)
+    {
+        return Err(Rejection::Invalid(reason::created_user_unbound(user, webservice)));
+    }
     let affected = bound.into_iter().filter(|(_, binding)| !is_rebind || binding.id.is_some());
     Ok(affected
         .map(|(role, old)| {
@@ -102,6 +111,25 @@ pub fn release(
             )
         })
         .collect())
+}
+
+/// The bindings that can be forgotten together. A disabled user's block must keep following its entry, and a login's name
+/// cannot tell created namesakes such as `alice` and `alice-2` apart.
+fn rebindable<'a>(state: &'a State, webservice: &'a ResourceId) -> Vec<(&'a RoleId, &'a Binding)> {
+    let suffix = branch_for_users(state, webservice)
+        .map(|branch| user_suffix(branch.identifier()))
+        .unwrap_or_default();
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for (role, binding) in state.bindings_at(webservice) {
+        let name = role.identifier().strip_suffix(&suffix).filter(|_| binding.is_creator);
+        let first = name
+            .and_then(|name| name.rsplit_once('-'))
+            .filter(|(_, number)| number.parse::<u8>().is_ok());
+        let name = first.map(|(first, _)| first).or(name).unwrap_or(role.identifier());
+        by_name.entry(name).or_default().push((role, binding));
+    }
+    let unique = by_name.into_values().filter(|all| all.len() == 1).flatten();
+    unique.filter(|(role, _)| state.credential(role).is_none_or(|one| !one.is_disabled())).collect()
 }
 
 pub(super) fn changed(role: &RoleId, webservice: &ResourceId, binding: Option<Binding>) -> Event {

@@ -21,6 +21,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use conclave_domain::access::admission::is_authenticator;
+use conclave_domain::access::governance::governs_account;
 use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
@@ -562,6 +563,13 @@ impl<'a> Planner<'a> {
     fn set_annotations(&mut self, record: &DesiredRecord) {
         let resource = &record.id;
         let is_new = self.resource(resource).is_none();
+        // The log forgets the delegates who have configured an authenticator once an administrator states it again.
+        let (state, actor) = (self.state, self.actor);
+        let is_taken_back = || {
+            is_authenticator(resource)
+                && state.credential_issuers(resource).next().is_some()
+                && governs_account(state, actor, resource.account())
+        };
         for (name, value) in &record.annotations {
             let row = if is_new { None } else { self.state.annotation(resource, name) };
             let set = match row {
@@ -575,7 +583,7 @@ impl<'a> Planner<'a> {
                     (!removed.is_empty() && removed.contains(&(resource.clone(), name.clone())))
                         || (self.mode != LoadMode::Append
                             && self.is_declared_here(row.policy.as_ref())
-                            && row.value != *value)
+                            && (row.value != *value || is_taken_back()))
                 }
             };
             if set {

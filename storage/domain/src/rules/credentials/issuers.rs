@@ -7,7 +7,7 @@
 use crate::access::admission::{SERVICE_PREFIX, is_authenticator};
 use crate::access::governance::{governs_account, users_behind};
 use crate::access::rbac::{Subject, admin_role};
-use crate::model::annotation::{LDAP_HOST, LDAP_URI};
+use crate::model::annotation::{LDAP_HOST, LDAP_PREFIX, LDAP_URI};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::factor::FactorEvent;
@@ -43,9 +43,10 @@ pub(crate) fn consequences(
             configure(state, actor, resource)
         }
         Event::AnnotationSet { resource, name, .. }
-            if [LDAP_URI, LDAP_HOST].contains(&name.as_str()) && is_authenticator(resource) =>
+        | Event::AnnotationRemoved { resource, name }
+            if is_authenticator(resource) =>
         {
-            configure(state, actor, resource)
+            annotate(state, actor, resource, name)
         }
         _ => None,
     });
@@ -67,6 +68,27 @@ fn reset(state: &State, actor: &RoleId, role: &RoleId, replaces_all: bool) -> Op
 fn configure(state: &State, actor: Subject<'_>, setting: &ResourceId) -> Option<Effect> {
     let is_delegate = !governs_account(state, actor, setting.account());
     record(state, setting, is_delegate.then(|| actor.role.clone()).into_iter().collect())
+}
+
+/// A filter can choose who logs in, too. An administrator adopts all of these settings by stating the server.
+fn annotate(
+    state: &State,
+    actor: Subject<'_>,
+    webservice: &ResourceId,
+    name: &str,
+) -> Option<Effect> {
+    if !name.starts_with(LDAP_PREFIX) {
+        None
+    } else if governs_account(state, actor, webservice.account()) {
+        record(state, webservice, CredentialIssuers::new())
+            .filter(|_| [LDAP_URI, LDAP_HOST].contains(&name))
+    } else {
+        record(
+            state,
+            webservice,
+            state.credential_issuers(webservice).chain([actor.role]).cloned().collect(),
+        )
+    }
 }
 
 /// The actor's own issuers are copied, because they could delete the actor.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::access::governance::governs_account;
 use crate::model::event::Event;
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::model::records::{Fingerprint, RotatedValue, Sealed, Version};
@@ -23,7 +24,14 @@ impl DecisionContext<'_> {
             return Err(Rejection::Invalid(reason::cannot_hold_secret(resource)));
         }
         let (next, same) = self.state.next_secret_version(resource, fingerprint);
-        let version = requested.unwrap_or(next);
+        // By storing a delegate's setting again, an administrator takes the authenticator back.
+        let is_taken_back = same
+            && requested.is_none()
+            && self.state.credential_issuers(resource).next().is_some()
+            && self
+                .caller()
+                .is_some_and(|actor| governs_account(self.state, actor, resource.account()));
+        let version = requested.unwrap_or(if is_taken_back { Version(next.0 + 1) } else { next });
         if version < next {
             return Err(Rejection::Invalid(reason::version_not_greater(version.0, resource)));
         }
