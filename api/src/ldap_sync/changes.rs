@@ -127,7 +127,7 @@ impl Comparison<'_> {
     ) {
         let (state, profile, kind, name) = (self.state, self.profile, member.0, member.1.as_str());
         let was_disabled = known.is_some_and(|known| known.disabled);
-        let mut stated = desired_record(state, profile, (id, name), record, was_disabled);
+        let mut stated = desired_record(state, profile, (id, name), record);
         if kind == ResourceKind::Group {
             self.changes.groups += 1;
             self.mark_omitted_members(member, id, &mut stated);

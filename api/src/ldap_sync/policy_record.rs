@@ -75,7 +75,6 @@ pub(super) fn desired_record(
     profile: &SyncProfile,
     (id, name): (&ResourceId, &str),
     record: &DirectoryRecord,
-    was_disabled: bool,
 ) -> PolicyRecord {
     let mut annotations = record.annotations.clone();
     for (name, value) in [
@@ -91,7 +90,7 @@ pub(super) fn desired_record(
     if record.name != name || state.annotation(id, annotation::SYNC_UPSTREAM_NAME).is_some() {
         annotations.insert(annotation::SYNC_UPSTREAM_NAME.to_owned(), record.name.clone());
     }
-    let restricted_to = if was_disabled {
+    let restricted_to = if annotation_text(state, id, annotation::SYNC_DISABLED) == Some("true") {
         annotations.insert(annotation::SYNC_DISABLED.to_owned(), "false".to_owned());
         let before = annotation_text(state, id, annotation::SYNC_RESTRICTED_TO)
             .unwrap_or(ANY_ADDRESS)
@@ -133,5 +132,7 @@ pub(super) fn is_up_to_date(
     });
     let is_said =
         |(name, value): (&String, &String)| annotation_text(state, id, name) == Some(value);
-    number && keys && stated.annotations.iter().all(is_said)
+    let is_restricted =
+        stated.restricted_to != [NO_ADDRESS] || restrictions(state, id) == [NO_ADDRESS];
+    number && keys && is_restricted && stated.annotations.iter().all(is_said)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use conclave_domain::model::annotation;
+use conclave_domain::model::records::allows_no_address;
 use conclave_domain::rules::mfa;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
@@ -84,7 +85,9 @@ pub(super) fn synced_records(state: &State, profile: &SyncProfile) -> SyncedReco
             return None;
         }
         let record = SyncedRecord {
-            disabled: text(annotation::SYNC_DISABLED) == Some("true"),
+            // Any load that declares the user lifts the restriction.
+            disabled: text(annotation::SYNC_DISABLED) == Some("true")
+                && state.credential(id).is_none_or(|one| allows_no_address(&one.restricted_to)),
             binding: Binding::of(state, id),
             dn: text(annotation::SYNC_UPSTREAM_DN).unwrap_or_default().to_owned(),
             renamed_to: text(annotation::SYNC_UPSTREAM_NAME).map(str::to_owned),

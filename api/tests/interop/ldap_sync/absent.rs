@@ -64,6 +64,11 @@ async fn kept_user_is_disabled_once_its_entry_is_inactive_or_deleted() {
     expect(all, false).await;
     fixture.delete_entry("uid=dan").await;
     expect(all, true).await;
+    fixture
+        .server
+        .succeed_as("admin", Method::PATCH, "/policies/demo/policy/ldap-sync%2Fcorp", "- !user dan")
+        .await;
+    expect(all, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
