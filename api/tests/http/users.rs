@@ -384,13 +384,27 @@ async fn report_lists_the_hosts_that_the_users_tokens_have_enrolled() {
     let other = factory_token(&server, "admin", "2050-12-30").await;
     assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
     server.clock.advance(Duration::from_mins(1));
-    assert_eq!(enroll(&server, &own, "hers").await.status, 201);
+    assert_eq!(enroll(&server, &own, "idle").await.status, 201);
+    let enrolled = enroll(&server, &own, "hers").await.json();
     assert_eq!(enroll(&server, &other, "other").await.status, 201);
     succeed(&server, "admin", Method::DELETE, &format!("/host_factory_tokens/{own}"), "").await;
+    server.clock.advance(Duration::from_mins(1));
+    let basic = basic_header("host/hers", enrolled["api_key"].as_str().unwrap());
+    assert_eq!(
+        server
+            .send(&Method::PUT, "/authn/demo/api_key", &[("authorization", &basic)], "")
+            .await
+            .status,
+        200
+    );
     ship_audit_records(&server);
-    assert_eq!(known_secrets(&server).await, ["host-api-key demo:host:hers"]);
+    assert_eq!(
+        known_secrets(&server).await,
+        ["host-api-key demo:host:hers", "host-api-key demo:host:idle"]
+    );
     server.clock.advance(Duration::from_mins(1));
     succeed(&server, "admin", Method::PUT, "/authn/demo/api_key?role=host:hers", "").await;
+    succeed(&server, "admin", Method::PUT, "/authn/demo/api_key?role=host:idle", "").await;
     assert!(known_secrets(&server).await.is_empty());
 }
 

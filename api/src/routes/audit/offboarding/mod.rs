@@ -254,7 +254,7 @@ impl Leaver<'_> {
                 {
                     return None;
                 }
-                let is_known = state.credential(&role)?.rotated_at <= seen_until;
+                let is_known = self.may_know_key(&role, seen_until)?;
                 let kind = if role.kind() == ResourceKind::User {
                     Kind::UserApiKey
                 } else {
@@ -321,8 +321,55 @@ impl Leaver<'_> {
         let expiry = field(record, "expiration").and_then(parse_iso8601);
         let may_be_own =
             expiry.is_none() || tokens.contains_key(&None) || tokens.contains_key(&expiry);
-        let is_known = self.view.state.credential(&host)?.rotated_at <= self.seen_until(at);
+        let is_known = self.may_know_key(&host, self.seen_until(at))?;
         (may_be_own && is_known).then_some((host, at))
+    }
+
+    /// Whether someone who had a role's API key can have the current one. They could have rotated it as that role.
+    fn may_know_key(&self, role: &Id, seen_until: Timestamp) -> Option<bool> {
+        let state = self.view.state;
+        let rotated_at = state.credential(role)?.rotated_at;
+        if rotated_at <= seen_until
+            || role.kind() != ResourceKind::Host
+            || state.resource(role)?.created_at > seen_until
+        {
+            return Some(rotated_at <= seen_until);
+        }
+        let own = self.has_rotation(role, true, rotated_at.before(CLOCK_SKEW_MAX), rotated_at);
+        Some(
+            own.unwrap_or(true)
+                && !self.has_rotation(role, false, seen_until, rotated_at).unwrap_or(false),
+        )
+    }
+
+    /// Whether a host itself, or else another role, has rotated its key between two times.
+    fn has_rotation(
+        &self,
+        host: &Id,
+        is_own: bool,
+        since: Timestamp,
+        until: Timestamp,
+    ) -> Result<bool, StorageError> {
+        let filter = AuditFilter {
+            subject: Some(host.to_text()),
+            operation: Some("rotate".to_owned()),
+            result: Some("success".to_owned()),
+            since: Some(milliseconds(since)),
+            until: Some(milliseconds(until.after(CLOCK_SKEW_MAX))),
+            ..AuditFilter::default()
+        };
+        let (chain, mut numbers, mut is_found) = (self.view.audit_chain(), 0..u64::MAX, false);
+        while !numbers.is_empty() && !is_found {
+            let progress =
+                chain.search(&filter.query(), numbers, Order::NewestFirst, |_, record| {
+                    is_found = StoredRecord::from_text(&record.text).is_some_and(|one| {
+                        filter.matches_content(&[], &one) && (one.user == filter.subject) == is_own
+                    });
+                    if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                });
+            numbers = progress?.remaining;
+        }
+        Ok(is_found)
     }
 
     /// The latest time at which a secret can have been set, if a request at this time returned it.
