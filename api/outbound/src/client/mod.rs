@@ -473,7 +473,9 @@ fn is_local(address: IpAddr) -> bool {
                 || v6.is_unspecified()
                 || v6.is_multicast()
                 || v6.is_unicast_link_local()
-                || v6 == Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)
+                || [0x254, 0x23]
+                    .map(|last| Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, last))
+                    .contains(&v6)
                 || embedded.is_some_and(|v4| is_local(IpAddr::V4(v4)))
         }
     }
@@ -568,6 +570,7 @@ mod tests {
             "255.255.255.255",
             "ff02::1",
             "fd00:ec2::254",
+            "fd00:ec2::23",
             "100.100.100.200",
             "64:ff9b::7f00:1",
             "64:ff9b::a9fe:a9fe",
