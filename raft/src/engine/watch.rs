@@ -2,7 +2,12 @@
 //!
 //! Tokio's watch channel, which production uses, distributes its waiters randomly and cannot be
 //! seeded, so two runs with the same seed would differ.
+//!
+//! It also panics if a thread borrows a value twice. With either channel, that deadlocks in the rare case that a writer
+//! arrives in between.
 
+use std::cell::RefCell;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
@@ -20,8 +25,38 @@ struct Shared<T> {
 }
 
 impl<T> Shared<T> {
-    fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> Ref<'_, T> {
+        let channel = std::ptr::from_ref(self).addr();
+        BORROWED.with_borrow_mut(|borrowed| {
+            assert!(!borrowed.contains(&channel), "this thread has already borrowed the value");
+            borrowed.push(channel);
+        });
+        Ref { value: self.value.read().unwrap_or_else(PoisonError::into_inner), channel }
+    }
+}
+
+thread_local! {
+    /// The addresses of the channels whose values this thread has borrowed.
+    static BORROWED: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A borrowed value.
+pub(crate) struct Ref<'a, T> {
+    value: RwLockReadGuard<'a, T>,
+    channel: usize,
+}
+
+impl<T> Deref for Ref<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> Drop for Ref<'_, T> {
+    fn drop(&mut self) {
+        BORROWED.with_borrow_mut(|borrowed| borrowed.retain(|one| *one != self.channel));
     }
 }
 
@@ -52,7 +87,7 @@ impl<T> Sender<T> {
         Receiver { shared: Arc::clone(&self.0), seen_version }
     }
 
-    pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
+    pub(crate) fn borrow(&self) -> Ref<'_, T> {
         self.0.read()
     }
 
@@ -96,7 +131,7 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    pub(crate) fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
+    pub(crate) fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.read();
         self.seen_version = self.shared.version.load(Ordering::SeqCst);
         value
@@ -123,7 +158,7 @@ impl<T> Receiver<T> {
     pub(crate) async fn wait_for(
         &mut self,
         mut condition: impl FnMut(&T) -> bool,
-    ) -> Result<RwLockReadGuard<'_, T>, RecvError> {
+    ) -> Result<Ref<'_, T>, RecvError> {
         while !condition(&*self.borrow_and_update()) {
             self.changed().await?;
         }
@@ -160,7 +195,7 @@ pub(crate) struct OrderedWatch;
 impl watch::Watch for OrderedWatch {
     type Sender<T: OptionalSend + openraft::OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + openraft::OptionalSync> = EngineReceiver<T>;
-    type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
+    type Ref<'a, T: OptionalSend + 'a> = Ref<'a, T>;
 
     fn channel<T: OptionalSend + openraft::OptionalSync>(
         init: T,
@@ -187,7 +222,7 @@ impl<T: OptionalSend + openraft::OptionalSync> watch::WatchSender<OrderedWatch, 
         self.modify(modify)
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+    fn borrow_watched(&self) -> Ref<'_, T> {
         self.borrow()
     }
 
@@ -203,11 +238,11 @@ impl<T: OptionalSend + openraft::OptionalSync> watch::WatchReceiver<OrderedWatch
         self.0.changed().await
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+    fn borrow_watched(&self) -> Ref<'_, T> {
         self.0.shared.read()
     }
 
-    fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
+    fn borrow_and_update(&mut self) -> Ref<'_, T> {
         self.0.borrow_and_update()
     }
 }
@@ -239,6 +274,13 @@ mod tests {
             task.await.unwrap();
         }
         assert_eq!(*woken.lock().unwrap(), (0..20).collect::<Vec<_>>());
+    }
+
+    #[test]
+    #[should_panic(expected = "already borrowed the value")]
+    fn second_borrow_panics() {
+        let sender = Sender::new(1);
+        assert_eq!(*sender.borrow(), *sender.borrow());
     }
 
     #[tokio::test]

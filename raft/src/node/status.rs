@@ -145,6 +145,8 @@ impl NodeStatus {
                 }
             })
             .collect();
+        // Its lock must be released before the staleness reads it again.
+        let applied = *node.applied.borrow();
         let failure = node.failure();
         let is_running = !node.is_closed.load(Ordering::Acquire) && failure.is_none();
         let state = match metrics.state {
@@ -165,7 +167,7 @@ impl NodeStatus {
             is_isolated: node.is_isolated(),
             last_log,
             committed: metrics.local_committed.map(index),
-            applied: Some(*node.applied.borrow()).filter(|applied| *applied > 0),
+            applied: (applied > 0).then_some(applied),
             snapshot: metrics.snapshot.map(index),
             purged: metrics.purged.map(index),
             members,
