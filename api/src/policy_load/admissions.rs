@@ -1,8 +1,9 @@
-//! The warnings of a load about delegated authenticators: who will be able to log in as whom.
+//! The warnings of a load about authenticators: who will be able to log in as whom, and who no longer at all.
 
 use std::collections::BTreeSet;
 
-use conclave_domain::access::admission::{authenticators, grantees};
+use conclave_api_core::authenticator_names::LDAP;
+use conclave_domain::access::admission::{authenticator_type, authenticators, grantees};
 use conclave_domain::access::governance::{delegates, outsider};
 use conclave_domain::access::rbac::{Subject, is_visible};
 use conclave_domain::model::declare::log::Scope;
@@ -39,7 +40,11 @@ pub(super) fn warnings(
             warning(after, actor, webservice, &added, grantees(after, webservice))
         }
     });
-    warnings.take(WARNINGS_MAX).collect()
+    let deleted = authenticators(before, account).filter(|one| after.resource(one).is_none());
+    warnings
+        .chain(deleted.filter_map(|one| lockout_warning(after, one)))
+        .take(WARNINGS_MAX)
+        .collect()
 }
 
 fn warning(
@@ -67,4 +72,11 @@ fn warning(
         "{who} can configure {webservice}, and will therefore be able to log in as {}",
         names.join(", ")
     ))
+}
+
+fn lockout_warning(state: &State, deleted: &ResourceId) -> Option<String> {
+    let has_users = || state.bindings_at(deleted).any(|(role, _)| role.kind().has_credentials());
+    (authenticator_type(deleted) == Some(LDAP) && has_users()).then(|| {
+        format!("deleting {deleted} stops the API keys and local passwords of its users; to keep them, run `conclave authenticator unbind`")
+    })
 }

@@ -6,17 +6,21 @@
 use std::collections::HashMap;
 
 use conclave_api_core::request::context::RequestContext;
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation::LDAP_GROUP_MATCHING;
 use conclave_domain::model::feature_level::IDENTITIES;
 use conclave_domain::rules::identity::setting;
+use conclave_domain::rules::mfa::is_required;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use conclave_outbound::ldap::client::{DirectoryGroup, DirectoryQuery, LdapClient, QueryOutcome};
 
 use super::annotations::{directory_login, group_base_dn};
-use super::directories::{Directories, binding_of, invalid_credentials, read_client};
+use super::directories::{
+    Directories, INVALID_CONFIG, binding_of, invalid_credentials, read_client,
+};
 use crate::attempt::Denied;
-use crate::groups::declared_group;
+use crate::groups::{declared_group, set_groups};
 
 #[derive(Default)]
 pub(super) struct Mapping {
@@ -25,6 +29,23 @@ pub(super) struct Mapping {
     pub(super) unbound: Vec<(RoleId, String)>,
     /// The groups that match only by name, with the reason.
     pub(super) withheld: Vec<(RoleId, String)>,
+}
+
+impl Mapping {
+    /// Sets the groups for the new access token.
+    pub(super) fn assign(self, call: &mut RequestContext, role: &RoleId) -> Result<(), Denied> {
+        let version = call.version();
+        let needs_factor =
+            |groups: &[RoleId]| is_required(version.view().state, Subject { role, groups });
+        for (group, reason) in self.withheld {
+            tracing::warn!(?role, why = ?reason, "authn.groups");
+            // Without this group, the user would need no second factor.
+            if needs_factor(&[group]) && !needs_factor(&self.groups) {
+                return Err(Denied::new(format!("{INVALID_CONFIG}: {reason}")));
+            }
+        }
+        set_groups(call, self.groups)
+    }
 }
 
 /// Finds the groups of a user, if the service says where they are.

@@ -18,13 +18,14 @@ mod recheck;
 
 use std::sync::Arc;
 
-use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::access::rbac;
 use conclave_domain::model::records::Digest;
-use conclave_domain::rules::mfa::{is_required, required_group};
+use conclave_domain::rules::mfa::required_group;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::ldap::account::AccountState;
 use futures::future::BoxFuture;
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 pub(super) use self::annotations::user_from_login;
@@ -53,9 +54,9 @@ use self::directories::{
 use self::recheck::UserRecheck;
 use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
+use super::binding;
 use super::dry_run::LoginDryRun;
 use super::mfa::{PasswordChecked, totp, without_code};
-use super::{binding, groups};
 
 /// Largest body that is read, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1024;
@@ -150,17 +151,21 @@ impl Authenticator for LdapAuthenticator {
             let webservice = report.record("service", attempt.webservice())?;
             let status = self.check_servers(call, &webservice).await;
             report.record("directory", status.map_err(|error| Denied::new(error.message)))?;
-            let role = report.record(
-                "password",
-                self.verify_password(call, attempt, password.as_bytes()).await,
-            )?;
+            let verified = async {
+                let role = self.verify_password(call, attempt, password.as_bytes()).await?;
+                self.recheck.dry_run(call, &webservice, &role).await.map(|()| role)
+            };
+            let role = report.record("password", verified.await)?;
             let mapping = mapped_groups::find(&self.directories, call, &webservice, &role).await;
-            report.record(
+            let withheld = mapping
+                .iter()
+                .flat_map(|one| &one.withheld)
+                .map(|(_, reason)| format!("not mapped: {reason}"));
+            let withheld = withheld.reduce(|all, one| format!("{all}; {one}")).map(Value::String);
+            report.record_with_value(
                 "groups",
-                mapping.and_then(|mut mapping| {
-                    groups::set_groups(call, mapping.groups)?;
-                    mapping.withheld.pop().map_or(Ok(()), |(_, reason)| Err(Denied::new(reason)))
-                }),
+                withheld.as_ref(),
+                mapping.and_then(|mapping| mapping.assign(call, &role)),
             );
             report.check_role(call, &webservice, Ok(role)).map(drop)
         })
@@ -312,20 +317,10 @@ impl LdapAuthenticator {
         role: &RoleId,
     ) -> Result<(), Denied> {
         let mapping = mapped_groups::find(&self.directories, call, webservice, role).await?;
-        for (group, id) in mapping.unbound {
-            binding::bind(call, webservice, &group, Some(id)).await?;
+        for (group, id) in &mapping.unbound {
+            binding::bind(call, webservice, group, Some(id.clone())).await?;
         }
-        let version = call.version();
-        let needs_factor =
-            |groups: &[RoleId]| is_required(version.view().state, Subject { role, groups });
-        for (group, reason) in mapping.withheld {
-            tracing::warn!(?role, why = ?reason, "authn.groups");
-            // Without this group, the user would need no second factor.
-            if needs_factor(&[group]) && !needs_factor(&mapping.groups) {
-                return Err(Denied::new(format!("{INVALID_CONFIG}: {reason}")));
-            }
-        }
-        groups::set_groups(call, mapping.groups)
+        mapping.assign(call, role)
     }
 
     /// As [`LdapAuthenticator::verify_password`], if the directory spells the login differently and

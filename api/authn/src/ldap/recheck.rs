@@ -197,6 +197,24 @@ impl UserRecheck {
         Ok(())
     }
 
+    /// The checks of [`Self::accept`], without binding or remembering anything.
+    pub(super) async fn dry_run(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        role: &RoleId,
+    ) -> Result<(), Denied> {
+        let Some(login) = directory_login(call.version().view().state, webservice, role) else {
+            return Ok(());
+        };
+        let outcome = self.directories.find_user(call, webservice, role, &login).await?;
+        let QueryOutcome::Account(id, AccountState::Active) = &outcome else {
+            return Err(invalid_credentials(&outcome));
+        };
+        let former = self.former_user(call, webservice, role, id.as_deref()).await?;
+        former.map_or(Ok(()), |former| Err(renamed(&former)))
+    }
+
     /// The cache answers only in the user's favor, so a repair in the directory takes effect at once.
     async fn ask(&self, call: &mut RequestContext, role: &RoleId, service: &Service) -> Finding {
         let webservice = &service.webservice;
@@ -262,10 +280,7 @@ impl UserRecheck {
                     == IdSource::Authenticator
             });
             if let Some(former) = self.former_user(call, webservice, role, id.as_deref()).await? {
-                return Ok(Finding::Refused(Denied::new(format!(
-                    "{INVALID_CREDENTIALS}: the entry has been renamed, and belongs to {former}; delete that user \
-                     if the person is to continue under the new name"
-                ))));
+                return Ok(Finding::Refused(renamed(&former)));
             }
             if let Err(denied) = binding::bind(call, webservice, role, id).await {
                 return Ok(Finding::Refused(denied));
@@ -335,6 +350,13 @@ pub(super) fn check_key_is_governed(
         return Err(ApiError::unavailable(binding::NO_LEADER).into());
     }
     Ok(())
+}
+
+fn renamed(former: &RoleId) -> Denied {
+    Denied::new(format!(
+        "{INVALID_CREDENTIALS}: the entry has been renamed, and belongs to {former}; delete that user \
+         if the person is to continue under the new name"
+    ))
 }
 
 fn cache_key(call: &mut RequestContext, webservice: &ResourceId, role: &RoleId) -> CacheKey {
