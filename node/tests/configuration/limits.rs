@@ -92,6 +92,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Time to replicate", vec![constant("raft/src/handle/staging", "PREPARE_TIME_MAX")]),
         ("Large changes", vec![domain("rules/stages", "STAGED_BYTES_MAX")]),
         ("Resource ID", vec![domain("types/id", "IDENTIFIER_BYTES_MAX")]),
+        ("Bindings", vec![constant("api/src/routes/identities/list", "LIMIT_MAX")]),
         (
             "AppRole secret IDs",
             ["SECRET_IDS_MAX", "SECRET_ID_CHARS_MIN", "SECRET_ID_CHARS_MAX"]

@@ -1,4 +1,4 @@
-//! `authenticator bindings|rebind|unbind`.
+//! `authenticator bindings|rebind|unbind`: lists and changes the stable IDs of roles.
 
 use clap::Args;
 use conclave_api_types::identities::{
