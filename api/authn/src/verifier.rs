@@ -227,15 +227,18 @@ impl Verifier {
                 if session.way == PASSWORD { Proof::Stored } else { Proof::External }
             }
             Credential::Proven { may_be_api_key: false, .. } => Proof::External,
-            Credential::Token { .. }
-                if matches!(caller.source, Some(LoginSource::Authenticator { .. })) =>
-            {
-                Proof::ExternalToken
-            }
+            Credential::Token { .. } => match &caller.source {
+                Some(LoginSource::Authenticator { webservice, .. })
+                    if authenticator_type(webservice) == Some(LDAP) =>
+                {
+                    Proof::DirectoryToken
+                }
+                Some(LoginSource::Authenticator { .. }) => Proof::ExternalToken,
+                Some(LoginSource::Key | LoginSource::Password(_)) | None => Proof::Stored,
+            },
             Credential::AcmeAccount { .. }
             | Credential::SecretId { .. }
             | Credential::Proven { .. }
-            | Credential::Token { .. }
             | Credential::ApiKey { .. }
             | Credential::Password { .. }
             | Credential::Invitation(_) => Proof::Stored,

@@ -76,7 +76,7 @@ def prepare():
 - !grant {{role: !group people, members: *people}}
 - !grant {{role: !group conjur/mfa/required, member: !group conjur/authn-ldap/corp/groups/staff}}
 - !permit {{role: !group people, privileges: [read, execute], resource: !variable team/shared}}
-- !permit {{role: !group people, privilege: authenticate, resource: !webservice conjur/authn-ldap/corp}}
+- !permit {{roles: *people, privilege: authenticate, resource: !webservice conjur/authn-ldap/corp}}
 """
     values = {"team/shared": VALUE, "conjur/authn-ldap/corp/tls-ca-cert": (WORK / "ca.pem").read_text()}
     set_up(URL, policy, values, ["authn-ldap/corp"])

@@ -57,12 +57,6 @@ pub(super) fn group_base_dn(state: &State, webservice: &ResourceId) -> Option<St
     Some(base).filter(|base| !base.is_empty())
 }
 
-/// Whether a service lists a user as one who has no entry in its directory.
-pub(super) fn is_local_user(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
-    let list = state.annotation(webservice, LOCAL_USERS_ANNOTATION);
-    list.is_some_and(|list| list.value.split(',').any(|name| name.trim() == role.identifier()))
-}
-
 /// What the ids of a service's users end with, according to its branch.
 fn user_id_suffix(state: &State, webservice: &ResourceId) -> String {
     user_suffix(ldap_branch(state, webservice))

@@ -13,6 +13,7 @@
 
 mod annotations;
 mod directories;
+mod jurisdiction;
 mod mapped_groups;
 mod recheck;
 
@@ -29,7 +30,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 pub(super) use self::annotations::user_from_login;
-pub(super) use self::recheck::Proof;
+pub(super) use self::jurisdiction::Proof;
 use conclave_api_core::authenticator_names::LDAP;
 use conclave_api_core::console::session_key;
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};

@@ -1,8 +1,9 @@
 //! Lets a directory govern all credentials of its users: they work only while the user's entry exists and is active.
 //!
-//! A user becomes one of the directory's when a login finds the entry, and is then bound to it. The binding outlasts the
-//! user's privileges and the authenticator, so losing either never adds access. A refusal changes nothing in the state,
-//! so neither an outage nor a wrong filter revokes anything for good.
+//! A login that finds a user's entry binds the two. The binding outlasts the user's privileges and the authenticator, so
+//! losing either never adds access. A restore can lose a binding, so a user who has been granted `authenticate` is
+//! presumed to be the directory's even without one. A refusal changes nothing in the state, so neither an outage nor a
+//! wrong filter revokes anything for good.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,46 +12,28 @@ use std::time::Duration;
 use conclave_api_core::authenticator_names::{LDAP, enabled_services};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::access::admission::{authenticator_type, is_admitted, is_granted};
+use conclave_domain::access::admission::{authenticator_type, is_admitted};
 use conclave_domain::access::rbac;
 use conclave_domain::model::annotation::LDAP_ON_OUTAGE;
 use conclave_domain::model::feature_level::IDENTITIES;
-use conclave_domain::model::records::LoginKey;
-use conclave_domain::rules::identity::{is_imported, setting};
-use conclave_domain::state::State;
+use conclave_domain::rules::identity::setting;
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::types::time::Timestamp;
 use conclave_outbound::ldap::account::AccountState;
 use conclave_outbound::ldap::client::QueryOutcome;
 
-use super::annotations::{
-    LOCAL_USERS_ANNOTATION, RECHECK_ANNOTATION, directory_login, is_local_user, parse_recheck,
-};
+use super::annotations::{LOCAL_USERS_ANNOTATION, directory_login};
 use super::directories::{
     Directories, INVALID_CONFIG, INVALID_CREDENTIALS, IdSource, invalid_credentials,
 };
+use super::jurisdiction::{Proof, Service};
 use crate::attempt::Denied;
 use crate::binding;
 
 /// Limit of cached checks; beyond it the cache is cleared.
 const RECHECK_CACHE_MAX: usize = 100_000;
-const DEFAULT_INTERVAL: Duration = Duration::from_mins(5);
 /// How long a user who does not depend on an unavailable directory is spared its timeout.
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(30);
-
-/// What a user has presented.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Proof {
-    /// An API key or a local password, or something that was obtained with one. It ends with the user's right to log
-    /// in through the directory.
-    Stored,
-    /// A login or session for which another server vouches. This check lets it pass during an outage.
-    External,
-    /// A token from such a login.
-    ExternalToken,
-    /// An earlier request or approval, for which only a new check counts.
-    Recorded,
-}
 
 /// What a directory has said about a user.
 #[derive(Clone)]
@@ -100,7 +83,9 @@ impl UserRecheck {
             all.into_iter().filter_map(|one| Service::of(state, one, role, proof)).collect();
         let (bound, mut others): (Vec<_>, Vec<_>) =
             services.into_iter().partition(|one| one.is_bound);
-        if !bound.is_empty() {
+        if bound.is_empty() {
+            presume_entry(&mut others);
+        } else {
             // A login at a lenient service must not lift the check that another one asks for.
             others.retain(|one| {
                 one.may_use && one.is_configured && !bound.iter().any(|own| own.is_configured)
@@ -132,7 +117,7 @@ impl UserRecheck {
         for service in services {
             match self.ask(call, role, service).await {
                 Finding::Active => {}
-                Finding::Unavailable(_) if service.tolerates_outage => {}
+                Finding::Unavailable(_) if service.tolerates_outage() => {}
                 Finding::Refused(denied)
                 | Finding::Missing(denied)
                 | Finding::Unavailable(denied) => return Err(denied),
@@ -159,7 +144,7 @@ impl UserRecheck {
                 Finding::Active if service.may_use => return Ok(()),
                 Finding::Active => {}
                 Finding::Missing(_) if !service.needs_entry => {}
-                Finding::Unavailable(_) if service.tolerates_outage => {}
+                Finding::Unavailable(_) if service.tolerates_outage() => {}
                 // It may be the directory that has the user.
                 Finding::Unavailable(denied) if denied.refusal != ApiError::UNAUTHENTICATED => {
                     verdict = Err(denied);
@@ -231,7 +216,7 @@ impl UserRecheck {
             let lifetime = match finding {
                 Finding::Active => interval,
                 Finding::Missing(_) if !service.needs_entry => interval,
-                Finding::Unavailable(_) if service.tolerates_outage => {
+                Finding::Unavailable(_) if service.tolerates_outage() => {
                     interval.min(OUTAGE_INTERVAL)
                 }
                 Finding::Refused(_) | Finding::Missing(_) | Finding::Unavailable(_) => {
@@ -247,7 +232,7 @@ impl UserRecheck {
         {
             (Ok(finding), _) => finding,
             (Err(_), Some((_, known @ (Finding::Refused(_) | Finding::Missing(_)))))
-                if service.tolerates_outage =>
+                if service.tolerates_outage() =>
             {
                 known
             }
@@ -335,6 +320,17 @@ impl UserRecheck {
     }
 }
 
+/// Requires an entry at one of an unbound user's services, unless one of them asks for it anyway.
+fn presume_entry(services: &mut [Service]) {
+    if services.iter().any(|one| one.is_presumed)
+        && !services.iter().any(|one| one.may_use && one.needs_entry)
+    {
+        for service in services {
+            service.needs_entry |= service.binds;
+        }
+    }
+}
+
 /// Refuses to disclose the API key of a user who would pass for a local one, because the login could not bind it.
 pub(super) fn check_key_is_governed(
     call: &mut RequestContext,
@@ -345,7 +341,7 @@ pub(super) fn check_key_is_governed(
     let state = version.view().state;
     let is_unbound = call.extensions.get::<binding::Postponed>().is_some()
         && Service::of(state, webservice.clone(), role, Proof::Stored)
-            .is_some_and(|one| !one.needs_entry);
+            .is_some_and(|one| !one.needs_entry && !one.is_presumed);
     if is_unbound && setting(state, webservice, LDAP_ON_OUTAGE) != Some("allow") {
         return Err(ApiError::unavailable(binding::NO_LEADER).into());
     }
@@ -362,70 +358,4 @@ fn renamed(former: &RoleId) -> Denied {
 fn cache_key(call: &mut RequestContext, webservice: &ResourceId, role: &RoleId) -> CacheKey {
     let created_at = call.version().view().state.resource(role).map(|record| record.created_at);
     (webservice.clone(), role.clone(), created_at)
-}
-
-/// How a user relates to an LDAP authenticator.
-#[expect(clippy::struct_excessive_bools, reason = "these facts are independent")]
-struct Service {
-    webservice: ResourceId,
-    /// The user's name in the directory; `None` if the authenticator is deleted, or has moved to another branch.
-    login: Option<String>,
-    interval: Result<Duration, String>,
-    /// Whether the interval is set explicitly.
-    is_configured: bool,
-    may_use: bool,
-    is_bound: bool,
-    /// Whether an entry of the user's name is taken to be the user's. Mere owners are often local users.
-    binds: bool,
-    /// Otherwise a user without an entry is a local one.
-    needs_entry: bool,
-    tolerates_outage: bool,
-}
-
-impl Service {
-    /// `None` if the service has no say about the user.
-    fn of(state: &State, webservice: ResourceId, role: &RoleId, proof: Proof) -> Option<Self> {
-        let is_bound = state.binding(role, &webservice).is_some();
-        let login =
-            state.resource(&webservice).and_then(|_| directory_login(state, &webservice, role));
-        if login.is_none() && !is_bound || is_local_user(state, &webservice, role) {
-            return None;
-        }
-        let configured = state
-            .annotation(&webservice, RECHECK_ANNOTATION)
-            .map(|one| parse_recheck(one.value.trim()));
-        let has_bindings = state.feature_level() >= IDENTITIES;
-        let may_use = login.is_some() && is_admitted(state, role.into(), &webservice);
-        let key = LoginKey { subject: role.clone(), webservice: webservice.clone() };
-        let (could_use, is_imported) = (
-            may_use || state.login_revocation(&key).is_some(),
-            is_imported(state, &webservice, role),
-        );
-        let needs_entry = is_bound
-            || has_bindings && is_imported && could_use
-            || configured.is_some()
-                && matches!(proof, Proof::Stored | Proof::ExternalToken)
-                && (is_imported || could_use);
-        let binds = has_bindings && may_use && (is_bound || is_granted(state, role, &webservice));
-        let tolerates_outage = !needs_entry
-            || proof == Proof::External
-            || setting(state, &webservice, LDAP_ON_OUTAGE) == Some("allow");
-        let is_configured = configured.is_some();
-        let interval = if proof == Proof::Recorded {
-            Ok(Duration::ZERO)
-        } else {
-            configured.unwrap_or(Ok(DEFAULT_INTERVAL))
-        };
-        (needs_entry || binds).then_some(Self {
-            webservice,
-            login,
-            interval,
-            is_configured,
-            may_use,
-            is_bound,
-            binds,
-            needs_entry,
-            tolerates_outage,
-        })
-    }
 }

@@ -67,10 +67,13 @@ async fn upgrade_sets_only_the_exceptions_that_an_authenticator_needs() {
     wiki.server.update_root(&[policy, GRANT_IN_ROOT].concat()).await;
     wiki.server.upgrade();
     let expected = [
+        "checked ldap-authn/unbound_users: local",
         "mapped ldap-authn/group_matching: name",
         "mapped ldap-authn/on_outage: allow",
+        "mapped ldap-authn/unbound_users: local",
         "synced ldap-authn/id_attribute: auto",
         "synced ldap-authn/on_outage: allow",
+        "synced ldap-authn/unbound_users: local",
     ];
     assert_eq!(exceptions(&wiki), expected);
     assert_eq!(wiki.log_in("lead").await, 200);
@@ -79,5 +82,31 @@ async fn upgrade_sets_only_the_exceptions_that_an_authenticator_needs() {
   id: conjur/authn-ldap/mapped
   annotations: {ldap-authn/group_matching: id, ldap-authn/on_outage: allow}";
     wiki.server.update_root(reviewed).await;
-    assert_eq!(exceptions(&wiki), expected[2..]);
+    assert_eq!(exceptions(&wiki), [&expected[..1], &expected[3..]].concat());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_grant_binds_nobody_at_a_service_from_before_the_upgrade() {
+    let server = Wiki::at_level(IDENTITIES - 1).await.server;
+    let enable = async |service: &str| {
+        server.update_root(&format!("- !webservice conjur/authn-ldap/{service}")).await;
+        let uri = format!("/authn-ldap/{service}/demo");
+        server.succeed_as("admin", Method::PATCH, &uri, "enabled=true").await;
+    };
+    let bindings_after_loss = async |service: &str| {
+        for statement in ["permit", "deny"] {
+            let resource = format!("!webservice conjur/authn-ldap/{service}");
+            let text = format!(
+                "- !{statement} {{role: !user lead, privilege: authenticate, resource: {resource}}}"
+            );
+            server.update_root(&text).await;
+        }
+        server.state.read(|view| view.state.bindings(&"demo:user:lead".parse().unwrap()).count())
+    };
+    enable("old").await;
+    assert_eq!(bindings_after_loss("old").await, 0);
+    server.upgrade();
+    assert_eq!(bindings_after_loss("old").await, 0);
+    enable("new").await;
+    assert_eq!(bindings_after_loss("new").await, 1);
 }

@@ -10,6 +10,7 @@ use super::LdapFixture;
 use super::changes::{RECHECK, person};
 use crate::harness::{Reply, basic_header, console};
 use crate::mocks::ClosedPort;
+use crate::slapd::SEARCHER_PASSWORD;
 
 const PASSWORD: &str = "alice-Secret1!";
 const LOCAL_PASSWORD: &str = "Correct-Horse-9-Battery";
@@ -137,7 +138,8 @@ async fn disabling_or_deleting_the_authenticator_revives_nothing() {
     assert_eq!(credentials.try_all().await, [Refused; 6]);
     server.succeed_as("admin", Method::PATCH, "/authn-ldap/corp/demo", "enabled=false").await;
     assert_eq!(credentials.try_all().await, [Refused; 6]);
-    server.update_root("- !delete {record: !policy conjur/authn-ldap/corp}").await;
+    let reply = server.update_root("- !delete {record: !policy conjur/authn-ldap/corp}").await;
+    assert!(reply.json()["warnings"].to_string().contains("authenticator unbind"));
     assert_eq!(credentials.try_all().await, [Refused; 6]);
 }
 
@@ -147,6 +149,7 @@ async fn outage_revokes_nothing_and_can_be_tolerated() {
     let credentials = Credentials::obtain(&fixture).await;
     fixture.set_attribute("bob", LOCKED_AT, &["000001010000Z"]).await;
     assert_eq!(fixture.authenticate_by_key("bob").await.status, 401);
+    fixture.change_setting("local_users", "absent").await;
     fixture.change_setting("uri", &format!("ldap://{}", closed.address())).await;
     fixture.server.clock.advance(Duration::from_mins(8));
     assert_eq!(credentials.try_all().await, [Unavailable; 6]);
@@ -165,8 +168,65 @@ async fn outage_revokes_nothing_and_can_be_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_is_local_if_it_never_had_an_entry_or_has_been_unbound() {
+async fn directory_governs_a_user_whose_binding_is_lost() {
     let fixture = LdapFixture::new().await;
+    let (server, credentials) = (&fixture.server, Credentials::obtain(&fixture).await);
+    // This is the state of a backup from before the first login.
+    server.release_binding("authn-ldap/corp", "unbind", "user:alice").await;
+    fixture.remove_entry(&person("alice")).await;
+    server.clock.advance(Duration::from_mins(8));
+    assert_eq!(credentials.try_all().await, [Refused; 6]);
+    server
+        .update_root("- !revoke {role: !group everybody, members: [!user alice, !user bob]}")
+        .await;
+    assert_eq!(credentials.try_all().await, [Refused; 6]);
+    assert_eq!(fixture.authenticate_by_key("bob").await.status, 401, "never bound");
+    server.release_binding("authn-ldap/corp", "unbind", "user:bob").await;
+    assert_eq!(fixture.authenticate_by_key("bob").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retiring_a_service_makes_unbound_users_local_only_on_request() {
+    for (uri, body) in [
+        ("/authn-ldap/corp/demo", "enabled=false"),
+        ("/policies/demo/policy/root", "- !delete {record: !policy conjur/authn-ldap/corp}"),
+    ] {
+        let fixture = LdapFixture::new().await;
+        fixture.server.succeed_as("admin", Method::PATCH, uri, body).await;
+        assert_eq!(fixture.authenticate_by_key("absent").await.status, 401, "{body}");
+        fixture.server.release_binding("authn-ldap/corp", "unbind", "user:absent").await;
+        assert_eq!(fixture.authenticate_by_key("absent").await.status, 200, "{body}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn demotion_and_a_second_directory_lock_nobody_out() {
+    let fixture = LdapFixture::new().await;
+    fixture.server.load_policy("demo", "- !user boss").await;
+    fixture.server.update_root("- !revoke {role: !group everybody, member: !user admin}").await;
+    for statement in ["grant", "revoke"] {
+        fixture
+            .server
+            .update_root(&format!("- !{statement} {{role: !user admin, member: !user boss}}"))
+            .await;
+        assert_eq!(fixture.authenticate_by_key("boss").await.status, 200, "{statement}");
+    }
+    fixture.change_setting("unbound_users", "local").await;
+    let uri = fixture.slapd.start_tls_url();
+    fixture
+        .add_service(
+            "new",
+            &[("uri", &uri), ("base_dn", "ou=others,dc=example,dc=org")],
+            SEARCHER_PASSWORD,
+        )
+        .await;
+    assert_eq!(fixture.authenticate_by_key("bob").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unbound_users_can_be_treated_as_local() {
+    let fixture = LdapFixture::new().await;
+    fixture.change_setting("unbound_users", "local").await;
     let status = async |user: &str| fixture.authenticate_by_key(user).await.status;
     assert_eq!([status("absent").await, status("bob").await], [200, 200]);
     fixture.remove_entry(&person("bob")).await;

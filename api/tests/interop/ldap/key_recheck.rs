@@ -210,6 +210,7 @@ async fn branch_suffix_is_removed_before_the_directory_is_searched() {
         "demo:user:alice@ldap-sync-corp",
     );
     // Their API keys are not checked, either.
+    fixture.change_setting("local_users", "absent").await;
     assert_eq!(fixture.authenticate_by_key("absent").await.status, StatusCode::OK);
 }
 
@@ -225,7 +226,7 @@ async fn user_who_loses_the_privilege_is_still_checked_but_a_local_user_is_not()
     update("- !revoke {role: !group everybody, members: [!user alice, !user bob, !user absent]}")
         .await;
     fixture.set_disabled("alice", true).await;
-    for (user, status) in [("alice", 401), ("absent", 401), ("bob", 200), ("local", 200)] {
+    for (user, status) in [("alice", 401), ("absent", 401), ("bob", 401), ("local", 200)] {
         assert_eq!(fixture.authenticate_by_key(user).await.status, status, "{user}");
     }
     update(
@@ -233,6 +234,7 @@ async fn user_who_loses_the_privilege_is_still_checked_but_a_local_user_is_not()
          annotations: {ldap-authn/local_users: 'ali, absent'}}",
     )
     .await;
+    fixture.change_setting("local_users", "absent").await;
     for (user, status) in [("alice", 401), ("absent", 200)] {
         assert_eq!(fixture.authenticate_by_key(user).await.status, status, "{user}");
     }

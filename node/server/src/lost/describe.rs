@@ -104,6 +104,7 @@ fn uses_binding(event: &Event) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::model::identity::Binding;
     use conclave_domain::model::pki::acme::command::Nonce;
     use conclave_domain::model::pki::acme::records::SpentId;
     use conclave_domain::model::records::{MembershipKey, RequestId};
@@ -145,6 +146,16 @@ mod tests {
             let resource = resource.parse().unwrap();
             let change = lost(Event::AnnotationRemoved { resource, name: name.to_owned() });
             assert_eq!(change.is_revocation, revokes, "{name}");
+        }
+    }
+
+    #[test]
+    fn lost_binding_is_a_revocation_unless_its_user_is_lost_too() {
+        for is_creator in [false, true] {
+            let webservice = "demo:webservice:conjur/authn-oidc/sso".parse().unwrap();
+            let binding = Some(Binding { id: Some("1".to_owned()), is_creator });
+            let change = lost(Event::BindingChanged { role: alice(), webservice, binding });
+            assert_eq!(change.is_revocation, !is_creator);
         }
     }
 

@@ -17,11 +17,12 @@ use crate::state::State;
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
 
 /// Each annotation that the upgrade can set to relax a rule, with the value that restores the rule.
-pub const EXCEPTIONS: [(&str, &str); 5] = [
+pub const EXCEPTIONS: [(&str, &str); 6] = [
     (names::AUTHN_ADMIT_OWNERS, ""),
     (names::AUTHN_REQUIRE_CONSENT, "true"),
     (names::LDAP_GROUP_MATCHING, "id"),
     (names::LDAP_ON_OUTAGE, "deny"),
+    (names::LDAP_UNBOUND_USERS, "directory"),
     (names::OIDC_ID_CLAIM, ""),
 ];
 const SYNC_PROFILES: &str = "conjur/ldap-sync/";
@@ -107,6 +108,7 @@ pub(super) fn events(state: &State) -> Vec<Event> {
                 names::LDAP_ON_OUTAGE,
                 (is_ldap && !has(names::LDAP_API_KEY_RECHECK)).then_some("allow"),
             ),
+            (names::LDAP_UNBOUND_USERS, is_ldap.then_some("local")),
             (names::OIDC_CREATE_USERS_IN, None),
             (names::OIDC_ID_CLAIM, may_have_pairwise_subjects(state, webservice).then_some("auto")),
         ];

@@ -5,7 +5,7 @@
 //!
 //! An entry revokes a login if it disables the authenticator, or takes it away from the role.
 
-use std::cell::OnceCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::Value;
@@ -18,6 +18,7 @@ use crate::model::cluster::{ClusterSettings, SettingValues};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::records::LoginKey;
 use crate::rules::mfa::is_trusted;
+use crate::rules::unbound_users;
 use crate::state::{Handle, State};
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
@@ -45,6 +46,13 @@ pub(crate) fn consequences(
         let all = after.login_revocations().map(|(key, _)| key);
         entry.obsolete.extend(all.filter(|key| after.resource(&key.webservice).is_none()));
     }
+    let enabled = LazyCell::new(|| {
+        authenticators(after).filter(|one| is_enabled(after, one)).collect::<Vec<_>>()
+    });
+    let bound = entry
+        .former_grantees
+        .into_iter()
+        .filter_map(|one| unbound_users::bind(after, one, &enabled));
     // A restored cluster can repeat an index, and a clock can repeat a time.
     let stamp = at.0.saturating_add_unsigned(index.0);
     let started = entry.revoked.into_iter().map(|key| {
@@ -53,7 +61,7 @@ pub(crate) fn consequences(
         Effect::put(Row::LoginRevocation(key, next))
     });
     let obsolete = entry.obsolete.into_iter().map(RowKey::LoginRevocation);
-    obsolete.map(Effect::Delete).chain(started).collect()
+    obsolete.map(Effect::Delete).chain(started).chain(bound).collect()
 }
 
 struct Entry<'a> {
@@ -65,6 +73,8 @@ struct Entry<'a> {
     suspects: BTreeMap<ResourceId, HashSet<Handle>>,
     /// The authenticators of which a mapped group has lost `authenticate`.
     with_lost_group: BTreeSet<ResourceId>,
+    /// The users who have lost the grant or the service for which they were presumed to belong to a directory.
+    former_grantees: BTreeMap<&'a RoleId, ResourceId>,
     revoked: BTreeSet<LoginKey>,
     obsolete: BTreeSet<LoginKey>,
     deletes_authenticator: bool,
@@ -79,6 +89,7 @@ impl<'a> Entry<'a> {
             permitted: OnceCell::new(),
             suspects: BTreeMap::new(),
             with_lost_group: BTreeSet::new(),
+            former_grantees: BTreeMap::new(),
             revoked: BTreeSet::new(),
             obsolete: BTreeSet::new(),
             deletes_authenticator: false,
@@ -114,6 +125,7 @@ impl<'a> Entry<'a> {
             Effect::Delete(RowKey::Resource(id)) if self.after.resource(id).is_none() => {
                 self.obsolete.extend(self.after.login_revocations_of(id));
                 self.deletes_authenticator |= is_authenticator(id);
+                self.retire(id);
                 if id.kind() == ResourceKind::Group && id.identifier().starts_with("conjur/") {
                     for webservice in
                         self.usable_by(id).into_iter().filter(|one| is_mapped_by(id, one))
@@ -138,7 +150,21 @@ impl<'a> Entry<'a> {
                 }
             }
             // A new one starts an epoch too, because an undo restores the time of its creation.
-            _ => self.revoke(id, id),
+            _ => {
+                self.revoke(id, id);
+                self.retire(id);
+            }
+        }
+    }
+
+    /// Follows a resource that is disabled or deleted, if it was an enabled LDAP service.
+    fn retire(&mut self, id: &ResourceId) {
+        if unbound_users::is_ldap(id) && is_enabled(self.before, id) {
+            for user in admission::grantees(self.before, id) {
+                if unbound_users::is_presumed(self.before, id, user) {
+                    self.former_grantees.entry(user).or_insert_with(|| id.clone());
+                }
+            }
         }
     }
 
@@ -210,13 +236,19 @@ impl<'a> Entry<'a> {
             let grantees: HashSet<Handle> = grantees(after, &webservice).collect();
             let is_admitted =
                 |role| after.closure_of(role).iter().any(|one| grantees.contains(&one));
-            let mut has_lost_group = false;
+            let (mut has_lost_group, was_enabled) = (false, is_enabled(before, &webservice));
             for role in members_of(before, roles.into_iter().collect()) {
                 let is_kept = after.find(role).is_some_and(is_admitted);
                 if after.credential(role).is_some()
                     && (!is_kept || self.is_left_as_owner(role, &webservice))
                 {
                     self.revoke(role, &webservice);
+                }
+                if was_enabled
+                    && unbound_users::is_presumed(before, &webservice, role)
+                    && !admission::is_granted(after, role, &webservice)
+                {
+                    self.former_grantees.entry(role).or_insert_with(|| webservice.clone());
                 }
                 has_lost_group |= !is_kept && is_mapped_by(role, &webservice);
             }

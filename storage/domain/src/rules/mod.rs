@@ -36,6 +36,7 @@ pub(crate) mod revisions;
 pub mod secret_id;
 pub(crate) mod secrets;
 pub(crate) mod stages;
+pub mod unbound_users;
 pub mod user;
 mod writer;
 

@@ -51,7 +51,7 @@ Examples:
   conclave authenticator rebind authn-ldap/corp --role user:alice
   conclave authenticator rebind authn-oidc/idp --all")]
     Rebind(ReleaseArgs),
-    /// Remove the binding of a role, so that a user who no longer has an entry becomes a local user.
+    /// Remove the binding of a role, so that a user without the authenticate privilege becomes a local user.
     #[command(after_help = "\
 Example:
   conclave authenticator unbind authn-ldap/corp --role user:alice")]

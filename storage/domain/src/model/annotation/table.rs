@@ -282,11 +282,14 @@ annotations! {
         LDAP_LOGIN_ATTRIBUTE = "ldap-authn/login_attribute", AUTHENTICATOR, Text, Login, 28;
         /// The base DN for group searches; without it, groups are not mapped.
         LDAP_GROUP_BASE_DN = "ldap-authn/group_base_dn", AUTHENTICATOR, Text, Login, 28;
-        /// How long a node relies on its last check of a user's entry (default: `PT5M`). If it is set, users who have
-        /// never had an entry are refused too.
+        /// How long a node relies on its last check of a user's entry (default: `PT5M`). If it is set, the owners of
+        /// the webservice need an entry too.
         LDAP_API_KEY_RECHECK = "ldap-authn/api_key_recheck", AUTHENTICATOR, DURATION, Login, 28;
         /// The users who are exempt from that check, separated by commas, such as `carol, dave@staff`.
         LDAP_LOCAL_USERS = "ldap-authn/local_users", AUTHENTICATOR, Text, Login, 28;
+        /// Whether a user who has been granted `authenticate`, but is not bound, belongs to the `directory` (the default)
+        /// or is `local`.
+        LDAP_UNBOUND_USERS = "ldap-authn/unbound_users", AUTHENTICATOR, OrBlank(&OneOf(&["directory", "local"])), Login, 28;
         /// Whether users' credentials work while the directory cannot be checked (default: `deny`).
         LDAP_ON_OUTAGE = "ldap-authn/on_outage", AUTHENTICATOR, OrBlank(&OneOf(&["deny", "allow"])), Login, 28;
         /// The attribute that identifies a user's entry for good, `auto` for the ID that the server assigns, or `none`

@@ -1188,7 +1188,8 @@ variants! {
         },
         /// A role was bound to an entry of an authenticator's directory or provider, or its binding was removed.
         55: BindingChanged { role: RoleId, webservice: ResourceId, binding: Option<Binding> } => {
-            name: "binding-changed", history: true, revokes: false, scope: Resource(role),
+            name: "binding-changed", history: true, revokes: binding.as_ref().is_some_and(|one| !one.is_creator),
+            scope: Resource(role),
             shows: [role, webservice, is_bound = binding.is_some(), id = binding.as_ref().and_then(|one| one.id.clone())],
         },
     }
