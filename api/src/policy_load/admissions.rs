@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use conclave_api_core::authenticator_names::LDAP;
 use conclave_domain::access::admission::{authenticator_type, authenticators, grantees};
-use conclave_domain::access::governance::{delegates, outsider};
+use conclave_domain::access::control::controllers;
+use conclave_domain::access::governance::{delegates, governs, outsider};
 use conclave_domain::access::rbac::{Subject, is_visible};
 use conclave_domain::model::declare::log::Scope;
 use conclave_domain::model::event::Event;
@@ -65,13 +66,30 @@ fn warning(
     } else {
         "another role".to_owned()
     };
-    let mut names: Vec<_> = roles.iter().take(NAMES_MAX).map(ToString::to_string).collect();
-    names
-        .extend((roles.len() > NAMES_MAX).then(|| format!("and {} more", roles.len() - NAMES_MAX)));
+    let mut others = controllers(state, webservice);
+    others.retain(|one| {
+        one != delegate
+            && is_visible(state, actor, one)
+            && roles
+                .iter()
+                .take(NAMES_MAX)
+                .any(|role| *role != one && !governs(state, one.into(), role))
+    });
+    let also = if others.is_empty() {
+        String::new()
+    } else {
+        format!("; so will {}", excerpt(others.iter()))
+    };
     Some(format!(
-        "{who} can configure {webservice}, and will therefore be able to log in as {}",
-        names.join(", ")
+        "{who} can configure {webservice}, and will therefore be able to log in as {}{also}",
+        excerpt(roles.into_iter())
     ))
+}
+
+fn excerpt<'a>(mut roles: impl ExactSizeIterator<Item = &'a RoleId>) -> String {
+    let mut names: Vec<_> = roles.by_ref().take(NAMES_MAX).map(ToString::to_string).collect();
+    names.extend((roles.len() > 0).then(|| format!("and {} more", roles.len())));
+    names.join(", ")
 }
 
 fn lockout_warning(state: &State, deleted: &ResourceId) -> Option<String> {

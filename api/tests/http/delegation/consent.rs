@@ -114,3 +114,20 @@ async fn former_delegate_counts_until_an_administrator_stores_its_setting_again(
         assert_eq!(wiki.log_in("boss").await, 200, "{uri}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preview_and_offboarding_name_whoever_can_become_a_delegate() {
+    let wiki = Wiki::new().await;
+    let helpdesk =
+        "- !user helpdesk\n- !permit {role: !user helpdesk, privilege: update, resource: !user it}";
+    wiki.server.update_root(helpdesk).await;
+    let uri = "/policies/demo/policy/root?dryRun=true";
+    let preview = wiki.server.succeed_as("admin", Method::PATCH, uri, GRANT_IN_ROOT).await;
+    let warnings = preview.json()["warnings"].to_string();
+    assert!(warnings.contains("user:helpdesk") && !warnings.contains("user:boss"), "{warnings}");
+    for (user, count) in [("helpdesk", 1), ("lead", 0)] {
+        let uri = format!("/offboarding/demo/{user}");
+        let report = wiki.server.succeed_as("admin", Method::GET, &uri, "").await.json();
+        assert_eq!(report["authenticators_to_review"].as_array().unwrap().len(), count, "{user}");
+    }
+}

@@ -5,26 +5,38 @@ use std::collections::BTreeSet;
 
 use super::admission::{admitting, authenticators};
 use super::explanation::Access;
-use super::governance::{
-    Capability, authors, configuration, configures, issuance, loads, policies_of,
-};
+use super::governance::{Capability, authors, configuration, issuance, loads, policies_of};
 use super::rbac::{Subject, is_allowed};
 use crate::model::feature_level::IDENTITIES;
 use crate::state::State;
-use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 /// A role that more roles can act as counts as controlled by everybody.
 const CONTROLLERS_MAX: usize = 1000;
 
-/// Whether a subject can obtain the credentials of a user or host, also by way of those of others.
-pub fn can_act_as(state: &State, subject: Subject<'_>, role: &RoleId) -> bool {
-    let (mut pending, mut found) = (vec![role.clone()], BTreeSet::from([role.clone()]));
-    let mut examined = BTreeSet::new();
+/// Whether a subject can obtain the credentials of a user or host, or configure an authenticator, also by way of the
+/// credentials of others.
+pub fn can_act_as(state: &State, subject: Subject<'_>, id: &Id) -> bool {
+    search(state, Some(subject), id, &mut BTreeSet::new())
+}
+
+/// The users and hosts for which [`can_act_as`] holds. Past [`CONTROLLERS_MAX`], the result is incomplete.
+pub fn controllers(state: &State, id: &Id) -> BTreeSet<RoleId> {
+    let mut found = BTreeSet::new();
+    search(state, None, id, &mut found);
+    found.retain(|one| one != id && one.kind().has_credentials());
+    found
+}
+
+/// Collects the controllers of `id`. Returns true as soon as they include the subject, or are too many.
+fn search(state: &State, subject: Option<Subject<'_>>, id: &Id, found: &mut BTreeSet<Id>) -> bool {
+    let (mut pending, mut examined) = (vec![id.clone()], BTreeSet::new());
+    found.insert(id.clone());
     while let Some(target) = pending.pop() {
         let services = authenticators_of(state, &target);
         let authors = services.iter().flat_map(|one| authors(state, one));
         for issuer in state.credential_issuers(&target).cloned().chain(authors) {
-            if issuer == *subject.role {
+            if subject.is_some_and(|subject| issuer == *subject.role) {
                 return true;
             }
             pending.extend(found.insert(issuer.clone()).then_some(issuer));
@@ -34,7 +46,7 @@ pub fn can_act_as(state: &State, subject: Subject<'_>, role: &RoleId) -> bool {
             if !examined.insert((privilege, resource.clone())) {
                 continue;
             }
-            if is_allowed(state, subject, privilege, &resource) {
+            if subject.is_some_and(|subject| is_allowed(state, subject, privilege, &resource)) {
                 return true;
             }
             let holders = Access::of(state, privilege, &resource);
@@ -56,10 +68,10 @@ pub fn issued_by(state: &State, issuer: &RoleId) -> Vec<RoleId> {
         .collect()
 }
 
-/// The authenticators that a role can configure, or has configured.
+/// The authenticators that a role can configure or has configured, also as another role.
 pub fn authenticators_controlled_by(state: &State, role: &RoleId) -> Vec<ResourceId> {
     authenticators(state, role.account())
-        .filter(|one| configures(state, role.into(), one) || authors(state, one).contains(role))
+        .filter(|one| can_act_as(state, role.into(), one))
         .cloned()
         .collect()
 }
@@ -73,9 +85,11 @@ fn ways_to(state: &State, role: &RoleId) -> Vec<Capability> {
     loads(policies_of(state, role)).chain(issuance(role)).collect()
 }
 
-/// The authenticators that can log in a role, or assign it as a group.
-fn authenticators_of<'a>(state: &'a State, role: &RoleId) -> Vec<&'a ResourceId> {
-    if state.feature_level() < IDENTITIES {
+/// The authenticators that can log in a role, or assign it as a group. An authenticator stands for itself.
+fn authenticators_of<'a>(state: &'a State, role: &'a Id) -> Vec<&'a ResourceId> {
+    if role.kind() == ResourceKind::Webservice {
+        vec![role]
+    } else if state.feature_level() < IDENTITIES {
         Vec::new()
     } else if role.kind().has_credentials() {
         admitting(state, role)
