@@ -10,7 +10,8 @@ import { useReauthentication } from './reauthentication.js';
 
 /** @typedef {{kind: keyof typeof KINDS, id: string, seen_at: string}} KnownSecret */
 /**
- * @typedef {{items: KnownSecret[], deleted_variables?: KnownSecret[], omits_copies?: boolean, users_to_verify: string[], roles_to_review?: string[],
+ * @typedef {{items: KnownSecret[], deleted_variables?: KnownSecret[], untraced_variables?: KnownSecret[],
+ *   omits_copies?: boolean, users_to_verify: string[], roles_to_review?: string[],
  *   authenticators_to_review?: string[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage
  */
 
@@ -104,6 +105,7 @@ async function loadReport(name, signal) {
   return {
     items: [...found.values()].sort((one, other) => order.indexOf(one.kind) - order.indexOf(other.kind)),
     deleted: all((page) => page.deleted_variables?.map((item) => item.id)),
+    untraced: all((page) => page.untraced_variables?.map((item) => item.id)),
     users: all((page) => page.users_to_verify),
     roles: all((page) => page.roles_to_review),
     authenticators: all((page) => page.authenticators_to_review),
@@ -125,12 +127,13 @@ export function Offboarding({ name }) {
   /** @param {KnownSecret} item */
   const cells = ({ kind, id, seen_at }) => [h(IdLink, { id }), KINDS[kind], h(Time, { at: seen_at, isRelative: true })];
   /** @param {Awaited<ReturnType<typeof loadReport>>} report */
-  const show = ({ items, deleted, users, roles, authenticators, doubts }) => html`
+  const show = ({ items, deleted, untraced, users, roles, authenticators, doubts }) => html`
     ${doubts.map((cause) => html`<p class="callout warn">This list may be incomplete, because ${cause}.</p>`)}
     ${items.length > 0
       ? html`<p>These secrets have not changed since this user saw them.</p>${table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}`
-      : html`<p>${doubts.length || deleted.length ? 'No secret to rotate was found, but this user may still know one.' : 'No secret that this user has seen remains to be rotated.'}</p>`}
+      : html`<p>${doubts.length || deleted.length || untraced.length ? 'No secret to rotate was found, but this user may still know one.' : 'No secret that this user has seen remains to be rotated.'}</p>`}
     ${review(deleted, 'These variables were deleted after this user saw them. Confirm that the old values no longer work in any system, and rotate their copies.')}
+    ${review(untraced, 'The values that this user saw in these variables are no longer stored, so they cannot be compared. Confirm that the current values differ, and rotate any copies.')}
     ${review(users, 'This user could also have set the passwords of these users. Confirm that each belongs to a colleague who has chosen the password.')}
     ${review(roles, 'This user issued or reset the current credentials of these roles. Replace each API key and password, or disable the role.')}
     ${review(authenticators, 'This user could configure these authenticators. Confirm that each trusts only your own provider or directory.')}`;

@@ -378,6 +378,30 @@ async fn report_follows_values_that_are_moved_deleted_or_created_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_names_values_that_it_cannot_trace_and_omits_public_settings() {
+    let server = start(NEWEST).await;
+    let policy = "- !policy {id: conjur/authn-oidc/wiki, owner: !user carol, body: [!variable ca-cert, !variable client-secret]}";
+    server.load_policy("demo", policy).await;
+    for name in [
+        "rotated",
+        "written",
+        "conjur/authn-oidc/wiki/ca-cert",
+        "conjur/authn-oidc/wiki/client-secret",
+    ] {
+        set(&server, "carol", name, name).await;
+    }
+    server.clock.advance(Duration::from_mins(1));
+    set(&server, "admin", "written", "new").await;
+    for version in 0..20 {
+        set(&server, "admin", "rotated", &version.to_string()).await;
+    }
+    ship_audit_records(&server);
+    let page = report_for(&server, "admin").await;
+    assert_eq!(names(&page["items"]), ["conjur/authn-oidc/wiki/client-secret"]);
+    assert_eq!(names(&page["untraced_variables"]), ["rotated"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn report_lists_the_hosts_that_the_users_tokens_have_enrolled() {
     let server = start(NEWEST).await;
     let own = factory_token(&server, "carol", "2050-12-31").await;

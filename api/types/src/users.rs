@@ -63,6 +63,9 @@ pub struct OffboardingPage {
     /// The variables that were deleted without evidence of a rotation. Their values may still be valid elsewhere.
     #[serde(default)]
     pub deleted_variables: Vec<KnownSecret>,
+    /// The rotated variables whose earlier value is no longer stored, so that its copies cannot be found.
+    #[serde(default)]
+    pub untraced_variables: Vec<KnownSecret>,
     /// Whether other variables with the same values are omitted, because the caller cannot update the root policy.
     #[serde(default)]
     pub omits_copies: bool,

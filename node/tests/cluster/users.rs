@@ -87,6 +87,9 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
 
     admin(&cluster, "secret delete shop/b").await.assert_success();
     admin(&cluster, "user offboard carol --dry-run --check").await.assert_exit_code(1);
+    admin(&cluster, "user offboard carol --dry-run --check --allow-incomplete")
+        .await
+        .assert_exit_code(1);
     admin(&cluster, "user offboard carol --dry-run --check --ignore-deleted")
         .await
         .assert_success();

@@ -28,7 +28,7 @@ use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 
-use self::values::{Sighting, Values};
+use self::values::{Sighting, Values, is_public_setting};
 use super::predecessor::first_own_record;
 use super::request;
 use crate::routes::users::{named_user, suggestions};
@@ -78,6 +78,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let variable = |(id, at): (Id, Timestamp)| item(Kind::Variable, &id, at);
         page.items = credentials.chain(exposure.current.into_iter().map(variable)).collect();
         page.deleted_variables = exposure.deleted.into_iter().map(variable).collect();
+        page.untraced_variables = exposure.untraced.into_iter().map(variable).collect();
         page.omits_copies = !may_compare && !trail.variables.is_empty();
         page.users_to_verify = trail.users.into_iter().collect();
         Ok(ApiResponse::json(&page))
@@ -210,6 +211,7 @@ impl Leaver<'_> {
         if matches!(action, ("fetch", "fetch") | ("update", "update"))
             && let Some(id) = self.id(record, "resource")
             && id.kind() == ResourceKind::Variable
+            && !is_public_setting(&id)
         {
             trail.variables.entry(id).or_insert(Sighting { at, until });
         }

@@ -16,6 +16,45 @@ use conclave_storage::View;
 
 use crate::routes::journal::unreadable;
 
+/// Settings of authenticators and LDAP Sync that give no access, and that nobody could rotate.
+const PUBLIC_SETTINGS: [&str; 29] = [
+    "allowed-redirect-uris",
+    "audience",
+    "bundle-uri",
+    "ca-cert",
+    "ca/cert",
+    "claim-aliases",
+    "claim-mapping",
+    "claim-patterns",
+    "client-id",
+    "crl",
+    "enforced-claims",
+    "groups-claim",
+    "id-token-user-property",
+    "identity-path",
+    "issuer",
+    "jwks-uri",
+    "kubernetes/api-url",
+    "kubernetes/ca-cert",
+    "name",
+    "provider-scope",
+    "provider-uri",
+    "public-keys",
+    "redirect-uri",
+    "response-type",
+    "tls-ca-cert",
+    "token-app-property",
+    "token-ttl",
+    "trust-domain",
+    "userinfo-groups",
+];
+
+pub(super) fn is_public_setting(variable: &Id) -> bool {
+    let segments: Vec<_> = variable.identifier().splitn(4, '/').collect();
+    matches!(segments[..], ["conjur", kind, _, name]
+        if (kind.starts_with("authn-") || kind == "ldap-sync") && PUBLIC_SETTINGS.contains(&name))
+}
+
 /// The last request with which the user read or set a variable.
 #[derive(Clone, Copy)]
 pub(super) struct Sighting {
@@ -31,6 +70,8 @@ pub(super) struct Exposure {
     pub(super) current: BTreeMap<Id, Timestamp>,
     /// They have lost such a value, and nothing shows that it was replaced.
     pub(super) deleted: BTreeMap<Id, Timestamp>,
+    /// They have been rotated, but such a value is no longer stored, so its copies cannot be found.
+    pub(super) untraced: BTreeMap<Id, Timestamp>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -82,18 +123,31 @@ impl Values<'_> {
                 exposure.current.insert(id.clone(), at);
             } else if is_known || known.is_empty() && is_gone {
                 exposure.deleted.insert(id.clone(), at);
+            } else if known.is_empty() && !stored.is_empty() || self.is_destroyed(id, until) {
+                exposure.untraced.insert(id.clone(), at);
             }
         }
         if copies_in.is_some() && !digests.is_empty() {
             for (id, _) in state.resources(copies_in, Some(ResourceKind::Variable)) {
                 self.budget.check()?;
                 let digest = self.stored(id).next_back().and_then(|one| one.digest);
-                if let Some(at) = digest.and_then(|digest| digests.get(&digest)) {
+                if let Some(at) = digest.and_then(|digest| digests.get(&digest))
+                    && !is_public_setting(id)
+                {
                     exposure.current.entry(id.clone()).or_insert(*at);
                 }
             }
         }
         Ok(exposure)
+    }
+
+    /// Whether the version that was current at a time has been destroyed.
+    fn is_destroyed(&self, id: &Id, at: Timestamp) -> bool {
+        let mut versions =
+            self.view.state.secret(id).into_iter().flat_map(|one| one.versions.iter());
+        versions
+            .rfind(|(_, record)| record.created_at <= at)
+            .is_some_and(|(_, record)| record.is_destroyed())
     }
 
     /// Oldest first. The stored fingerprints cannot be compared, because they depend on the variable and the root key.

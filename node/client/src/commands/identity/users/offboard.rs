@@ -26,28 +26,38 @@ pub struct OffboardArgs {
     /// Only print the list, without disabling the user. This also works for a deleted user.
     #[arg(long)]
     dry_run: bool,
-    /// Exit with code 1 if the list is not empty.
+    /// Exit with code 1 if the list is not empty, or may be incomplete.
     #[arg(long)]
     check: bool,
-    /// Let --check pass despite deleted variables, once you have confirmed that their values no longer work.
+    #[command(flatten)]
+    waivers: Waivers,
+}
+
+#[derive(Debug, Args)]
+struct Waivers {
+    /// Let --check pass despite deleted values, once you have confirmed that they no longer work.
     #[arg(long, requires = "check")]
     ignore_deleted: bool,
+    /// Let --check pass although audit records are missing, or you may not search for copies.
+    #[arg(long, requires = "check")]
+    allow_incomplete: bool,
 }
 
 pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Result<(), Failure> {
     let mut session = Session::open().await?;
     let user = route::user_id(&session, &args.name)?;
     if !args.dry_run {
-        disable::set_disabled(&session, &user, true).await?;
+        disable::set_disabled(&session, &user, true).await.map_err(|failure| {
+            hint_if_refused(
+                failure,
+                "If you may not disable the user, --dry-run prints only the list.",
+            )
+        })?;
         print_note(disable::disabled_message(&user));
         tokio::time::sleep(AUDIT_DELAY).await;
     }
     let report = read_report(&mut session, &user).await.map_err(|failure| {
-        if !matches!(failure.exit, Exit::Forbidden | Exit::NotFound) {
-            return failure;
-        }
-        with_hint(
-            &failure,
+hint_if_refused(failure,
             "Check the name. The list of secrets also requires the read privilege on webservice:conjur/audit.",
         )
     })?;
@@ -68,6 +78,7 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         "role": user,
         "items": report.items,
         "deleted_variables": report.deleted_variables,
+        "untraced_variables": report.untraced_variables,
         "users_to_verify": report.users_to_verify,
         "roles_to_review": report.roles_to_review,
         "authenticators_to_review": report.authenticators_to_review,
@@ -79,11 +90,25 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     if args.check && !report.items.is_empty() {
         return Err(Failure::new(Exit::Failed, "some secrets have not been rotated"));
     }
-    if args.check && !args.ignore_deleted && !report.deleted_variables.is_empty() {
-        let message = "the values of deleted variables may still work; confirm that they do not, and add --ignore-deleted";
+    if args.check && !args.waivers.ignore_deleted && has_deleted_values(&report) {
+        let message =
+            "deleted values may still work; confirm that they do not, and add --ignore-deleted";
+        return Err(Failure::new(Exit::Failed, message));
+    }
+    if args.check && !args.waivers.allow_incomplete && is_incomplete(&report) {
+        let message =
+            "the list may be incomplete; review the warnings, and then add --allow-incomplete";
         return Err(Failure::new(Exit::Failed, message));
     }
     Ok(())
+}
+
+fn hint_if_refused(failure: Failure, hint: &str) -> Failure {
+    if matches!(failure.exit, Exit::Forbidden | Exit::NotFound) {
+        with_hint(&failure, hint)
+    } else {
+        failure
+    }
 }
 
 /// All pages as one.
@@ -100,6 +125,7 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
         report = OffboardingPage {
             items: merge(report.items, page.items),
             deleted_variables: merge(report.deleted_variables, page.deleted_variables),
+            untraced_variables: merge(report.untraced_variables, page.untraced_variables),
             omits_copies: report.omits_copies || page.omits_copies,
             roles_to_review: [report.roles_to_review, page.roles_to_review].concat(),
             authenticators_to_review: [
@@ -125,13 +151,17 @@ fn merge(mut items: Vec<KnownSecret>, older: Vec<KnownSecret>) -> Vec<KnownSecre
     items
 }
 
+fn is_incomplete(report: &OffboardingPage) -> bool {
+    report.has_gaps || report.omits_copies || report.audited_since.is_some()
+}
+
+fn has_deleted_values(report: &OffboardingPage) -> bool {
+    !report.deleted_variables.is_empty() || !report.untraced_variables.is_empty()
+}
+
 fn text(user: &Id, report: &OffboardingPage) -> Text {
     let items = &report.items;
-    let is_uncertain = report.has_gaps
-        || report.omits_copies
-        || report.audited_since.is_some()
-        || !report.deleted_variables.is_empty();
-    if items.is_empty() && is_uncertain {
+    if items.is_empty() && (is_incomplete(report) || has_deleted_values(report)) {
         return Text::line(format_args!(
             "Found no secret to rotate, but cannot rule out that {} still knows one.",
             short(user)
@@ -166,12 +196,18 @@ fn text(user: &Id, report: &OffboardingPage) -> Text {
 
 /// What only a person can judge.
 fn reviews(report: &OffboardingPage) -> Text {
-    let deleted: Vec<String> = report.deleted_variables.iter().map(|one| one.id.clone()).collect();
+    let [deleted, untraced] = [&report.deleted_variables, &report.untraced_variables]
+        .map(|items| items.iter().map(|one| one.id.clone()).collect::<Vec<_>>());
     let sections = [
         (
             "These variables were deleted after they saw them. Confirm that the old values no longer work in any \
              system, and rotate their copies:",
             &deleted,
+        ),
+        (
+            "The values that they saw in these variables are no longer stored, so they cannot be compared. Confirm \
+             that the current values differ, and rotate any copies:",
+            &untraced,
         ),
         (
             "They could also have set the passwords of these users. Confirm that each belongs to a colleague who \
