@@ -1,4 +1,4 @@
-//! Records what a login has learned about a role's entry. These are the only commands that a follower proposes by default.
+//! Records what a login has learned about a role's entry. A follower may propose these commands.
 
 use std::time::Duration;
 

@@ -98,24 +98,21 @@ async fn sign_out_ends_only_that_session_on_every_node() {
     let cluster = DevCluster::builder().voters(3).followers(1).start().await;
     create_carol(&cluster).await;
     let leader = cluster.leader().await;
-    let session = sign_in(leader, PASSWORD).await;
     let other_session = sign_in(leader, PASSWORD).await;
-    wait_for_status_on_all_nodes(&cluster, &session, StatusCode::OK).await;
-
-    // A follower cannot write, so it only removes the cookie, and reports that.
-    let response = session.at(cluster.follower()).request(Method::DELETE, SESSION).send().await;
-    assert_eq!(response.assert_status(StatusCode::OK).json()["is_recorded"], false);
-    assert!(response.header("set-cookie").contains("; Max-Age=0;"));
-
     let standby = cluster.voters().find(|node| node.name() != leader.name()).unwrap();
-    let sign_out = session.at(standby).request(Method::DELETE, SESSION);
-    // During an election, the sign-out is not recorded either.
-    wait_until("the sign-out is recorded", async || {
-        sign_out.send().await.assert_status(StatusCode::OK).json()["is_recorded"] == true
-    })
-    .await;
-
-    wait_for_status_on_all_nodes(&cluster, &session, StatusCode::UNAUTHORIZED).await;
+    for node in [standby, cluster.follower()] {
+        let session = sign_in(leader, PASSWORD).await;
+        wait_for_status_on_all_nodes(&cluster, &session, StatusCode::OK).await;
+        let sign_out = session.at(node).request(Method::DELETE, SESSION);
+        // During an election, the sign-out is not recorded.
+        wait_until("the sign-out is recorded", async || {
+            let response = sign_out.send().await;
+            assert!(response.header("set-cookie").contains("; Max-Age=0;"));
+            response.assert_status(StatusCode::OK).json()["is_recorded"] == true
+        })
+        .await;
+        wait_for_status_on_all_nodes(&cluster, &session, StatusCode::UNAUTHORIZED).await;
+    }
     wait_for_status_on_all_nodes(&cluster, &other_session, StatusCode::OK).await;
 }
 

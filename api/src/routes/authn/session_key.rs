@@ -101,7 +101,6 @@ pub(crate) async fn revoke(call: &mut RequestContext, session: &Session) -> Resu
     if call.with_unauthenticated_view(|view| Ok(view.state.service_cas().acme().is_spent(&id)))? {
         return Ok(());
     }
-    call.services.check_takes_writes()?;
     let request_id = call.command_id(&sha256(&id.value))?;
     let command = AcmeCommand::SpendToken { id, expires_at: session.end() };
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));

@@ -1,4 +1,4 @@
-//! `DELETE /ui/session` removes the cookie, and ends its copies on all nodes if this node can write.
+//! `DELETE /ui/session` removes the cookie, and ends its copies on all nodes if a leader is reachable.
 
 use std::time::Duration;
 
