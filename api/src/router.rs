@@ -117,6 +117,8 @@ pub(crate) fn resolve<'a>(
 ) -> Resolved<'a> {
     let mut all = protocols::ALL.iter().map(|(protocol, _)| *protocol);
     let mount = all.clone().find_map(|protocol| Some((protocol, protocol.mounted_path(path)?)));
+    // A browser's preflight request has no credential.
+    let mount = mount.filter(|_| *method != Method::OPTIONS);
     let path = mount.map_or(path, |(_, rest)| rest);
     let serves = |route: &Route| route.protocol.serves(route, path, request);
     let found = find(method, path, query, serves).filter(|(index, _)| {

@@ -1,7 +1,9 @@
 // Lists the second factors of a user. Users change their own, and an administrator can reset all of them.
 
 import { part, get, send, useAction, useLoaded } from '../lib/api.js';
+import { Dialog } from '../lib/dialog.js';
 import { FormDialog } from '../lib/form.js';
+import { writesRefused } from '../lib/health.js';
 import { Card, Time, shown, table } from '../lib/parts.js';
 import { account, look, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
@@ -42,6 +44,8 @@ function Change({ text, id, label, path, close }) {
     await send(path, { method: 'DELETE', query: { factor: id || undefined }, ...proof });
     void look();
   }
+  const refused = adds && writesRefused();
+  if (refused) return h(Dialog, { label: text, close }, html`<h2>${text}</h2><p>${refused}</p><button type="button" onClick=${close}>Cancel</button>`);
   const effect = id ? `Removing the factor "${label}" logs you out everywhere.` : "This ends the user's sessions. Anyone who knows the password can then enroll a new factor.";
   return h(FormDialog, { title: text, text: 'Continue', isDanger: !adds, action, submit, close }, !adds && html`<p>${effect}</p>`, reauthentication.field);
 }

@@ -4,7 +4,6 @@ import { link } from '../lib/address.js';
 import { changes, useAction } from '../lib/api.js';
 import { join, notice } from '../lib/folders.js';
 import { Submit, formError } from '../lib/form.js';
-import { writesRefused } from '../lib/health.js';
 import { CopyButton, EmptyState, Icon, Result, Tag, Time, Trouble, counted, soft } from '../lib/parts.js';
 import { useValues } from '../lib/revealed.js';
 import { fetchVersion, readText, valueBody } from '../lib/secrets.js';
@@ -23,9 +22,8 @@ export function FolderKeys({ path, folder, siblings }) {
   const [dialog, setDialog] = useState('');
   const values = useValues(JSON.stringify(folder.keys.map(({ name, version }) => [name, version])));
   const keys = folder.keys.filter(({ name }) => name.toLowerCase().includes(filter.trim().toLowerCase()));
-  const isWritable = !writesRefused();
-  const canCopy = (/** @type {FolderKey} */ key) => isWritable && addsSecrets() && isReadable(key);
-  const canDelete = (/** @type {FolderKey} */ key) => isWritable && (key.policy ? folder.can_share : key.can_update);
+  const canCopy = (/** @type {FolderKey} */ key) => addsSecrets() && isReadable(key);
+  const canDelete = (/** @type {FolderKey} */ key) => (key.policy ? folder.can_share : key.can_update);
   const selectable = new Set(keys.filter((key) => canCopy(key) || canDelete(key)));
   const selected = [...selectable].filter(({ name }) => checked.has(name));
   const readable = keys.filter(isReadable).map(({ name }) => join(path, name));
@@ -60,7 +58,7 @@ export function FolderKeys({ path, folder, siblings }) {
             <th scope="col"><span class="unseen">Actions</span></th>
           </tr></thead>
           <tbody>
-            ${keys.map((key) => h(Row, { key: key.name, path, of: key, values, isWritable }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
+            ${keys.map((key) => h(Row, { key: key.name, path, of: key, values }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
           </tbody>
         </table></div>`
       : h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
@@ -69,8 +67,8 @@ export function FolderKeys({ path, folder, siblings }) {
     ${dialog === 'delete' && h(DeleteSecrets, { ...props, keys: selected })}`;
 }
 
-/** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, isWritable: boolean, children?: import('../lib/ui.js').Children}} props */
-function Row({ path, of: key, values, isWritable, children }) {
+/** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, children?: import('../lib/ui.js').Children}} props */
+function Row({ path, of: key, values, children }) {
   const name = join(path, key.name);
   const [editing, setEditing] = useState(/** @type {{version: number, current?: string} | undefined} */ (undefined));
   const action = useAction();
@@ -105,7 +103,7 @@ function Row({ path, of: key, values, isWritable, children }) {
     <td class="soft">${key.updated_at && html`v${key.version} · ${h(Time, { at: key.updated_at, isRelative: true })}`}</td>
     <td><div>
       ${isReadable(key) && [values.button([name], key.name), h(CopyButton, { text, label: key.name })]}
-      ${isWritable && key.can_update && !key.is_dynamic &&
+      ${key.can_update && !key.is_dynamic &&
       html`<button ref=${editButton} type="button" class="quiet" aria-label="Edit ${key.name}" title="Edit ${key.name}" onClick=${editing ? close : edit}>
         ${h(Icon, { name: 'edit' })}
       </button>`}

@@ -1,7 +1,7 @@
 // Requests to the public API, with the rights of the session.
 
 import { queryString } from './address.js';
-import { HEADERS, REFRESH, ROOT, ended, loginCount, used } from './session.js';
+import { HEADERS, REFRESH, ROOT, afterLastChange, ended, loginCount, recordChange, used, voters } from './session.js';
 import { signal, useEffect, useRef, useState } from './ui.js';
 
 /** An answer other than yes, or none at all (status 0). */
@@ -44,8 +44,6 @@ export const changes = { audit: signal(0), certificates: signal(0), cluster: sig
 const refreshes = new WeakSet();
 /** While this is not zero, no page reloads its data by itself. */
 const pauses = signal(0);
-/** Log index of the last change from this page, so that any node shows its result. */
-let writtenIndex = '';
 /** The headers with the proof of reauthentication, until it expires. @type {Record<string, string> | undefined} */
 let proof;
 /** @type {() => Promise<{headers: Record<string, string>, expiresIn: number}>} */
@@ -67,18 +65,17 @@ export function refreshController() {
 export const part = encodeURIComponent;
 
 /**
- * Sends a request. A read waits while the page is covered; a write is sent again only if it was refused for lack of a valid proof.
+ * Sends a request. A read waits while the page is covered; a write is sent again only if it was refused by a follower or for lack of a valid proof.
  * @param {string} path @param {Options} [options]
  */
 export async function send(path, options = {}) {
   const { method = 'GET', query = {}, json, accept, signal, also = [], isReadOnly } = options;
   const body = json === undefined ? options.body : JSON.stringify(json);
-  const url = `${ROOT}api${path}${queryString(query)}`;
+  const url = `api${path}${queryString(query)}`;
   const isRefresh = signal !== undefined && refreshes.has(signal);
   const isChange = method !== 'GET' && !query.dryRun && !isReadOnly;
   /** @type {Record<string, string>} */
   const headers = { ...(isRefresh ? REFRESH : HEADERS), ...options.headers };
-  if (writtenIndex) headers['X-Conclave-Index'] = writtenIndex;
   if (accept) headers.Accept = accept;
   if (body !== undefined && !(body instanceof URLSearchParams)) {
     headers['Content-Type'] ??= json === undefined ? 'application/octet-stream' : 'application/json';
@@ -86,15 +83,21 @@ export async function send(path, options = {}) {
   for (;;) {
     const login = loginCount;
     const sentProof = isChange && proof;
-    let answer;
+    /** @type {RequestInit} */
+    const request = { method, headers: { ...headers, ...sentProof, ...afterLastChange() }, body, signal, cache: 'no-store' };
+    let answer, referral;
     try {
-      answer = await fetch(url, { method, headers: { ...headers, ...sentProof }, body, signal, cache: 'no-store' });
+      answer = await fetch(ROOT + url, request);
+      referral = answer.headers.get('x-conclave-referral');
+      if (referral) answer = (await sendToVoters(answer, url, request, referral)) ?? answer;
       // An answer that breaks off is no answer.
       await answer.clone().arrayBuffer();
     } catch (error) {
       if (signal?.aborted) throw error;
-      throw Object.assign(new Refusal(0, 'unreachable', 'The server cannot be reached.', ''), { isUnknown: isChange });
+      const [code, message] = referral ? ['referral_failed', 'The voters are unavailable, or this browser does not trust their certificate.'] : ['unreachable', 'The server cannot be reached.'];
+      throw Object.assign(new Refusal(0, code, message, ''), { isUnknown: isChange });
     }
+    if (referral && answer.status === 401) throw new Refusal(401, 'referral_failed', 'The voters did not accept this session.', answer.headers.get('x-request-id') ?? '');
     if (answer.status === 401) {
       const back = login === loginCount && ended();
       if (method !== 'GET') throw new Refusal(401, 'ended', 'Your session expired, so nothing was changed. Try again.', '');
@@ -102,7 +105,7 @@ export async function send(path, options = {}) {
       continue;
     }
     if (!isRefresh) used();
-    if (isChange && answer.ok) writtenIndex = answer.headers.get('x-conclave-index') ?? '';
+    if (isChange && answer.ok) recordChange(answer.headers.get('x-conclave-index'), Boolean(referral));
     if (answer.ok || also.includes(answer.status)) return answer;
     const error = Object.assign(await refusal(answer), { isUnknown: isChange && answer.status >= 500 && answer.status !== 507 });
     if (error.code !== 'reauthentication_required') throw error;
@@ -110,6 +113,17 @@ export async function send(path, options = {}) {
     if (sentProof) proof = undefined;
     else await reauthenticate();
   }
+}
+
+/**
+ * Repeats a write that a follower has refused, unless it knows no leader.
+ * @param {Response} refused @param {string} url @param {RequestInit} request @param {string} referral
+ */
+function sendToVoters(refused, url, request, referral) {
+  const leader = refused.headers.get('x-conclave-leader');
+  voters.value = leader?.startsWith('https://') ? leader.replace(/\/$/, '') : '';
+  const headers = { ...request.headers, 'X-Conclave-Referral': referral };
+  return voters.value ? fetch(`${voters.value}/ui/${url}`, { ...request, headers, credentials: 'omit', redirect: 'error' }) : undefined;
 }
 
 async function reauthenticate() {

@@ -4,7 +4,6 @@ import { Refusal, get, part, useLoaded } from './api.js';
 import { Dialog } from './dialog.js';
 import { Result, split } from './parts.js';
 import { account, stage } from './session.js';
-import { writesRefused } from './health.js';
 import { h, html, signal, useEffect, useState } from './ui.js';
 
 /** @typedef {import('./ui.js').Children} Children */
@@ -72,16 +71,15 @@ export function Field({ label, value, onChange, hint, options, children, ...attr
  * @param {{action: import('./api.js').Action, text: string, isReady?: boolean, isDanger?: boolean}} props
  */
 export function Submit({ action, text, isReady = true, isDanger }) {
-  const refused = writesRefused();
   const isBlocked = action.isBusy || !isReady;
   const [wasEarly, setEarly] = useState(false);
-  const note = refused || (wasEarly && 'Not submitted yet. Review the form and its preview, and then submit it again.');
+  const note = wasEarly && 'Not submitted yet. Review the form and its preview, and then submit it again.';
   /** @param {Event & {currentTarget: HTMLButtonElement}} event */
   function check(event) {
     if (isBlocked) event.preventDefault();
     setEarly(!isReady && !action.isBusy && Boolean(event.currentTarget.form?.reportValidity()));
   }
-  return html`<button class=${isDanger ? 'main danger' : 'main'} disabled=${Boolean(refused)} aria-disabled=${isBlocked ? 'true' : undefined}
+  return html`<button class=${isDanger ? 'main danger' : 'main'} aria-disabled=${isBlocked ? 'true' : undefined}
     onClick=${check}>${text}</button>${note && html` <span class="soft" role="status">${note}</span>`}`;
 }
 
@@ -102,8 +100,6 @@ export function FormDialog({ title, staysOpen, footer, submit, close, children, 
   }
   // Closing the dialog during a request would hide its failure.
   const cancel = () => button.action.isBusy || close();
-  const refused = writesRefused();
-  if (refused) return h(Dialog, { label: title, close }, html`<h2>${title}</h2><p>${refused}</p><button type="button" onClick=${close}>Cancel</button>`);
   return h(
     Dialog,
     { label: title, close: cancel, isLarge: true },

@@ -76,10 +76,10 @@ export function staleNotice() {
     return `This page may be out of date because the server's health check failed.${since} The console retries automatically.`;
   }
   const isCutOff = node?.degraded || cluster?.leader === null;
-  return isCutOff ? 'This node has no contact with a leader. This page may be out of date, and changes cannot be saved.' : '';
+  return isCutOff ? 'This node has no contact with a leader. This page may be out of date, and changes may fail.' : '';
 }
 
-/** Why this node accepts no changes, or an empty string. An outage does not count, because it may end at any moment. */
+/** The link for what a page cannot send to the voters by itself, or an empty string. An outage does not count, because it may end at any moment. */
 export function writesRefused() {
   if (voters.value === null) return '';
   return html`<span>This follower is read-only. ${voters.value ? html`<a href=${pageAtVoters()}>Continue at ${voters.value}</a>` : 'No leader is available.'}</span>`;

@@ -27,7 +27,7 @@ export function Trouble({ error, again, needs }) {
   const request = error.requestId && html`<p class="soft">Request ID: ${error.requestId}</p>`;
   if (error.isForRights && needs) return html`<div class="refused" role="status"><p>${needs}</p>${request}</div>`;
   return html`<div class="trouble" role="alert">
-    <p><strong>${error.isUnknown ? 'The change may or may not have been applied.' : 'Request failed:'}</strong> ${(error.status === 405 && writesRefused()) || error.message}</p>
+    <p><strong>${error.isUnknown ? 'The change may or may not have been applied.' : 'Request failed:'}</strong> ${(error.status === 405 && writesRefused()) || error.message} ${error.code === 'referral_failed' && writesRefused()}</p>
     ${request}
     ${again && html`<button type="button" onClick=${again}>Try again</button>`}
   </div>`;
@@ -57,10 +57,8 @@ export function Result({ of: { said, error }, needs }) {
  * @param {{action: import('./api.js').Action, text: string, onClick?: () => void, isMain?: boolean}} props
  */
 export function ChangeButton({ action, text, onClick, isMain }) {
-  const refused = writesRefused();
-  return html`<button type=${onClick ? 'button' : 'submit'} class=${isMain ? 'main' : ''} disabled=${Boolean(refused)}
-      aria-disabled=${action.isBusy ? 'true' : undefined} onClick=${onClick}>${text}</button>
-    ${refused && html` <span class="soft">${refused}</span>`}`;
+  return html`<button type=${onClick ? 'button' : 'submit'} class=${isMain ? 'main' : ''}
+      aria-disabled=${action.isBusy ? 'true' : undefined} onClick=${onClick}>${text}</button>`;
 }
 
 /** Rows of a list on one page. */

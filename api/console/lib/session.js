@@ -22,6 +22,18 @@ export const endsSoon = signal(0);
 /** Null if this node accepts writes. Otherwise the URL of the voters, which is empty if it is unknown. */
 export const voters = signal(/** @type {string | null} */ (null));
 
+/** A follower that is further behind than this says so in its health, and must keep serving what it has. */
+const REPLICATION_MS = 5000;
+let lastChange = { index: '', until: 0 };
+
+/** @param {string | null} index its log index @param {boolean} isReferred whether the voters have made it for a follower */
+export function recordChange(index, isReferred) {
+  lastChange = { index: index ?? '', until: isReferred ? Date.now() + REPLICATION_MS : Infinity };
+}
+
+/** The header with which any node shows the result of the last change from this page. @returns {Record<string, string>} */
+export const afterLastChange = () => (lastChange.index && Date.now() < lastChange.until ? { 'X-Conclave-Index': lastChange.index } : {});
+
 /** The current page at the voters. */
 export function pageAtVoters() {
   const { page, rest, query } = address.value;
@@ -91,7 +103,8 @@ export async function ask(method, body, own = HEADERS) {
 
 /** @param {string} method @param {object | undefined} body @param {Record<string, string>} own @returns {Promise<SessionResponse>} */
 async function exchange(method, body, own) {
-  const headers = body ? { ...own, 'Content-Type': 'application/json', 'X-Conclave-Console-Url': ROOT } : own;
+  const common = { ...own, ...(voters.value && method !== 'DELETE' && afterLastChange()) };
+  const headers = body ? { ...common, 'Content-Type': 'application/json', 'X-Conclave-Console-Url': ROOT } : common;
   const challenge = body && !('start' in body) ? waitingChallenge() : '';
   const answer = await fetch(`${ROOT}session`, { method, headers, body: body && JSON.stringify({ ...body, code_challenge: challenge || undefined }) });
   const json = await answer.json().catch(() => ({}));

@@ -3,7 +3,6 @@
 import { go, link } from '../lib/address.js';
 import { get, useAction, useLoaded } from '../lib/api.js';
 import { baseName, changeFolder, cleanPath, crumbsAbove, findSiblings, folderRoute, getFolder, join, parentOf } from '../lib/folders.js';
-import { writesRefused } from '../lib/health.js';
 import { Command, EmptyState, Icon, PAGE, PageHeader, Tag, Trouble, counted, quoted, shown, soft, useFirst } from '../lib/parts.js';
 import { useValues } from '../lib/revealed.js';
 import { h, html, useState } from '../lib/ui.js';
@@ -89,7 +88,7 @@ function Differences({ comparison, refresh }) {
   /** @param {KeyDiff} key @param {number} at */
   function missing(key, at) {
     const declared = details[at].keys.find(({ name }) => name === key.name);
-    const sources = !writesRefused() && (declared ? declared.can_update : details[at].can_create) ? groupsOf(key) : [];
+    const sources = (declared ? declared.can_update : details[at].can_create) ? groupsOf(key) : [];
     const buttons = sources.map((group) => key.cells.findIndex((cell) => cell.value_group === group)).map((from) => html`<button type="button" class="small"
       aria-label="Copy from ${labels[from]} to ${labels[at]}: ${key.name}" onClick=${() => copy(key.name, from, at)}>Copy from ${labels[from]}</button>`);
     return html`<td class="missing" data-label=${labels[at]}><div>${h(Tag, { tone: 'bad' }, 'Missing')}${buttons}</div></td>`;

@@ -7,7 +7,6 @@ import { UndoChange } from '../forms/undo.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { baseName, crumbsAbove, findSiblings, folderLink, getFolder, join, notice, parentOf } from '../lib/folders.js';
-import { writesRefused } from '../lib/health.js';
 import { Card, Command, EmptyState, Icon, PageHeader, Pages, quoted, shown, useFirst } from '../lib/parts.js';
 import { account } from '../lib/session.js';
 import { h, html, useEffect, useState } from '../lib/ui.js';
@@ -22,8 +21,7 @@ export function FolderPage({ address }) {
   const found = useLoaded(String(offset), (signal) => getFolder(path, { query: { offset, limit: KEYS_PER_PAGE }, signal }), ['policy', 'values']);
   const { data: siblings = [] } = useLoaded('', (signal) => findSiblings(path, signal), ['policy']);
   const [dialog, setDialog] = useState('');
-  const readOnly = writesRefused();
-  const mayCreate = found.data?.can_create && !readOnly;
+  const mayCreate = found.data?.can_create;
   const isParent = found.data?.count === 0 && found.data.folders.length > 0;
   const props = { path, close: () => setDialog('') };
   /** @param {string} name @param {import('../lib/layout.js').IconName} icon @param {string} text */
@@ -31,7 +29,7 @@ export function FolderPage({ address }) {
 
   /** @param {Folder} folder */
   const actions = ({ keys, can_share: canShare }) => [
-    !readOnly && (mayCreate || keys.some((key) => key.can_update)) &&
+    (mayCreate || keys.some((key) => key.can_update)) &&
       html`<a class="button" href=${link('import-secrets', '', { under: path })}>${h(Icon, { name: 'upload' })}Import</a>`,
     keys.some((key) => key.version) && keys.every((key) => key.can_read) && opener('download', 'download', 'Download'),
     canShare && opener('share', 'users', 'Share folder'),
@@ -56,7 +54,7 @@ export function FolderPage({ address }) {
         ${mayCreate && html`<a class="button small" href=${link('deleted')}>${h(Icon, { name: 'trash' })}Recently deleted</a>`}
       </div>
     </div>
-    ${h(Notice, { path })} ${found.data?.can_create && readOnly && html`<p class="callout">${readOnly}</p>`}
+    ${h(Notice, { path })}
     ${shown({ from: found, rows: 8, show })}
     ${Boolean(found.data?.count) && h(Command, { text: `conclave run --from ${quoted(path)} -- COMMAND` })}
     ${dialog === 'add' && h(AddSecret, props)} ${dialog === 'folder' && h(NewFolder, props)}

@@ -3,7 +3,7 @@
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { CertificateTable } from '../lib/certificates.js';
-import { HealthSummary, writesRefused } from '../lib/health.js';
+import { HealthSummary } from '../lib/health.js';
 import { Card, EmptyState, Icon, IdLink, PageHeader, Time, annotation, counted, shown, soft, split, table, useFirst } from '../lib/parts.js';
 import { ChangeSummary, actor, findRecords } from '../lib/records.js';
 import { account, addsSecrets, session } from '../lib/session.js';
@@ -21,10 +21,8 @@ const TOTALS = /** @type {const} */ ([
 
 export function Overview() {
   const sees = session.value?.sees;
-  const readOnly = writesRefused();
-  return html`${h(PageHeader, { title: 'Overview', description: `Account: ${account.value}` }, sees && !readOnly && h(QuickActions, sees))}
+  return html`${h(PageHeader, { title: 'Overview', description: `Account: ${account.value}` }, sees && h(QuickActions, sees))}
     ${h(HealthSummary, { describe: describeCluster })}
-    ${sees?.creates && readOnly && html`<p class="callout">${readOnly}</p>`}
     ${session.value?.login === 'admin' && !sees?.audit && !sees?.cluster && h(MonitoringHint, {})}
     ${sees?.root_policy && sees.creates ? h(Totals, {}) : [h(OwnFolders, {}), h(OwnSecrets, {})]}
     ${sees?.certificates && h(ExpiringCertificates, {})}

@@ -181,6 +181,9 @@ pub trait Proposer: Send + Sync + 'static {
     /// Everything that `/health` and `/info` report.
     fn status(&self) -> ClusterStatus;
 
+    /// The API URLs of the members that can become the leader.
+    fn voter_urls(&self) -> Vec<String>;
+
     /// The promotions that have led to this node's timeline, oldest first.
     fn forks(&self) -> Vec<Fork>;
 
@@ -442,6 +445,12 @@ impl Proposer for RaftProposer {
             .promotions()
             .map(|(id, kept_index)| Fork { timeline: id.random, kept_index })
             .collect()
+    }
+
+    fn voter_urls(&self) -> Vec<String> {
+        let members = self.handle.status().members.into_iter();
+        let voters = members.filter(|member| member.info.role == NodeRole::Voter);
+        voters.map(|member| member.info.api_url).collect()
     }
 
     fn status(&self) -> ClusterStatus {

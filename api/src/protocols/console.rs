@@ -6,6 +6,7 @@ use conclave_api_core::console::session::{Session, is_from_page};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::referral;
 use conclave_api_core::request::route_info::{Auth, RouteInfo};
 use futures::future::{BoxFuture, ready};
 use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
@@ -14,6 +15,7 @@ use http::{HeaderMap, Response, StatusCode};
 use super::conjur;
 use super::protocol::{Found, Protocol, Route, route};
 use crate::routes;
+use crate::routes::console::cross_origin;
 
 pub(super) const PROTOCOL: &dyn Protocol = &Console;
 
@@ -58,6 +60,16 @@ struct Console;
 #[derive(Clone)]
 struct RenewedCookie(http::HeaderValue);
 
+/// How the session of a request has arrived.
+#[derive(Clone)]
+enum Carrier {
+    Cookie(Session),
+    Referral,
+}
+
+static PREFLIGHT: Route =
+    route!(OPTIONS "", Open Read, "status" "show", "" => cross_origin::preflight);
+
 impl Protocol for Console {
     fn name(&self) -> &'static str {
         "console"
@@ -72,6 +84,20 @@ impl Protocol for Console {
     }
 
     fn add_headers(&self, call: &RequestContext, response: &mut Response<Body>) {
+        match call.extensions.get() {
+            Some(Carrier::Cookie(session))
+                if response.status() == StatusCode::METHOD_NOT_ALLOWED =>
+            {
+                if call.services.check_takes_writes().is_err()
+                    && let Ok(cipher) = call.services.cipher()
+                    && let Some(value) = referral::issue(&cipher, session.clone(), call)
+                {
+                    response.headers_mut().insert(referral::HEADER, value);
+                }
+            }
+            Some(Carrier::Referral) => cross_origin::expose(response.headers_mut()),
+            Some(Carrier::Cookie(_)) | None => {}
+        }
         // A refused session is not prolonged.
         if let Some(RenewedCookie(cookie)) = call.extensions.get()
             && response.status() != StatusCode::UNAUTHORIZED
@@ -80,7 +106,10 @@ impl Protocol for Console {
         }
     }
 
-    fn fallback(&self, path: &str, _headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
+    fn fallback(&self, path: &str, headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
+        if self.mounted_path(path).is_some() && cross_origin::is_preflight(headers) {
+            return Some((&PREFLIGHT, Auth::Open));
+        }
         (path == "/ui" || path.starts_with("/ui/")).then_some((&conjur::UNKNOWN, Auth::Open))
     }
 
@@ -94,9 +123,39 @@ impl Protocol for Console {
 }
 
 fn take_session(call: &mut RequestContext) -> Result<Credential, ApiError> {
+    let is_referred = call.headers.contains_key(referral::HEADER);
+    if is_referred {
+        call.extensions.insert(Carrier::Referral);
+    }
     if !call.services.settings().console.enabled {
         return Err(ApiError::NOT_FOUND);
     }
+    let session = if is_referred { referred_session(call)? } else { cookie_session(call)? };
+    let cipher = call.services.cipher()?;
+    let has_proof = reauthentication::verify(&cipher, &session, &call.headers, call.now)
+        .inspect_err(|_| call.progress.claimed_role = session.role.parse().ok())?;
+    call.progress.reauthenticated_with = has_proof.then(|| session.way.clone());
+    if !is_referred {
+        call.extensions.insert(Carrier::Cookie(session.clone()));
+        if let Some(cookie) = session.renewed(&cipher, &call.headers, call.now) {
+            call.extensions.insert(RenewedCookie(cookie));
+        }
+    }
+    for name in [AUTHORIZATION, COOKIE, referral::HEADER] {
+        call.headers.remove(name);
+    }
+    Ok(Credential::Session(session))
+}
+
+fn referred_session(call: &RequestContext) -> Result<Session, ApiError> {
+    let cipher = call.services.cipher()?;
+    referral::verify(&cipher, call).ok_or_else(|| {
+        let reason = "the referral is invalid, has expired, or is for another request";
+        ApiError::credential(ApiError::UNAUTHENTICATED, reason)
+    })
+}
+
+fn cookie_session(call: &RequestContext) -> Result<Session, ApiError> {
     if !is_from_page(&call.headers) {
         return Err(ApiError::credential(
             ApiError::FORBIDDEN,
@@ -104,19 +163,10 @@ fn take_session(call: &mut RequestContext) -> Result<Credential, ApiError> {
         ));
     }
     let cipher = call.services.cipher()?;
-    let session = Session::read(&cipher, &call.headers, call.now).ok_or_else(|| {
+    Session::read(&cipher, &call.headers, call.now).ok_or_else(|| {
         let reason = "the session cookie is missing, invalid or expired";
         ApiError::credential(ApiError::UNAUTHENTICATED, reason)
-    })?;
-    let has_proof = reauthentication::verify(&cipher, &session, &call.headers, call.now)
-        .inspect_err(|_| call.progress.claimed_role = session.role.parse().ok())?;
-    call.progress.reauthenticated_with = has_proof.then(|| session.way.clone());
-    if let Some(cookie) = session.renewed(&cipher, &call.headers, call.now) {
-        call.extensions.insert(RenewedCookie(cookie));
-    }
-    call.headers.remove(AUTHORIZATION);
-    call.headers.remove(COOKIE);
-    Ok(Credential::Session(session))
+    })
 }
 
 /// The routes.

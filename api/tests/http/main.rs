@@ -16,6 +16,7 @@ mod change_summaries;
 mod consistency;
 mod console;
 mod console_identity;
+mod console_referral;
 mod credential_matrix;
 mod crl_listener;
 mod delegation;

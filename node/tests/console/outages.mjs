@@ -15,7 +15,8 @@ function kill({ name, pid }) {
 }
 
 await inBrowser(async (browser) => {
-  const openAt = (node, address) => browser.openAs(admin, address, { base: `${node.url}/ui/`, meetsErrors: true });
+  const voters = nodes().filter((node) => node.role === 'voter').map((node) => `${node.url}/ui/api/`);
+  const openAt = (node, address) => browser.openAs(admin, address, { base: `${node.url}/ui/`, meetsErrors: true, alsoCalls: node.role === 'voter' ? [] : voters });
   const [first, standby, follower] = [await nodeThatIs('leader'), await nodeThatIs('standby'), await nodeThatIs('follower')];
   const [value, policy] = ['typed before the leader died', '- !variable typed-before'];
   browser.confidential.add(value);
@@ -60,12 +61,18 @@ await inBrowser(async (browser) => {
     await sees(atLeader, 'Value saved.');
     await until('the value at the follower', () => api('GET', secretPath('app/db/url'), undefined, admin, follower.url).catch(() => ''));
   });
-  const sessionCopied = await test('the session counts at another node; a follower names the leader in place of taking changes', async () => {
+  const sessionCopied = await test('the session counts at another node; a page at a follower sends its change to the leader', async () => {
     await visit(atFollower, 'secret/app/db/url');
     await atFollower.context().addCookies(await atLeader.context().cookies());
     await atFollower.reload();
-    await sees(atFollower, /This follower is read-only. Continue at https:/);
-    assert.ok(await button(atFollower, 'Save').isDisabled());
+    await atFollower.getByLabel('New value').fill(`${value} again`);
+    const saved = atFollower.waitForResponse((response) => response.status() === 201);
+    await button(atFollower, 'Save').click();
+    assert.ok(!(await saved).url().startsWith(follower.url));
+    await sees(atFollower, 'Value saved.');
+    await atFollower.locator('option', { hasText: 'Version 2' }).waitFor({ state: 'attached' });
+    await api('POST', secretPath('app/db/url'), value);
+    await until('the first value at the follower', async () => (await api('GET', secretPath('app/db/url'), undefined, admin, follower.url)) === value);
     await browser.check(atFollower, 'follower');
   });
   await test('a log-out ends a copy of the cookie on another node', { needs: [valueSet, sessionCopied] }, async () => {

@@ -130,14 +130,15 @@ class Browser {
    * with `meetsErrors` accept.
    * @returns {Promise<Page>}
    */
-  async open(address = '', { base = this.base, meetsErrors = false, ...options } = {}) {
+  async open(address = '', { base = this.base, meetsErrors = false, alsoCalls = /** @type {string[]} */ ([]), ...options } = {}) {
     const context = await this.chromium.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1280, height: 800 }, ...options });
     context.setDefaultTimeout(Number(process.env.CONCLAVE_WITHIN_S ?? 60) * 1000);
     const page = await context.newPage();
     const isConsole = () => page.url().startsWith(base);
     page.on('request', (request) => {
       this.urls.push(request.url());
-      if (isConsole() && !request.isNavigationRequest() && !request.url().startsWith(base)) this.foreignUrls.push(request.url());
+      const isExpected = [base, ...alsoCalls].some((start) => request.url().startsWith(start));
+      if (isConsole() && !request.isNavigationRequest() && !isExpected) this.foreignUrls.push(request.url());
     });
     page.on('requestfinished', (request) => {
       if (request.resourceType() !== 'fetch') return;

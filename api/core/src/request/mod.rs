@@ -11,6 +11,7 @@ pub mod credential;
 pub mod id;
 pub mod ignored;
 pub mod propose;
+pub mod referral;
 pub mod repetition;
 pub mod response;
 pub mod route_info;

@@ -3,6 +3,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::services::Services;
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, REFERRER_POLICY,
@@ -12,8 +13,25 @@ use crate::console::files;
 
 /// Nothing but the files of this server runs, and no other site may show the page.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-                      connect-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors \
-                      'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+                      form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
+                      require-trusted-types-for 'script'; trusted-types 'none'; connect-src 'self'";
+
+/// The page of a read-only follower also connects to whichever voter leads.
+fn security_policy(services: &Services) -> HeaderValue {
+    let urls = match services.settings().voters_url.clone() {
+        _ if services.check_takes_writes().is_ok() => Vec::new(),
+        Some(url) => vec![url],
+        None => services.proposer.voter_urls(),
+    };
+    let hosts = urls.iter().filter_map(|url| url.strip_prefix("https://")?.split('/').next());
+    let mut policy = POLICY.to_owned();
+    for host in
+        hosts.filter(|host| host.chars().all(|c| c.is_ascii_alphanumeric() || "-.:".contains(c)))
+    {
+        policy.extend([" https://", host]);
+    }
+    HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static(POLICY))
+}
 
 pub(crate) async fn page(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let directory = if call.path.ends_with('/') { "." } else { "ui" };
@@ -21,7 +39,7 @@ pub(crate) async fn page(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     response.content_type = Some(HeaderValue::from_static("text/html; charset=utf-8"));
     let policy = HeaderName::from_static("cross-origin-opener-policy");
     Ok(response
-        .header(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY))
+        .header(CONTENT_SECURITY_POLICY, security_policy(&call.services))
         .header(REFERRER_POLICY, HeaderValue::from_static("no-referrer"))
         .header(policy, HeaderValue::from_static("same-origin")))
 }

@@ -217,6 +217,10 @@ impl Proposer for SingleNodeConsensus {
             .collect()
     }
 
+    fn voter_urls(&self) -> Vec<String> {
+        self.status().leader_url.into_iter().collect()
+    }
+
     fn status(&self) -> ClusterStatus {
         let applied = self.state.applied_index();
         ClusterStatus {
