@@ -60,6 +60,16 @@ impl NoEffectWarnings {
         });
     }
 
+    pub(super) fn created_user(&mut self, user: &ResourceId) {
+        self.0.add(|| {
+            format!(
+                "The declaration of {user} creates no user, because a single sign-on has already created one \
+                 of that name. That person gets the grants of this policy. If you mean someone else, choose \
+                 another name."
+            )
+        });
+    }
+
     pub(super) fn ignored_owner(&mut self, variable: &ResourceId) {
         self.0.add(|| {
             format!(

@@ -105,6 +105,18 @@ async fn created_user_survives_a_replacement_and_can_be_disabled_and_deleted() {
     assert_eq!(log_in(&fixture, "3", "carol").await, "carol@people");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn declaring_the_name_of_a_created_user_is_reported() {
+    let fixture = start().await;
+    opt_in(&fixture).await;
+    assert_eq!(log_in(&fixture, "2", "carol").await, "carol@people");
+    let uri = format!("{PEOPLE}?dryRun=true");
+    let preview =
+        fixture.server.succeed_as("admin", Method::PATCH, &uri, "[!user carol, !user dave]").await;
+    let warnings = preview.json()["warnings"].to_string();
+    assert!(warnings.contains("carol@people") && !warnings.contains("dave"), "{warnings}");
+}
+
 async fn console_session(fixture: &OidcCodeFixture) -> String {
     let started = console::log_in(&fixture.server, &json!({ "start": "idp" })).await;
     let query = parse_query(started.json()["url"].as_str().unwrap());

@@ -445,6 +445,9 @@ impl<'a> Planner<'a> {
                         self.update_restrictions(record);
                     }
                     Some(_) => {
+                        if self.state.bindings(id).any(|(_, binding)| binding.is_creator) {
+                            self.progress.no_effect.created_user(id);
+                        }
                         let current = self.state.credential(id).map(|one| &one.restricted_to);
                         let is_new = |net| current.is_none_or(|current| !current.contains(net));
                         if record.restricted_to.iter().any(is_new) {
