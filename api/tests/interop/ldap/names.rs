@@ -71,6 +71,9 @@ async fn renamed_entry_is_held_back_while_its_former_user_exists() {
     assert_eq!(logins(&fixture).await, [401, 401]);
     let reply = fixture.login("corp", "absent", PASSWORD).await;
     fixture.server.assert_refused("the new name", &reply, 401, "demo:user:alice");
+    let (uri, body) = ("/authn-ldap/corp/demo/status", format!("login=absent&password={PASSWORD}"));
+    let dry_run = fixture.server.succeed_as("admin", Method::POST, uri, &body).await;
+    assert!(dry_run.json()["fits"] == false && dry_run.text().contains("demo:user:alice"));
     fixture.server.update_root(DELETION).await;
     assert_eq!(fixture.login("corp", "absent", PASSWORD).await.status, 200);
 }
