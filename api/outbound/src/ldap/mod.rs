@@ -6,6 +6,7 @@ pub mod client;
 pub mod connection;
 pub mod dn;
 pub mod entry;
+mod filter;
 mod groups;
 pub mod lookup;
 mod password_policy;
