@@ -26,12 +26,22 @@ fn public_clients_work_and_survive_a_killed_leader() {
 }
 
 #[test]
-fn generated_requests_get_only_responses_of_the_openapi_document() {
+fn generated_requests_with_random_names_get_only_documented_responses() {
+    send_generated_requests("random_names");
+}
+
+#[test]
+fn generated_requests_with_existing_names_get_only_documented_responses() {
+    send_generated_requests("existing_names");
+}
+
+fn send_generated_requests(case: &str) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dev/generated_requests.py");
     let size = ["dev", "--voters", "1", "--followers", "0", "--run"];
     let mut command = conclave();
     command
         .env("CONCLAVE_CONNECT_ACCOUNT", "dev")
+        .env("CONCLAVE_CASE", case)
         .args(size)
         .arg(python_environment("schemathesis"))
         .arg(script);
