@@ -83,7 +83,6 @@ function SecondFactor({ prompt: { ticket, accepts_totp, passkey, enrollment }, n
   const former = !enrollment && passkey?.former_rp_id && `.${location.hostname}`.endsWith(`.${passkey.former_rp_id}`) && { ...passkey, rp_id: passkey.former_rp_id };
   const title = enrollment ? 'Add a second factor' : 'Second factor';
   const cancel = () => finish({ status: 0, json: {}, reason: 'No second factor was provided.' });
-  // The common button is disabled on a node without a leader, where a passkey still works.
   return h(Dialog, { label: title, isLarge: true }, html`<h2>${title}</h2>
     <form class="form" onSubmit=${submitCode}>
       ${enrollment && html`<p>${session.value ? '' : 'Your administrator requires a second factor. '}Every login will require a factor, and your API key will not be accepted.

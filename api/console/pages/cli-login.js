@@ -36,7 +36,6 @@ export function CliLogin({ address }) {
       respond({ code: loginCode.value.code });
     });
   }
-  // The common button is disabled on a node without a leader, where this still works.
   return html`${header}
     ${h(Card, { title: 'Confirm the login' }, html`<form class="form" onSubmit=${submit}>
       <p>A program on this computer asks to act as <strong>${session.value?.login}</strong> for 8 hours.</p>
