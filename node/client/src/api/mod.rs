@@ -1,9 +1,10 @@
-//! HTTPS client for the public API. It turns error responses into exit codes and messages. `conclave dev`
-//! uses it, too, to load its sample policy.
+//! HTTPS client for the public API. `conclave dev` uses it, too, to load its sample policy.
 
 pub(crate) mod connection;
 pub(crate) mod kv_value;
 pub mod loopback;
+mod request;
+mod response;
 pub(crate) mod retry;
 pub(crate) mod staleness;
 pub(crate) mod tls;
@@ -17,38 +18,28 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_api_types::authn::SESSION_KEY_PREFIX;
 use conclave_common::exit::{Context, Exit, Failure};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, WARNING};
+use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, WARNING};
 use reqwest::{Method, StatusCode, Url};
 use zeroize::Zeroizing;
 
 use self::connection::ConnectionError;
+pub use self::request::{ClientRequest, escape_segment};
+pub(crate) use self::response::body_text;
+use self::response::{BASE64, INDEX};
+pub use self::response::{ClientResponse, parse_response};
 use self::retry::{Backoff, Retry};
 use self::staleness::is_out_of_sync;
 pub use self::tls::TrustedRoots;
 use self::voters::{Referral, Voters};
 use crate::terminal::output::{print_note, with_hint};
 
-/// Everything but the unreserved characters is escaped, slashes too.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// Default time limit of a request.
-const DEADLINE: Duration = Duration::from_secs(30);
 /// Time limit of a request that can be a large change, which the server prepares for up to two minutes.
 pub(crate) const LARGE_CHANGE_DEADLINE: Duration = Duration::from_mins(3);
-/// The encoding in which the server can send binary values in a JSON document.
-const BASE64: &str = "base64";
-/// The header with the log index that a response depends on, or that a request waits for.
-const INDEX: &str = "x-conclave-index";
 /// Time limit for opening a connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// Explains an address that the user has not configured.
 const REFERRED: &str = "The configured server is a read-only follower, and referred the request to this address. \
                         If clients reach the voters at another URL, set reads.voters_url on the follower.";
-
-/// Percent-encodes one segment of a path.
-pub fn escape_segment(text: &str) -> String {
-    utf8_percent_encode(text, SEGMENT).to_string()
-}
 
 /// A client for one account on one server.
 #[derive(Clone)]
@@ -101,231 +92,6 @@ pub enum Caller<'a> {
     Bearer(&'a str),
     /// With a host factory token, which is sent unencoded.
     HostFactory(&'a str),
-}
-
-/// Builder for one request.
-#[derive(Clone)]
-pub struct ClientRequest {
-    method: Method,
-    /// Path and query, escaped.
-    target: String,
-    body: Option<(&'static str, Zeroizing<Vec<u8>>)>,
-    media_type: Option<&'static str>,
-    accepts_base64: bool,
-    prints_warnings: bool,
-    timeout: Duration,
-    headers: Vec<(&'static str, String)>,
-    retry: Retry,
-    /// See [`HttpsClient::load_policy`].
-    retry_since: Option<u64>,
-}
-
-impl ClientRequest {
-    /// Starts a request to a path whose segments are escaped already; see [`escape_segment`].
-    pub fn new(method: Method, path: impl Into<String>) -> Self {
-        Self {
-            retry: if method.is_safe() { Retry::Always } else { Retry::UnlessSent },
-            retry_since: None,
-            headers: Vec::new(),
-            method,
-            target: path.into(),
-            body: None,
-            media_type: None,
-            accepts_base64: false,
-            prints_warnings: true,
-            timeout: DEADLINE,
-        }
-    }
-
-    /// Adds a query parameter.
-    #[must_use]
-    pub fn query(mut self, name: &str, value: &str) -> Self {
-        self.target.push(if self.target.contains('?') { '&' } else { '?' });
-        self.target.extend([&escape_segment(name), "=", &escape_segment(value)]);
-        self
-    }
-
-    /// Adds a query parameter if there is a value.
-    #[must_use]
-    pub fn query_opt(self, name: &str, value: Option<impl ToString>) -> Self {
-        match value {
-            Some(value) => self.query(name, &value.to_string()),
-            None => self,
-        }
-    }
-
-    /// Sends these bytes as the body.
-    #[must_use]
-    pub fn bytes(self, bytes: Zeroizing<Vec<u8>>) -> Self {
-        self.body("text/plain", bytes)
-    }
-
-    /// Sets a body of this media type.
-    #[must_use]
-    pub fn body(mut self, media_type: &'static str, bytes: Zeroizing<Vec<u8>>) -> Self {
-        self.body = Some((media_type, bytes));
-        self
-    }
-
-    /// Sets a JSON body, which may contain secrets.
-    pub(crate) fn json(self, value: &impl serde::Serialize) -> Result<Self, Failure> {
-        // Large enough that growing leaves no copy behind.
-        let mut body = Zeroizing::new(Vec::with_capacity(16 << 10));
-        serde_json::to_writer(&mut *body, value)
-            .context(Exit::Failed, "cannot encode the request")?;
-        Ok(self.body("application/json", body))
-    }
-
-    /// Sends these fields as a URL-encoded form.
-    #[must_use]
-    pub fn form(mut self, fields: &[(&str, &str)]) -> Self {
-        let mut text = Zeroizing::new(Vec::new());
-        for (name, value) in fields {
-            if !text.is_empty() {
-                text.push(b'&');
-            }
-            for part in [escape_segment(name).as_str(), "=", escape_segment(value).as_str()] {
-                text.extend_from_slice(part.as_bytes());
-            }
-        }
-        self.body = Some(("application/x-www-form-urlencoded", text));
-        self
-    }
-
-    /// Adds a header.
-    #[must_use]
-    pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {
-        self.headers.push((name, value.to_owned()));
-        self
-    }
-
-    /// Changes when the request may be sent again.
-    #[must_use]
-    pub(crate) fn retry(mut self, retry: Retry) -> Self {
-        self.retry = retry;
-        self
-    }
-
-    /// Changes the time limit of the request.
-    #[must_use]
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
-    }
-
-    /// Allows the server to send values as base64, which binary values need; see [`ClientResponse::is_base64`].
-    #[must_use]
-    pub fn accepts_base64(mut self) -> Self {
-        self.accepts_base64 = true;
-        self
-    }
-
-    /// Ignores the `Warning` headers, for a caller that reports the same warnings from the body.
-    #[must_use]
-    pub(crate) fn without_printed_warnings(mut self) -> Self {
-        self.prints_warnings = false;
-        self
-    }
-
-    /// Sends a content type without a body, for routes that choose the format of the response by it.
-    #[must_use]
-    pub fn media_type(mut self, media_type: &'static str) -> Self {
-        self.media_type = Some(media_type);
-        self
-    }
-}
-
-/// A response of any status.
-pub struct ClientResponse {
-    /// The status.
-    pub status: StatusCode,
-    /// The body.
-    pub body: Zeroizing<Vec<u8>>,
-    /// Whether the values in it are base64.
-    pub is_base64: bool,
-    /// Whether a part of the request was not carried out as asked.
-    pub(crate) has_warnings: bool,
-    /// The index with which a policy load can be undone, if it deleted something.
-    pub(crate) undo_index: Option<u64>,
-    /// The newest log index that the response depends on.
-    pub(crate) index: Option<u64>,
-    /// The time since the node was last in sync with its leader, if the route reports it.
-    pub(crate) stale_ms: Option<u64>,
-    /// The validator for a conditional request.
-    pub(crate) etag: Option<String>,
-    /// Why the node is unavailable. Earlier releases send no body with it.
-    reason: Option<String>,
-    /// Present if a follower has refused a write.
-    referral: Option<Referral>,
-    /// The minimum pause before the next attempt, if the response is a temporary error.
-    retry_after: Option<Duration>,
-}
-
-impl ClientResponse {
-    /// Reads a whole response, and prints its warnings.
-    pub(crate) async fn read(mut response: reqwest::Response) -> Result<Self, ConnectionError> {
-        let status = response.status();
-        let retry_after = retry::pause_after(status, response.headers());
-        let header = |name: &str| response.headers().get(name)?.to_str().ok();
-        let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
-        let reason = header(retry::REASON).map(str::to_owned);
-        let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
-        let index = header(INDEX).and_then(|index| index.parse().ok());
-        let stale_ms = header("x-conclave-stale-ms").and_then(|text| text.parse().ok());
-        let etag = header("etag").map(str::to_owned);
-        for warning in response
-            .headers()
-            .get_all(WARNING)
-            .iter()
-            .filter_map(|value| warning_text(value.to_str().ok()?))
-        {
-            print_note(format_args!("Warning: {warning}"));
-        }
-        let has_warnings = response.headers().contains_key(WARNING);
-        let headers = std::mem::take(response.headers_mut());
-        let body = response.bytes().await?;
-        Ok(Self {
-            status,
-            body: Zeroizing::new(body.to_vec()),
-            is_base64,
-            has_warnings,
-            undo_index,
-            index,
-            stale_ms,
-            etag,
-            reason,
-            referral: Referral::read(status, &headers, &body),
-            retry_after,
-        })
-    }
-
-    /// Returns the body of a successful response.
-    ///
-    /// # Errors
-    /// Any other status, with the server's message.
-    pub fn success(self) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        if self.status.is_success() {
-            return Ok(self.body);
-        }
-        Err(self.to_failure())
-    }
-
-    /// This response as a failure with the server's message.
-    pub fn to_failure(&self) -> Failure {
-        let body = String::from_utf8_lossy(&self.body);
-        let text = if body.trim().is_empty() { self.reason.as_deref() } else { None };
-        let failure = failure_from_response(self.status, text.unwrap_or(&body));
-        match &self.referral {
-            Some(referral) => with_hint(&failure, referral.explanation()),
-            None => failure,
-        }
-    }
-
-    /// Line and column of the error in a refused policy.
-    pub fn error_position(&self) -> Option<(u64, u64)> {
-        let document: serde_json::Value = serde_json::from_slice(&self.body).ok()?;
-        parse_position(&document["error"])
-    }
 }
 
 impl HttpsClient {
@@ -755,22 +521,6 @@ fn connection_pool(tls: &rustls::ClientConfig) -> reqwest::Result<reqwest::Clien
         .build()
 }
 
-/// Parses the JSON document in a successful response.
-///
-/// # Errors
-/// When it is not such a document.
-pub fn parse_response<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).context(Exit::Failed, "invalid response from the server")
-}
-
-/// Converts a body to text.
-pub(crate) fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
-    match std::str::from_utf8(body) {
-        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
-        Err(_) => Err(Failure::new(Exit::Failed, "the server's response is not UTF-8 text")),
-    }
-}
-
 /// Replaces the message of a 401 response to a login, which would suggest to log in.
 pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
     if failure.exit == Exit::Unauthenticated {
@@ -796,83 +546,5 @@ pub(super) fn check_url(url: &str) -> Result<Url, Failure> {
     match parsed {
         Some(parsed) if parsed.has_host() => Ok(parsed),
         _ => Err(Failure::new(Exit::Usage, format!("{url:?} is not a valid https:// URL"))),
-    }
-}
-
-/// The quoted text of a `Warning` header.
-fn warning_text(header: &str) -> Option<&str> {
-    header.split_once('"')?.1.strip_suffix('"')
-}
-
-/// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
-fn failure_from_response(status: StatusCode, body: &str) -> Failure {
-    let exit = match status {
-        StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
-        StatusCode::FORBIDDEN => Exit::Forbidden,
-        StatusCode::NOT_FOUND => Exit::NotFound,
-        StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::GATEWAY_TIMEOUT
-        | StatusCode::TOO_MANY_REQUESTS
-        | StatusCode::BAD_GATEWAY
-        | StatusCode::INSUFFICIENT_STORAGE => Exit::Unavailable,
-        status if status.is_client_error() => Exit::Refused,
-        _ => Exit::Failed,
-    };
-    let document = serde_json::from_str::<serde_json::Value>(body).ok();
-    let error = document.as_ref().and_then(|document| document.get("error"));
-    let mut text = status.to_string();
-    // The other forms are those of Vault's API and of Conjur's v2 API.
-    let message = ["/error/message", "/errors/0", "/message"]
-        .iter()
-        .find_map(|field| document.as_ref()?.pointer(field)?.as_str());
-    match message {
-        Some(message) => text.extend([". ", message]),
-        None if !body.trim().is_empty() => text.extend([". ", body.trim()]),
-        None => {}
-    }
-    if let Some((line, column)) = error.and_then(parse_position) {
-        text.extend([" (line ", &line.to_string(), ", column ", &column.to_string(), ")"]);
-    }
-    if exit == Exit::Unauthenticated {
-        text.push_str("; run `conclave login`");
-    } else if status == StatusCode::BAD_GATEWAY && body.trim().is_empty() {
-        text.push_str(
-            ". A request to an upstream service, such as an LDAP directory, failed; check that \
-             the service is reachable, or ask an administrator to run `conclave authenticator try`",
-        );
-    }
-    Failure::new(exit, text)
-}
-
-/// Line and column in the `error` object of a refused policy.
-fn parse_position(error: &serde_json::Value) -> Option<(u64, u64)> {
-    let position = error.get("innererror")?;
-    Some((position.get("line")?.as_u64()?, position.get("column")?.as_u64()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failure_contains_status_message_and_position() {
-        let body = r#"{"error":{"code":"policy_invalid","message":"no such tag",
-            "innererror":{"line":3,"column":5}}}"#;
-        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body);
-        assert_eq!(failure.exit, Exit::Refused);
-        assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
-        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "").exit, Exit::NotFound);
-    }
-
-    #[test]
-    fn upstream_error_has_a_remedy() {
-        assert!(failure_from_response(StatusCode::BAD_GATEWAY, "").message.contains("LDAP"));
-        let status = StatusCode::METHOD_NOT_ALLOWED;
-        assert_eq!(failure_from_response(status, "").message, status.to_string());
-    }
-
-    #[test]
-    fn slashes_in_ids_are_escaped() {
-        assert_eq!(escape_segment("app/db pass+1"), "app%2Fdb%20pass%2B1");
     }
 }
