@@ -228,11 +228,6 @@ impl Verifier {
             }
             Credential::Proven { may_be_api_key: false, .. } => Proof::External,
             Credential::Token { .. } => match &caller.source {
-                Some(LoginSource::Authenticator { webservice, .. })
-                    if authenticator_type(webservice) == Some(LDAP) =>
-                {
-                    Proof::DirectoryToken
-                }
                 Some(LoginSource::Authenticator { .. }) => Proof::ExternalToken,
                 Some(LoginSource::Key | LoginSource::Password(_)) | None => Proof::Stored,
             },

@@ -119,6 +119,22 @@ async fn nobody_counts_who_has_left_the_group_or_the_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn approver_who_has_left_does_not_count_without_a_binding_either() {
+    let mut company = Company::new().await;
+    let server = &company.fixture.server;
+    server
+        .update_root("- !permit {role: !user many1, privilege: approve, resource: !group prod}")
+        .await;
+    // This token has no mapped groups, which would be confirmed anyway.
+    company.tokens[1] = server.auth_header("demo/many1").await;
+    let request = company.request(0).await;
+    assert_eq!(company.approve(1, &request).await.json()["status"], "pending");
+    server.release_binding("authn-ldap/teams", "unbind", "user:many1").await;
+    company.delete_entry(1).await;
+    company.assert_approval_drops(2, &request, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_a_concurrent_approval_nor_an_outage_avoids_the_check() {
     let company = Company::new().await;
     let (server, request) = (&company.fixture.server, company.request(0).await);

@@ -23,9 +23,7 @@ pub(crate) enum Proof {
     Stored,
     /// A login or session for which another server vouches. This check lets it pass during an outage.
     External,
-    /// A token from an LDAP login.
-    DirectoryToken,
-    /// A token from any other such login.
+    /// A token from such a login.
     ExternalToken,
     /// An earlier request or approval, for which only a new check counts.
     Recorded,
@@ -77,13 +75,10 @@ impl Service {
         let needs_entry = is_bound
             || has_bindings && is_imported && could_use
             || configured.is_some()
-                && matches!(proof, Proof::Stored | Proof::ExternalToken | Proof::DirectoryToken)
+                && matches!(proof, Proof::Stored | Proof::ExternalToken)
                 && (is_imported || could_use);
         let binds = has_bindings && may_use && (is_bound || is_granted(state, role, &webservice));
-        let is_presumed = binds
-            && !is_bound
-            && matches!(proof, Proof::Stored | Proof::DirectoryToken)
-            && is_presumed(state, &webservice, role);
+        let is_presumed = binds && !is_bound && is_presumed(state, &webservice, role);
         let allows_outage = proof == Proof::External
             || setting(state, &webservice, LDAP_ON_OUTAGE) == Some("allow");
         let is_configured = configured.is_some();

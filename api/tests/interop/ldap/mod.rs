@@ -12,6 +12,7 @@ mod groups;
 mod key_recheck;
 mod lockout;
 mod names;
+mod sign_on;
 
 use std::time::Duration;
 

@@ -19,7 +19,8 @@ pub fn is_local_user(state: &State, webservice: &ResourceId, role: &RoleId) -> b
     list.is_some_and(|list| list.split(',').any(|name| name.trim() == role.identifier()))
 }
 
-/// Whether a user is presumed to have an entry in a service's directory.
+/// Whether a user is presumed to have an entry in a service's directory. One that a single sign-on has created belongs to
+/// the provider.
 pub fn is_presumed(state: &State, webservice: &ResourceId, role: &RoleId) -> bool {
     state.feature_level() >= IDENTITIES
         && role.kind() == ResourceKind::User
@@ -29,6 +30,7 @@ pub fn is_presumed(state: &State, webservice: &ResourceId, role: &RoleId) -> boo
         && role.identifier().ends_with(&user_suffix(ldap_branch(state, webservice)))
         && setting(state, webservice, LDAP_UNBOUND_USERS) != Some("local")
         && !is_local_user(state, webservice, role)
+        && !state.bindings(role).any(|(_, binding)| binding.is_creator)
         && is_granted(state, role, webservice)
 }
 
