@@ -7,12 +7,14 @@ use crate::ldap::entry::DirectoryEntry;
 const CONTROL: &str = "userAccountControl";
 const COMPUTED_CONTROL: &str = "msDS-User-Account-Control-Computed";
 const EXPIRES: &str = "accountExpires";
+const PASSWORD_END: &str = "pwdEndTime";
+const PRINCIPAL_END: &str = "krbPrincipalExpiration";
 const INACTIVATED: &str = "nsAccountLock";
 const LOCKED_AT: &str = "pwdAccountLockedTime";
 
 /// The attributes that [`AccountState::of`] reads.
-pub const STATE_ATTRIBUTES: [&str; 5] =
-    [CONTROL, COMPUTED_CONTROL, EXPIRES, INACTIVATED, LOCKED_AT];
+pub const STATE_ATTRIBUTES: [&str; 7] =
+    [CONTROL, COMPUTED_CONTROL, EXPIRES, PASSWORD_END, PRINCIPAL_END, INACTIVATED, LOCKED_AT];
 
 const DISABLED_FLAG: i64 = 0x2;
 const LOCKOUT_FLAG: i64 = 0x10;
@@ -40,13 +42,17 @@ impl AccountState {
     pub fn of(entry: &DirectoryEntry, now: Timestamp) -> Self {
         let has_flag = |name, flag: i64| entry.number(name).is_some_and(|flags| flags & flag != 0);
         let has_passed = |ticks: i64| ticks > 0 && ticks / TICKS_PER_MS - MS_BEFORE_1970 <= now.0;
+        let has_ended = |name| entry.time(name).is_some_and(|end| end <= now);
         let locked_at = entry.values(LOCKED_AT).first();
         if has_flag(CONTROL, DISABLED_FLAG)
             || entry.values(INACTIVATED).iter().any(|value| value.eq_ignore_ascii_case("true"))
             || locked_at.is_some_and(|time| time.starts_with(PERMANENT_LOCK))
         {
             Self::Disabled
-        } else if entry.number(EXPIRES).is_some_and(has_passed) {
+        } else if entry.number(EXPIRES).is_some_and(has_passed)
+            || has_ended(PASSWORD_END)
+            || has_ended(PRINCIPAL_END)
+        {
             Self::Expired
         } else if has_flag(COMPUTED_CONTROL, LOCKOUT_FLAG) || locked_at.is_some() {
             Self::Locked
@@ -77,5 +83,34 @@ pub(super) fn bind_refusal(message: &str) -> Option<&'static str> {
         "773" => Some("the password must be changed first"),
         "775" => AccountState::Locked.refusal(),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AccountState::{Active, Disabled, Expired};
+    use super::*;
+
+    #[test]
+    fn state_follows_the_attributes_of_each_server() {
+        // 2023-11-14 22:13:20 UTC.
+        let now = Timestamp(1_700_000_000_000);
+        for (name, value, state) in [
+            (INACTIVATED, "TRUE", Disabled),
+            (INACTIVATED, "FALSE", Active),
+            (EXPIRES, "0", Active),
+            (EXPIRES, "9223372036854775807", Active),
+            (PRINCIPAL_END, "20231114221320Z", Expired),
+            (PRINCIPAL_END, "20231114221321Z", Active),
+            (PASSWORD_END, "20231114221319.0Z", Expired),
+            (PASSWORD_END, "2023111422Z", Expired),
+            (PASSWORD_END, "202311142300+0100", Expired),
+            (PASSWORD_END, "202311142200-0100", Active),
+            (PASSWORD_END, "000001010000Z", Expired),
+        ] {
+            let attributes = [(name.to_lowercase(), vec![value.to_owned()])].into();
+            let entry = DirectoryEntry { attributes, ..DirectoryEntry::default() };
+            assert_eq!(AccountState::of(&entry, now), state, "{name}: {value}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use conclave_domain::types::digest::hex;
 use conclave_domain::types::time::Timestamp;
 use ldap3::SearchEntry;
-use time::PrimitiveDateTime;
+use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 
 /// The IDs that servers assign, by preference: those of Active Directory, FreeIPA, 389 Directory Server and RFC 4530.
@@ -72,11 +72,15 @@ impl DirectoryEntry {
         configured.into_iter().chain(ID_ATTRIBUTES).filter_map(|attribute| self.id(attribute))
     }
 
-    /// Servers write this time in UTC.
+    /// The first value of an attribute, as a generalized time (RFC 4517), whose minutes and seconds are optional.
+    pub(super) fn time(&self, name: &str) -> Option<Timestamp> {
+        let (date, rest) = self.values(name).first()?.split_at_checked(8)?;
+        let (digits, zone) = rest.split_at(rest.find(|one: char| !one.is_ascii_digit())?);
+        let time = OffsetDateTime::parse(&format!("{date}T{digits:0<6}{zone}"), &Iso8601::DEFAULT);
+        Some(Timestamp(time.ok()?.unix_timestamp() * 1000))
+    }
+
     pub(super) fn created_at(&self) -> Option<Timestamp> {
-        let text = self.values(CREATED_ATTRIBUTE).first()?;
-        let text = format!("{}T{}", text.get(..8)?, text.get(8..14)?);
-        let time = PrimitiveDateTime::parse(&text, &Iso8601::DEFAULT).ok()?;
-        Some(Timestamp(time.assume_utc().unix_timestamp() * 1000))
+        self.time(CREATED_ATTRIBUTE)
     }
 }

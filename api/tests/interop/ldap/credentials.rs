@@ -120,6 +120,20 @@ async fn lock_ends_every_credential_within_five_minutes_until_it_is_lifted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expiry_ends_every_credential_within_five_minutes() {
+    let fixture = LdapFixture::new().await;
+    let credentials = Credentials::obtain(&fixture).await;
+    for (end, verdict, status) in
+        [("20231114000000Z", Refused, 401), ("20991231000000Z", Works, 200)]
+    {
+        fixture.set_attribute("alice", "pwdEndTime", &[end]).await;
+        fixture.server.clock.advance(RECHECK);
+        assert_eq!(credentials.try_all().await, [verdict; 6], "{end}");
+        assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, status, "{end}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaving_the_login_group_ends_every_credential_at_once() {
     let fixture = LdapFixture::new().await;
     let credentials = Credentials::obtain(&fixture).await;
