@@ -7,7 +7,9 @@ use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::types::id::ResourceKind;
 use conclave_outbound::ldap::account::{AccountState, STATE_ATTRIBUTES};
 use conclave_outbound::ldap::dn;
-use conclave_outbound::ldap::entry::{CREATED_ATTRIBUTE, DirectoryEntry, ID_ATTRIBUTES};
+use conclave_outbound::ldap::entry::{
+    CREATED_ATTRIBUTE, DirectoryEntry, ID_ATTRIBUTES, PRIMARY_GROUP_ATTRIBUTE, SID_ATTRIBUTE,
+};
 
 use crate::ldap_sync::matching::{Baseline, Matcher, Report, name_of, validate_value};
 use crate::ldap_sync::profile::AttributeMapping;
@@ -17,9 +19,6 @@ use crate::ldap_sync::synced::{MemberId, SyncedRecords, bound_attributes};
 /// Attributes with the members of a group: the first two by DN, the last by `uid`.
 pub(super) const MEMBER_ATTRIBUTES: [&str; 2] = ["member", "uniquemember"];
 pub(super) const MEMBER_UID_ATTRIBUTE: &str = "memberuid";
-/// Active Directory does not list a user among the members of the user's primary group.
-const PRIMARY_GROUP_ATTRIBUTE: &str = "primaryGroupID";
-const SID_ATTRIBUTE: &str = "objectSid";
 
 /// A user or a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -236,18 +235,14 @@ fn read_records<'e>(
     records
 }
 
-/// A user names only the last number of its primary group's SID. The rest is the domain, as in the user's own SID.
 fn primary_members(
     users: &[(&String, &DirectoryEntry)],
     groups: &[(&String, &DirectoryEntry)],
 ) -> BTreeMap<String, BTreeSet<MemberId>> {
     let by_sid: HashMap<&[u8], &String> =
         groups.iter().filter_map(|&(id, entry)| Some((entry.bytes(SID_ATTRIBUTE)?, id))).collect();
-    let group_of = |user: &DirectoryEntry| {
-        let (domain, _) = user.bytes(SID_ATTRIBUTE)?.split_last_chunk::<4>()?;
-        let number = u32::try_from(user.number(PRIMARY_GROUP_ATTRIBUTE)?).ok()?;
-        by_sid.get([domain, &number.to_le_bytes()].concat().as_slice()).copied()
-    };
+    let group_of =
+        |user: &DirectoryEntry| by_sid.get(user.primary_group_sid()?.as_slice()).copied();
     let mut members = BTreeMap::<_, BTreeSet<_>>::new();
     for &(id, entry) in users {
         if let Some(group) = group_of(entry) {

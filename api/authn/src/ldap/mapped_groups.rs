@@ -63,11 +63,18 @@ pub(super) async fn find(
         return Ok(mapping);
     };
     let (client, binding) = (read_client(call, webservice)?, &binding_of(call, webservice, user));
-    let question = DirectoryQuery::FindGroups { name: &name, base: &base, binding, now: call.now };
+    // An upgraded service matches by name, and must give nobody a group that the previous release did not.
+    let matches_by_id = state.feature_level() >= IDENTITIES
+        && setting(state, webservice, LDAP_GROUP_MATCHING) != Some("name");
+    let question = DirectoryQuery::FindGroups {
+        name: &name,
+        base: &base,
+        binding,
+        now: call.now,
+        includes_primary: matches_by_id,
+    };
     let entries = search(directories, webservice, &client, &question).await?;
-    if state.feature_level() < IDENTITIES
-        || setting(state, webservice, LDAP_GROUP_MATCHING) == Some("name")
-    {
+    if !matches_by_id {
         mapping.groups.extend(
             entries.iter().filter_map(|entry| declared_group(state, webservice, &entry.name)),
         );

@@ -25,7 +25,7 @@ use crate::client::OutboundClient;
 use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, bind_refusal};
 use crate::ldap::binding::Binding;
 use crate::ldap::connection::{connect, with_deadline};
-use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES};
+use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES, PRIMARY_GROUP_ATTRIBUTE, SID_ATTRIBUTE};
 use crate::ldap::filter::{LoginPattern, attribute_filter, login_filter};
 use crate::ldap::groups::{self, find_groups};
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
@@ -130,11 +130,13 @@ pub enum DirectoryQuery<'a> {
         now: Timestamp,
         /// The DN below which to search.
         base: &'a str,
+        /// Whether the user's primary group in Active Directory counts.
+        includes_primary: bool,
     },
 }
 
 impl DirectoryQuery<'_> {
-    /// The attributes that [`Self::refusal`] reads.
+    /// The attributes to read from the user's entry.
     fn attributes(&self) -> Vec<&str> {
         match self {
             Self::FindLogin { .. } | Self::FindGroupsNamed { .. } => Vec::new(),
@@ -147,8 +149,11 @@ impl DirectoryQuery<'_> {
                     .chain(*id_attribute);
                 all.collect::<BTreeSet<_>>().into_iter().collect()
             }
-            Self::FindGroups { binding, .. } => {
-                binding.attributes().into_iter().chain(STATE_ATTRIBUTES).collect()
+            Self::FindGroups { binding, includes_primary, .. } => {
+                let primary = [PRIMARY_GROUP_ATTRIBUTE, SID_ATTRIBUTE]
+                    .into_iter()
+                    .filter(|_| *includes_primary);
+                binding.attributes().into_iter().chain(STATE_ATTRIBUTES).chain(primary).collect()
             }
         }
     }
@@ -352,7 +357,7 @@ impl LdapClient {
             }
             (SearchMatch::One(entry, uid), DirectoryQuery::FindGroups { base, .. }) => {
                 return self
-                    .search_groups(context, base, &groups::with_member(&entry.dn, uid.as_deref()))
+                    .search_groups(context, base, &groups::with_member(&entry, uid.as_deref()))
                     .await;
             }
             (SearchMatch::One(entry, _), DirectoryQuery::FindUser { id_attribute, now, .. }) => {

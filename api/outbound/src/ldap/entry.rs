@@ -12,6 +12,10 @@ use time::format_description::well_known::Iso8601;
 pub const ID_ATTRIBUTES: [&str; 4] = ["objectGUID", "ipaUniqueID", "nsUniqueId", "entryUUID"];
 /// When an entry was created (RFC 4512).
 pub const CREATED_ATTRIBUTE: &str = "createTimestamp";
+/// Active Directory does not list a user among the members of the user's primary group.
+pub const PRIMARY_GROUP_ATTRIBUTE: &str = "primaryGroupID";
+/// The security identifier (SID) of an entry in Active Directory.
+pub const SID_ATTRIBUTE: &str = "objectSid";
 const ID_BYTES_MAX: usize = 1024;
 
 /// An entry, with attribute names in lower case.
@@ -70,6 +74,13 @@ impl DirectoryEntry {
     /// All of its stable IDs, the preferred one first.
     pub fn ids(&self, configured: Option<&str>) -> impl Iterator<Item = String> {
         configured.into_iter().chain(ID_ATTRIBUTES).filter_map(|attribute| self.id(attribute))
+    }
+
+    /// A user names only the last number of its primary group's SID. The rest is the domain, as in the user's own SID.
+    pub fn primary_group_sid(&self) -> Option<Vec<u8>> {
+        let (domain, _) = self.bytes(SID_ATTRIBUTE)?.split_last_chunk::<4>()?;
+        let number = u32::try_from(self.number(PRIMARY_GROUP_ATTRIBUTE)?).ok()?;
+        Some([domain, &number.to_le_bytes()].concat())
     }
 
     /// The first value of an attribute, as a generalized time (RFC 4517), whose minutes and seconds are optional.

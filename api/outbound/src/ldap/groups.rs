@@ -7,7 +7,7 @@ use ldap3::{DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions, ld
 
 use crate::ldap::connection::DirectoryError;
 use crate::ldap::dn::common_name;
-use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES};
+use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES, SID_ATTRIBUTE};
 
 /// Bounds the memory of a search whose pages never end.
 const ENTRIES_MAX: usize = 200_000;
@@ -34,11 +34,16 @@ impl DirectoryGroup {
     }
 }
 
-/// The filter for the groups that list an entry by its DN or, as in RFC 2307, by its `uid`.
-pub(super) fn with_member(entry: &str, uid: Option<&str>) -> String {
-    let entry = ldap_escape(entry);
+/// The filter for the groups that list an entry by its DN or, as in RFC 2307, by its `uid`. It includes the primary
+/// group if the entry was read with the attributes that name it.
+pub(super) fn with_member(entry: &DirectoryEntry, uid: Option<&str>) -> String {
+    let dn = ldap_escape(entry.dn.as_str());
     let by_uid = uid.map_or_else(String::new, |uid| format!("(memberUid={})", ldap_escape(uid)));
-    format!("(|(member={entry})(uniqueMember={entry}){by_uid})")
+    let primary = entry.primary_group_sid().map_or_else(String::new, |sid| {
+        let escaped: Vec<_> = sid.iter().map(|byte| format!("\\{byte:02x}")).collect();
+        format!("({SID_ATTRIBUTE}={})", escaped.concat())
+    });
+    format!("(|(member={dn})(uniqueMember={dn}){by_uid}{primary})")
 }
 
 /// The filter for the groups with a common name, including empty ones.

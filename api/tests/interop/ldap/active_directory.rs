@@ -8,7 +8,7 @@ use ldap3::Ldap;
 
 use super::changes::RECHECK;
 use super::{USERS_POLICY, service_policy};
-use crate::harness::{Reply, TestServer, basic_header};
+use crate::harness::{Reply, TestServer, basic_header, token_header};
 use crate::samba::Samba;
 use crate::slapd::attribute_sets;
 
@@ -119,6 +119,20 @@ impl Domain {
         assert_eq!(self.log_in("bob", PASSWORD).await.status, 200);
     }
 
+    async fn primary_group_is_mapped_unless_groups_match_by_name(&self) {
+        let (server, group) = (&self.server, "conjur/authn-ldap/corp/groups/Domain Users");
+        server.update_root(&format!("- !group {group}")).await;
+        for (matching, is_mapped) in [("name", false), ("id", true)] {
+            let settings = [("group_base_dn", BASE), ("group_matching", matching)];
+            server.update_root(&service_policy("corp", &settings, &[])).await;
+            let uri = "/authn-ldap/corp/demo/bob/authenticate";
+            let token = token_header(&server.send(&Method::POST, uri, &[], PASSWORD).await.body);
+            let who = server.send(&Method::GET, "/whoami", &[("authorization", &token)], "").await;
+            assert_eq!(who.status, 200);
+            assert_eq!(who.json()["groups"][0] == group, is_mapped, "{matching}");
+        }
+    }
+
     async fn user_is_bound_to_its_guid(&mut self) {
         let alice: Id = "demo:user:alice".parse().unwrap();
         let id = self
@@ -146,4 +160,5 @@ async fn declared_users_log_in_with_their_domain_accounts() {
     domain.principal_name_works_with_a_login_attribute().await;
     domain.outdated_credentials_lock_neither_a_person_nor_the_search_account().await;
     domain.user_is_bound_to_its_guid().await;
+    domain.primary_group_is_mapped_unless_groups_match_by_name().await;
 }
