@@ -64,6 +64,30 @@ async fn declared_user_follows_its_subject_until_it_is_rebound() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_claim_can_identify_the_person() {
+    for (setting, claim, stranger) in
+        [("auto", "oid", 401), ("staff", "staff", 401), ("none", "oid", 200)]
+    {
+        let fixture = start().await;
+        let text = format!(
+            "- !webservice {{id: conjur/authn-oidc/idp, owner: !policy conjur/authn-oidc/idp, \
+             annotations: {{oidc/id-claim: {setting}}}}}"
+        );
+        fixture.server.update_root(&text).await;
+        for (subject, id, status) in [("1", "a", 200), ("2", "a", 200), ("1", "b", stranger)] {
+            let mut token = claims(subject, "alice");
+            token["tid"] = "tenant".into();
+            token[claim] = id.into();
+            assert_eq!(
+                fixture.log_in_with_claims(&token).await.status,
+                status,
+                "{setting}: {token}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_subject_with_a_permitted_group_gets_one_user_if_the_service_opts_in() {
     let fixture = start().await;
     assert_eq!(log_in(&fixture, "2", "carol").await, "400");

@@ -50,6 +50,20 @@ async fn reused_name_is_refused_by_a_second_service_of_the_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn configured_attribute_decides_whether_a_new_entry_is_the_same_person() {
+    let fixture = LdapFixture::new().await;
+    fixture.change_setting("id_attribute", "description").await;
+    for (number, status) in [("E-17", 200), ("E-17", 200), ("E-18", 401)] {
+        fixture.reuse_name("alice").await;
+        fixture.set_attribute("alice", "description", &[number]).await;
+        fixture.server.clock.advance(RECHECK);
+        assert_eq!(logins(&fixture).await, [status; 2], "{number}");
+    }
+    fixture.change_setting("id_attribute", "none").await;
+    assert_eq!(logins(&fixture).await, [200, 200]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn binding_survives_an_undone_deletion_until_the_user_is_rebound() {
     let fixture = LdapFixture::new().await;
     let server = &fixture.server;

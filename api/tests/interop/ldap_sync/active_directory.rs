@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use http::Method;
-use ldap3::{Ldap, Mod};
+use ldap3::{Ldap, Mod, Scope, SearchEntry};
 
 use super::identity::BRANCH;
 use super::logins::add_service;
@@ -13,6 +13,7 @@ use crate::slapd::attribute_sets;
 
 const PASSWORD: &str = "correct-Horse-1";
 const PEOPLE: &str = "(objectCategory=person)(objectClass=user)";
+const DOMAIN_USERS: &str = "513";
 
 struct Domain {
     fixture: LdapSyncFixture,
@@ -108,6 +109,46 @@ impl Domain {
         );
     }
 
+    async fn user_stays_in_a_group_that_becomes_the_primary_one(&mut self) {
+        let (group, attribute) = (dn("main-ops"), "primaryGroupToken");
+        let mut found =
+            self.admin.search(&group, Scope::Base, "(cn=*)", [attribute]).await.unwrap();
+        let entry = SearchEntry::construct(found.0.remove(0));
+        for number in [entry.attrs[attribute][0].as_str(), DOMAIN_USERS] {
+            self.set("ann", "primaryGroupID", number).await;
+            self.fixture.run_sync("corp").await;
+            let members = self.fixture.group_members("ldap-sync/corp/ops").await;
+            assert_eq!(members, ["user:ann@ldap-sync-corp"], "{number}");
+        }
+    }
+
+    async fn imported_user_logs_in_with_the_settings_of_the_wizard(&mut self) {
+        self.add_user("cyd").await;
+        self.set("cyd", "userPrincipalName", "cyd.lee@mail.example").await;
+        let enabled = format!("(&{PEOPLE}(!(userAccountControl:1.2.840.113556.1.4.803:=2)))");
+        let settings =
+            [("user_filter", enabled.as_str()), ("group_attribute_mapping/name", "sAMAccountName")];
+        self.fixture.set_annotations("corp", &settings).await;
+        self.fixture.run_sync("corp").await;
+        let service = format!(
+            "- !webservice
+  annotations:
+    ldap-authn/filter_template: (&{enabled}(|(sAMAccountName=%s)(userPrincipalName=%s)))
+    ldap-authn/login_attribute: sAMAccountName
+    ldap-authn/domains: EXAMPLE
+  id: conjur/authn-ldap/corp
+  owner: !policy conjur/authn-ldap/corp
+- !permit {{role: !group ldap-sync/corp/Domain Users, privilege: authenticate, resource: !webservice conjur/authn-ldap/corp}}"
+        );
+        self.fixture.update("/policies/demo/policy/root", &service).await;
+        let key = self.fixture.api_key("cyd", PASSWORD).await;
+        for login in ["EXAMPLE\\cyd", "cyd.lee@mail.example"] {
+            assert_eq!(self.fixture.api_key(login, PASSWORD).await, key, "{login}");
+        }
+        self.set("cyd", "userAccountControl", "514").await;
+        assert_eq!(self.fixture.use_key("cyd", &key).await.status, 401);
+    }
+
     async fn user_follows_its_guid_and_not_its_name(&mut self) {
         let ann = self.fixture.api_key("ann", PASSWORD).await;
         let ben = self.fixture.api_key("ben", PASSWORD).await;
@@ -143,6 +184,10 @@ impl Domain {
             self.fixture.run_sync("corp").await;
             assert_eq!(self.fixture.use_key("ben", &key).await.status, 200);
         }
+        self.set("ben", "pwdLastSet", "0").await;
+        let reply = self.fixture.log_in("ben", PASSWORD).await;
+        self.fixture.server.assert_refused("a reset password", &reply, 401, "must be changed");
+        self.set("ben", "pwdLastSet", "-1").await;
         for _ in 0..3 {
             assert_eq!(self.fixture.log_in("ben", "wrong").await.status, 401);
         }
@@ -198,9 +243,11 @@ async fn users_and_groups_follow_the_domain() {
     let samba = tokio::task::spawn_blocking(Samba::start).await.unwrap();
     let mut domain = Domain::connect(&samba).await;
     domain.second_group_of_a_name_never_gets_the_first().await;
+    domain.user_stays_in_a_group_that_becomes_the_primary_one().await;
     domain.user_follows_its_guid_and_not_its_name().await;
     domain.inactive_accounts_are_refused_with_their_reason().await;
     domain.group_of_an_earlier_import_gains_primary_members_only_on_request().await;
     domain.guard_counts_expired_accounts_but_not_disabled_ones().await;
     domain.user_outside_the_filter_is_found_by_its_guid().await;
+    domain.imported_user_logs_in_with_the_settings_of_the_wizard().await;
 }
