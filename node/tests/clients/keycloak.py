@@ -309,7 +309,7 @@ def everything(keycloak_url):
              Case(tokens_are_tried, provider), Case(from_a_terminal, provider),
              Case(with_new_keys, provider, needs=[by_login_form]), Case(as_the_manual_says, provider),
              Case(first_login_at_a_follower_binds_or_creates_the_user, provider),
-             Case(delegate_cannot_admit_a_user, provider)])
+             Case(delegate_cannot_admit_a_user_or_declare_trust, provider)])
 
 
 def add_service(provider, name, policy):
@@ -352,7 +352,7 @@ def first_login_at_a_follower_binds_or_creates_the_user(provider):
         assert user_at("voter", id_token_of(provider, f"ex-{name}")) == user
 
 
-def delegate_cannot_admit_a_user(provider):
+def delegate_cannot_admit_a_user_or_declare_trust(provider):
     service = "authn-oidc/wiki"
     admin, keys = add_service(provider, service, f"""
 - !user it
@@ -364,6 +364,20 @@ def delegate_cannot_admit_a_user(provider):
         load = request("POST", URL, f"/policies/{ACCOUNT}/policy/conjur/{service}", permit, actor)
         login = post(service, "id_token", id_token_of(provider, "carol"))
         assert (load[0], login[0]) == expected, (load, login[0])
+
+    # From here on, the other services refuse Carol, so this case comes last.
+    required = "!group conjur/mfa/required"
+    set_up(URL, f"- {required}\n- !grant {{role: {required}, member: !user carol}}", {}, [])
+    branch, trust = f"/policies/{ACCOUNT}/policy/conjur/{service}", b"- !webservice {annotations: {mfa/trusted: true}}"
+    load = request("PATCH", URL, branch, trust, delegate)
+    assert load[0] == 422 and b"mfa/trusted" in load[1] and b"conjur/mfa" in load[1], load
+    login = post(service, "id_token", id_token_of(provider, "carol"))
+    assert login[0] == 401 and b"set mfa/trusted on the authenticator" in login[1], login
+    load = request("PATCH", URL, branch, trust, admin)
+    assert load[0] == 201, load
+    status, token = post(service, "id_token", id_token_of(provider, "carol"))
+    assert status == 200, (status, token)
+    assert request("GET", URL, f"/secrets/{ACCOUNT}/variable/shared", None, header(token)) == (200, b"the value")
 
 
 def as_the_manual_says(provider):

@@ -43,7 +43,7 @@ export const makeLeader = ({ name }) =>
   });
 
 /** @param {string} method @param {string} url @param {string} [body] @param {Record<string, string>} [headers] */
-async function exchange(method, url, body, headers) {
+export async function exchange(method, url, body, headers) {
   const answer = await new Promise((resolve, reject) => request(url, { method, headers, ca, agent: false }, resolve).on('error', reject).end(body));
   const content = await text(answer);
   assert.ok(answer.statusCode < 300, `${url}: ${answer.statusCode} ${content}`);

@@ -1,7 +1,7 @@
 // Log-in at an OpenID provider and at a directory, LDAP Sync, and a proxy in front. partners.py starts the partners.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, request } from 'node:https';
@@ -136,6 +136,19 @@ await inBrowser(async (browser) => {
     await enter(own.getByLabel('Your password'), carol.key);
     await sees(own, 'Copy this API key now');
     await own.context().close();
+  });
+  await test('user add and the invitation page warn that the console refuses a local password', { needs: [enabled] }, async () => {
+    const password = 'Correct-Horse-9-Battery';
+    credentials.add(password);
+    const added = spawnSync(process.env.CONCLAVE, ['user', 'add', 'frank'], { encoding: 'utf8' });
+    assert.equal(added.status, 0, added.stderr);
+    assert.match(added.stderr, /Warning: the web console will refuse this user's password.*console\.log_in/s);
+    const invited = await browser.open(new URL(added.stdout.trim()).hash, { meetsErrors: true });
+    await invited.getByLabel('New password').fill(password);
+    await invited.getByLabel('Repeat password').fill(password);
+    await button(invited, 'Set password').click();
+    await sees(invited, 'Password set. It works only on the command line');
+    await invited.context().close();
   });
   const broken = await test('with the directory down, log-in, status and preview say so', { needs: [enabled] }, async () => {
     process.kill(Number(directoryPid), 'SIGKILL');

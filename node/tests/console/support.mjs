@@ -96,9 +96,10 @@ export async function inBrowser(...groups) {
   const program = 'chromium-headless-shell';
   const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, program)).find(existsSync);
   assert.ok(executablePath, `the program ${program} is missing: run .ci/install-tools interop`);
+  const hosts = 'MAP *.conclave.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1';
   chromium = await require('playwright-core').chromium.launch({
     executablePath,
-    args: ['--disable-gpu', '--disable-software-rasterizer', '--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
+    args: ['--disable-gpu', '--disable-software-rasterizer', '--ignore-certificate-errors', `--host-resolver-rules=${hosts}`],
   });
   const browser = new Browser();
   for (const group of groups) {

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { account, api, credentials, firstUrl, folder, nodeThatIs, nodes, until } from '../cluster.mjs';
+import { account, api, credentials, exchange, firstUrl, folder, nodeThatIs, nodes, until } from '../cluster.mjs';
 import { CommandLine } from '../command_line.mjs';
 import { button, call, heading, inBrowser, logIn, row, sees, test, visit } from '../support.mjs';
 
@@ -13,13 +13,23 @@ const run = (program, ...args) => execFileSync(program, args, { encoding: 'utf8'
 const follower = await nodeThatIs('follower');
 // A passkey cannot belong to an IP address.
 const origins = [firstUrl, follower.url].map((url) => url.replace('127.0.0.1', 'localhost'));
-run(process.env.CONCLAVE, 'config', 'set', 'console.passkey_origins', origins.join(), '--config', `${folder}/n1/conclave.toml`);
-credentials.add('password-of-carol').add('password-of-dave').add('password-of-erin');
+const configure = (key, value) => run(process.env.CONCLAVE, 'config', 'set', key, value, '--config', `${folder}/n1/conclave.toml`);
+configure('console.passkey_origins', origins.join());
+credentials.add('password-of-carol').add('password-of-dave').add('password-of-erin').add('password-of-frank');
 
-async function plugInAuthenticator(page) {
+/** Returns a function that lists the passkeys on the device. */
+async function plugInAuthenticator(page, abilities = {}) {
   const browser = await page.context().newCDPSession(page);
   await browser.send('WebAuthn.enable');
-  await browser.send('WebAuthn.addVirtualAuthenticator', { options: { protocol: 'ctap2', transport: 'usb' } });
+  const device = await browser.send('WebAuthn.addVirtualAuthenticator', { options: { protocol: 'ctap2', transport: 'usb', ...abilities } });
+  return async () => (await browser.send('WebAuthn.getCredentials', device)).credentials;
+}
+
+/** The passkey options with which a node responds to a correct password. */
+async function passkeyOptions(url, login) {
+  const body = JSON.stringify({ login, password: `password-of-${login}`, service: 'corp' });
+  const headers = { 'X-Conclave-Console': '1', 'Content-Type': 'application/json' };
+  return JSON.parse(await exchange('POST', `${url}/ui/session`, body, headers)).second_factor.passkey;
 }
 
 /** Returns a function that gives the code of a number of steps from now. */
@@ -44,7 +54,7 @@ async function logOutAndIn(page, name) {
 await inBrowser(async (browser) => {
   browser.base = `${origins[0]}/ui/`;
   const [carol, dave] = [await browser.open('#/secret/shared', { meetsErrors: true }), await browser.open('', { meetsErrors: true })];
-  await plugInAuthenticator(carol);
+  const passkeysOfCarol = await plugInAuthenticator(carol);
   const hasPasskey = await test('a new LDAP user can read nothing until they have enrolled a passkey', async () => {
     await logIn(carol, 'carol', 'password-of-carol');
     await carol.getByLabel('Device name').fill(DEVICE);
@@ -53,6 +63,7 @@ await inBrowser(async (browser) => {
     await button(carol, 'Add passkey').click();
     await button(carol, 'Show').click();
     await sees(carol, VALUE);
+    assert.deepEqual((await passkeysOfCarol()).map((one) => one.isResidentCredential), [false]);
     await logOutAndIn(carol, 'carol');
     await button(carol, 'Use passkey').click();
     await button(carol, 'Log out').waitFor();
@@ -150,5 +161,40 @@ await inBrowser(async (browser) => {
     } finally {
       process.kill(voter.pid, 'SIGCONT');
     }
+  });
+  // This case comes last, because it ends the passkeys for localhost.
+  await test('a resident passkey of the parent domain logs in at a sibling host, and an older passkey still works', async () => {
+    const [parent, voterHost, followerHost] = ['conclave.localhost', 'secrets.conclave.localhost', 'readers.conclave.localhost'];
+    const [voterOrigin, followerOrigin] = [firstUrl.replace('127.0.0.1', voterHost), follower.url.replace('127.0.0.1', followerHost)];
+    const offers = (url, field, host) => until(`${host} as ${field}`, async () => (await passkeyOptions(url, 'frank'))[field] === host);
+    configure('console.passkey_origins', voterOrigin);
+    await offers(firstUrl, 'rp_id', voterHost);
+    const frank = await browser.open('#/account', { base: `${voterOrigin}/ui/`, meetsErrors: true });
+    const passkeys = await plugInAuthenticator(frank, { hasResidentKey: true, hasUserVerification: true, isUserVerified: true });
+    await logIn(frank, 'frank', 'password-of-frank');
+    await button(frank, 'Add passkey').click();
+    await button(frank, 'Add factor').click();
+
+    configure('console.passkey_rp_id', parent);
+    await offers(firstUrl, 'rp_id', parent);
+    await frank.getByLabel('Your password').fill('password-of-frank');
+    await button(frank, 'Continue').click();
+    await button(frank, 'Use passkey').click();
+    await button(frank, 'Use an older passkey').click();
+    await frank.getByLabel('Device name').fill('Both hosts');
+    await button(frank, 'Add passkey').click();
+    await row(frank, 'Second factors', 'Both hosts').waitFor();
+    const isResident = Object.fromEntries((await passkeys()).map((one) => [one.rpId, one.isResidentCredential]));
+    assert.deepEqual(isResident, { [voterHost]: true, [parent]: true });
+
+    // A prompt names only the first origin, so this order shows when the follower has the setting.
+    configure('console.passkey_origins', `${followerOrigin},${voterOrigin}`);
+    await offers(follower.url, 'former_rp_id', followerHost);
+    await frank.goto(`${followerOrigin}/ui/#/secret/shared`);
+    await logIn(frank, 'frank', 'password-of-frank');
+    await button(frank, 'Use passkey').click();
+    await button(frank, 'Show').click();
+    await sees(frank, VALUE);
+    assert.equal(new URL(frank.url()).origin, followerOrigin);
   });
 });

@@ -16,7 +16,7 @@ BASE = "dc=example,dc=org"
 PEOPLE = [
     f"dn: cn={name},{BASE}\nobjectClass: inetOrgPerson\ncn: {name}\nsn: {name}\nuid: {name}\n"
     f"userPassword: password-of-{name}\n"
-    for name in ["carol", "dave", "erin"]
+    for name in ["carol", "dave", "erin", "frank"]
 ]
 
 with tempfile.TemporaryDirectory() as name:
@@ -24,7 +24,7 @@ with tempfile.TemporaryDirectory() as name:
     certificates(work)
     slapd = Slapd(work, "\n".join(PEOPLE))
     policy = f"""
-- [!user carol, !user dave, !user erin, !group conjur/mfa/required, !variable shared]
+- [!user carol, !user dave, !user erin, !user frank, !group conjur/mfa/required, !variable shared]
 - [!variable conjur/authn-ldap/corp/tls-ca-cert, !webservice conjur/authn-ldap/corp/status]
 - !webservice
   id: conjur/authn-ldap/corp
@@ -32,7 +32,7 @@ with tempfile.TemporaryDirectory() as name:
     ldap-authn/uri: ldap://localhost:{slapd.port}
     ldap-authn/base_dn: {BASE}
     ldap-authn/filter_template: (uid=%s)
-- !grant {{role: !group conjur/mfa/required, members: [!user carol, !user dave, !user erin]}}
+- !grant {{role: !group conjur/mfa/required, members: [!user carol, !user dave, !user erin, !user frank]}}
 - !permit {{role: !group conjur/mfa/required, privilege: authenticate, resource: !webservice conjur/authn-ldap/corp}}
 - !permit {{role: !group conjur/mfa/required, privileges: [read, execute], resource: !variable shared}}
 - !permit {{role: !user carol, privileges: [read, update], resource: !user dave}}
