@@ -7,6 +7,10 @@ use crate::fixture::{ACCOUNT, Client, DevCluster, Output, run, wait_until};
 use crate::manual::run_examples;
 
 const PASSWORD: &str = "Correct-Horse-9-Battery";
+const AUDITOR: &str = "
+- !webservice conjur/audit
+- !permit {role: !user auditor, privilege: read, resource: !webservice conjur/audit}
+";
 
 async fn admin(cluster: &DevCluster, line: &str) -> Output {
     cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await
@@ -93,6 +97,16 @@ async fn offboarding_ends_every_credential_on_every_node_and_lists_what_was_read
     admin(&cluster, "user offboard carol --dry-run --check --ignore-deleted")
         .await
         .assert_success();
+
+    // An auditor may not search for copies.
+    cluster.write("link", admin(&cluster, "user add auditor").await.assert_success());
+    cluster.write("audit.yml", AUDITOR);
+    admin(&cluster, "policy load -b root -f audit.yml").await.assert_success();
+    colleague(&cluster, accept).await.assert_success();
+    colleague(&cluster, "login auditor --password-file password").await.assert_success();
+    let check = "user offboard carol --dry-run --check --ignore-deleted";
+    colleague(&cluster, check).await.assert_exit_code(1);
+    colleague(&cluster, &format!("{check} --allow-incomplete")).await.assert_success();
 }
 
 #[tokio::test]

@@ -274,6 +274,9 @@ async fn users_without_an_id_are_bound_unless_their_entry_was_gone_and_is_new() 
     fixture.delete_entry("uid=dan").await;
     fixture.set_attribute("uid=cat", "uid", &["cat", "kat"]).await;
     fixture.set_annotations("corp", &[("user_filter", "(&(uid=*)(!(uid=ben)))")]).await;
+    let preview = fixture.preview_sync("corp").await;
+    assert!(preview["updated"].to_string().contains("ann@"), "{preview}");
+    assert!(preview["changes"].as_str().unwrap().contains("entryUUID="), "{preview}");
     fixture.run_sync("corp").await;
     assert!(is_bound("ann").await && !is_bound("ben").await);
     assert_eq!(fixture.api_key("ann", "ann-Secret1!").await, ann);
