@@ -57,9 +57,9 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         tokio::time::sleep(AUDIT_DELAY).await;
     }
     let report = read_report(&mut session, &user).await.map_err(|failure| {
-hint_if_refused(failure,
-            "Check the name. The list of secrets also requires the read privilege on webservice:conjur/audit.",
-        )
+        let hint = "Check the name. The list of secrets also requires the read privilege on \
+                    webservice:conjur/audit.";
+        hint_if_refused(failure, hint)
     })?;
     if let Some(since) = &report.audited_since {
         print_note(format_args!(
