@@ -53,8 +53,9 @@ pub(super) async fn check_login(
     {
         return Err(LdapSyncError::Invalid(reason.to_owned()));
     }
+    let (password, now) = (&login.password.0, services.clock.now());
     let checked =
-        test_ldap_password(&services.lookups, directory, &login.username, &login.password.0).await;
+        test_ldap_password(&services.lookups, directory, &login.username, password, now).await;
     let name = checked.map_err(LdapSyncError::Invalid)?;
     if !snapshot.users.contains_key(&name) {
         return Err(LdapSyncError::Invalid(format!(

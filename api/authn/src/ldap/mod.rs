@@ -24,6 +24,7 @@ use conclave_domain::model::records::Digest;
 use conclave_domain::rules::mfa::required_group;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, RoleId};
+use conclave_domain::types::time::Timestamp;
 use conclave_outbound::ldap::account::AccountState;
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -294,7 +295,7 @@ impl LdapAuthenticator {
         let directory = read_client(call, &webservice)?;
         let binding = &binding_of(call, &webservice, &person.role);
         let question = if person.denied_reason.is_none() && refuse_api_key(password).is_ok() {
-            DirectoryQuery::CheckPassword { login: &name, password: text, binding }
+            DirectoryQuery::CheckPassword { login: &name, password: text, binding, now: call.now }
         } else {
             DirectoryQuery::FindLogin { login: &name }
         };
@@ -346,7 +347,8 @@ impl LdapAuthenticator {
         };
         let text = validate_credentials(&login, without_code(call, has_totp, password))?;
         let binding = &binding_of(call, webservice, &role);
-        let question = DirectoryQuery::CheckPassword { login: &login, password: text, binding };
+        let question =
+            DirectoryQuery::CheckPassword { login: &login, password: text, binding, now: call.now };
         let directory = read_client(call, webservice)?;
         let answer = self.directories.query(webservice, &directory, &question).await?;
         role_from_outcome(call, role, &answer)
@@ -401,7 +403,8 @@ impl LdapAuthenticator {
         let role = person.into_role()?;
         refuse_api_key(password).map_err(|denied| denied.for_role(&role))?;
         let binding = &binding_of(call, webservice, &role);
-        let question = DirectoryQuery::CheckPassword { login, password: text, binding };
+        let question =
+            DirectoryQuery::CheckPassword { login, password: text, binding, now: call.now };
         let answer = self.directories.query(webservice, &directory, &question).await?;
         // Between the two requests the entry may have been given to another user.
         if matches!(&answer, QueryOutcome::Authenticated(again) if again.as_deref() != Some(found.as_str()))
@@ -435,6 +438,7 @@ pub async fn test_ldap_password(
     mut directory: LdapClient,
     login: &str,
     password: &str,
+    now: Timestamp,
 ) -> Result<String, String> {
     directory.filter_template = compact_filter(&directory.filter_template);
     if let Some(reason) = validate_template(&directory.filter_template, false) {
@@ -443,7 +447,7 @@ pub async fn test_ldap_password(
     let password = refuse_api_key(password.as_bytes())
         .and_then(|()| validate_credentials(login, password.as_bytes()))
         .map_err(|denied| denied.reason.into_owned())?;
-    let query = DirectoryQuery::CheckPassword { login, password, binding: &Binding::Unbound };
+    let query = DirectoryQuery::CheckPassword { login, password, binding: &Binding::Unbound, now };
     let (_, outcome) = directory.query(outbound, &ConnectionPool::default(), 0, &query).await;
     match outcome.map_err(|error| directory_unavailable(&error))? {
         QueryOutcome::Authenticated(name) => Ok(name.unwrap_or_else(|| login.to_owned())),

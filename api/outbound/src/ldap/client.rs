@@ -95,6 +95,8 @@ pub enum DirectoryQuery<'a> {
         password: &'a str,
         /// The entry that may get the password.
         binding: &'a Binding,
+        /// The time at which its account must not have expired.
+        now: Timestamp,
     },
     /// Only searches for a login. Also done for unknown users, so that response times do not reveal
     /// them and nobody's entry gets locked.
@@ -140,7 +142,9 @@ impl DirectoryQuery<'_> {
     fn attributes(&self) -> Vec<&str> {
         match self {
             Self::FindLogin { .. } | Self::FindGroupsNamed { .. } => Vec::new(),
-            Self::CheckPassword { binding, .. } => binding.attributes(),
+            Self::CheckPassword { binding, .. } => {
+                binding.attributes().into_iter().chain(STATE_ATTRIBUTES).collect()
+            }
             Self::FindUser { binding, id_attribute, .. } => {
                 let all = ID_ATTRIBUTES
                     .into_iter()
@@ -158,7 +162,7 @@ impl DirectoryQuery<'_> {
         }
     }
 
-    /// Why the entry that was found does not count. With a password, the server itself checks the account's state.
+    /// Why the entry that was found does not count.
     fn refusal(&self, entry: &DirectoryEntry) -> Option<&'static str> {
         match self {
             Self::CheckPassword { binding, .. }
@@ -169,10 +173,12 @@ impl DirectoryQuery<'_> {
                 Some(OTHER_ENTRY)
             }
             Self::FindGroups { now, .. } => AccountState::of(entry, *now).refusal(),
-            Self::CheckPassword { .. }
-            | Self::FindLogin { .. }
-            | Self::FindUser { .. }
-            | Self::FindGroupsNamed { .. } => None,
+            // OpenLDAP enforces a state only under a password policy, and only a bind clears an elapsed lockout.
+            Self::CheckPassword { now, .. } => {
+                let state = AccountState::of(entry, *now);
+                state.refusal().filter(|_| state != AccountState::Locked)
+            }
+            Self::FindLogin { .. } | Self::FindUser { .. } | Self::FindGroupsNamed { .. } => None,
         }
     }
 }

@@ -120,16 +120,18 @@ async fn lock_ends_every_credential_within_five_minutes_until_it_is_lifted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn expiry_ends_every_credential_within_five_minutes() {
+async fn expiry_and_disabling_also_end_a_password_that_the_directory_would_accept() {
     let fixture = LdapFixture::new().await;
     let credentials = Credentials::obtain(&fixture).await;
-    for (end, verdict, status) in
-        [("20231114000000Z", Refused, 401), ("20991231000000Z", Works, 200)]
-    {
-        fixture.set_attribute("alice", "pwdEndTime", &[end]).await;
+    for (attribute, time, verdict) in [
+        ("pwdEndTime", "20231114000000Z", Refused),
+        ("pwdEndTime", "20991231000000Z", Works),
+        (LOCKED_AT, "000001010000Z", Refused),
+    ] {
+        fixture.set_attribute("alice", attribute, &[time]).await;
         fixture.server.clock.advance(RECHECK);
-        assert_eq!(credentials.try_all().await, [verdict; 6], "{end}");
-        assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, status, "{end}");
+        assert_eq!(Verdict::of(&fixture.login("corp", "alice", PASSWORD).await), verdict, "{time}");
+        assert_eq!(credentials.try_all().await, [verdict; 6], "{time}");
     }
 }
 
