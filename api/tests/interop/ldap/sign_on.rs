@@ -5,7 +5,9 @@ use serde_json::json;
 
 use super::LdapFixture;
 use crate::harness::NOW;
+use crate::mocks::ClosedPort;
 use crate::mocks::issuer::{MockIssuer, keys};
+use crate::slapd::SEARCHER_PASSWORD;
 
 const POLICY: &str = "
 - !policy people
@@ -52,4 +54,11 @@ async fn sign_on_needs_an_entry_unless_the_user_is_local_or_was_created_by_the_p
         server.update_root(&text).await;
         assert_eq!(sign_on("guest").await.status, 200, "{statement}");
     }
+
+    let (uri, closed) = (fixture.slapd.start_tls_url(), ClosedPort::new());
+    let without_bob = [("uri", uri.as_str()), ("base_dn", "ou=others,dc=example,dc=org")];
+    fixture.add_service("other", &without_bob, SEARCHER_PASSWORD).await;
+    fixture.change_setting("uri", &format!("ldap://{}", closed.address())).await;
+    assert_eq!(sign_on("bob").await.status, 200, "only his own directory is down");
+    assert_eq!(fixture.authenticate_by_key("bob").await.status, 502);
 }
