@@ -29,7 +29,7 @@ impl Removals {
     /// An expiry counts, because it is only as reliable as the clock of this node.
     pub(super) fn add_inactive(&mut self, id: &ResourceId, account: AccountState) {
         let list =
-            if account == AccountState::Expired { &mut self.disabled } else { &mut self.exempt };
+            if account == AccountState::Disabled { &mut self.exempt } else { &mut self.disabled };
         list.push(id.clone());
     }
 

@@ -7,14 +7,23 @@ use crate::ldap::entry::DirectoryEntry;
 const CONTROL: &str = "userAccountControl";
 const COMPUTED_CONTROL: &str = "msDS-User-Account-Control-Computed";
 const EXPIRES: &str = "accountExpires";
+const PASSWORD_START: &str = "pwdStartTime";
 const PASSWORD_END: &str = "pwdEndTime";
 const PRINCIPAL_END: &str = "krbPrincipalExpiration";
 const INACTIVATED: &str = "nsAccountLock";
 const LOCKED_AT: &str = "pwdAccountLockedTime";
 
 /// The attributes that [`AccountState::of`] reads.
-pub const STATE_ATTRIBUTES: [&str; 7] =
-    [CONTROL, COMPUTED_CONTROL, EXPIRES, PASSWORD_END, PRINCIPAL_END, INACTIVATED, LOCKED_AT];
+pub const STATE_ATTRIBUTES: [&str; 8] = [
+    CONTROL,
+    COMPUTED_CONTROL,
+    EXPIRES,
+    PASSWORD_START,
+    PASSWORD_END,
+    PRINCIPAL_END,
+    INACTIVATED,
+    LOCKED_AT,
+];
 
 const DISABLED_FLAG: i64 = 0x2;
 const LOCKOUT_FLAG: i64 = 0x10;
@@ -35,6 +44,8 @@ pub enum AccountState {
     Disabled,
     /// Its expiry date has passed.
     Expired,
+    /// Its start date is in the future.
+    NotYetValid,
 }
 
 impl AccountState {
@@ -54,6 +65,8 @@ impl AccountState {
             || has_ended(PRINCIPAL_END)
         {
             Self::Expired
+        } else if entry.time(PASSWORD_START).is_some_and(|start| start > now) {
+            Self::NotYetValid
         } else if has_flag(COMPUTED_CONTROL, LOCKOUT_FLAG) || locked_at.is_some() {
             Self::Locked
         } else {
@@ -68,6 +81,7 @@ impl AccountState {
             Self::Locked => Some("the account is locked in the directory"),
             Self::Disabled => Some("the account is disabled in the directory"),
             Self::Expired => Some("the account has expired in the directory"),
+            Self::NotYetValid => Some("the account is not valid yet in the directory"),
         }
     }
 }

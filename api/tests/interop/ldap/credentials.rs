@@ -126,6 +126,8 @@ async fn expiry_and_disabling_also_end_a_password_that_the_directory_would_accep
     for (attribute, time, verdict) in [
         ("pwdEndTime", "20231114000000Z", Refused),
         ("pwdEndTime", "20991231000000Z", Works),
+        ("pwdStartTime", "20990101000000Z", Refused),
+        ("pwdStartTime", "20231114000000Z", Works),
         (LOCKED_AT, "000001010000Z", Refused),
     ] {
         fixture.set_attribute("alice", attribute, &[time]).await;
