@@ -260,7 +260,8 @@ impl UserRecheck {
         let refusal = invalid_credentials(&outcome);
         let QueryOutcome::Account(id, account) = outcome else {
             let advice = format!(
-                "if this is a local user, list it in {LOCAL_USERS_ANNOTATION} of {webservice}"
+                "if this is a local user, add {:?} to the comma-separated {LOCAL_USERS_ANNOTATION} of {webservice}",
+                role.identifier()
             );
             return Ok(Finding::Missing(Denied::new(format!("{}; {advice}", refusal.reason))));
         };
@@ -279,7 +280,7 @@ impl UserRecheck {
         Ok(if account == AccountState::Active {
             Finding::Active
         } else {
-            Finding::Refused(refusal)
+            Finding::Refused(Denied::new(format!("{} of {webservice}", refusal.reason)))
         })
     }
 
