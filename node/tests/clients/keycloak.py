@@ -354,21 +354,21 @@ def first_login_at_a_follower_binds_or_creates_the_user(provider):
 
 def delegate_cannot_admit_a_user_or_declare_trust(provider):
     service = "authn-oidc/wiki"
-    admin, keys = add_service(provider, service, f"""
-- !user it
-- !policy {{id: conjur/{service}, owner: !user it, body: [!webservice ]}}
-""")
+    branch = f"/policies/{ACCOUNT}/policy/conjur/{service}"
+    admin, keys = set_up(URL, f"- !user it\n- !policy {{id: conjur/{service}, owner: !user it}}", {}, [])
     delegate = header(request("POST", URL, f"/authn/{ACCOUNT}/it/authenticate", keys[f"{ACCOUNT}:user:it"].encode())[1])
+    assert request("POST", URL, branch, b"- !webservice", delegate)[0] == 201
+    add_service(provider, service, "")
     permit = b"- !permit {role: !user /carol, privilege: authenticate, resource: !webservice }"
     for actor, expected in ((delegate, (422, 403)), (admin, (201, 200))):
-        load = request("POST", URL, f"/policies/{ACCOUNT}/policy/conjur/{service}", permit, actor)
+        load = request("POST", URL, branch, permit, actor)
         login = post(service, "id_token", id_token_of(provider, "carol"))
         assert (load[0], login[0]) == expected, (load, login[0])
 
     # From here on, the other services refuse Carol, so this case comes last.
     required = "!group conjur/mfa/required"
     set_up(URL, f"- {required}\n- !grant {{role: {required}, member: !user carol}}", {}, [])
-    branch, trust = f"/policies/{ACCOUNT}/policy/conjur/{service}", b"- !webservice {annotations: {mfa/trusted: true}}"
+    trust = b"- !webservice {annotations: {mfa/trusted: true}}"
     load = request("PATCH", URL, branch, trust, delegate)
     assert load[0] == 422 and b"mfa/trusted" in load[1] and b"conjur/mfa" in load[1], load
     login = post(service, "id_token", id_token_of(provider, "carol"))
