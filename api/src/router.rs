@@ -6,6 +6,7 @@
 //! `:name` (or `:index`) and `:token` one segment each, `:issuer` and `*service` one or more, and
 //! `*id` the rest of the path.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use conclave_api_core::error;
@@ -29,6 +30,23 @@ pub static ROUTES: LazyLock<Vec<&'static Route>> = LazyLock::new(|| {
 /// The parsed pattern of each route.
 static PATTERNS: LazyLock<Vec<Vec<Segment>>> =
     LazyLock::new(|| ROUTES.iter().map(|route| segments(route.pattern)).collect());
+
+/// For each literal that begins a pattern, the positions of the routes that can match such a path. `None` has those for
+/// all other paths.
+static BY_FIRST_SEGMENT: LazyLock<BTreeMap<Option<&'static str>, Vec<usize>>> =
+    LazyLock::new(|| {
+        let first = |index: usize| match PATTERNS[index][..] {
+            [Segment::Literal(text), ..] => Some(text),
+            _ => None,
+        };
+        let all = || 0..ROUTES.len();
+        let mut table: BTreeMap<_, Vec<_>> =
+            all().map(first).chain([None]).map(|key| (key, Vec::new())).collect();
+        for (key, positions) in &mut table {
+            positions.extend(all().filter(|index| [None, *key].contains(&first(*index))));
+        }
+        table
+    });
 
 /// One segment of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,9 +158,15 @@ pub(crate) fn resolve<'a>(
     Resolved { route, index, path, params, auth, entry }
 }
 
+/// The positions of the routes to try, so that a new route does not slow down unrelated requests.
+fn candidates<'a>(raw: &[&'a str]) -> &'a [usize] {
+    let table: &'a BTreeMap<Option<&'a str>, Vec<usize>> = &BY_FIRST_SEGMENT;
+    table.get(&raw.first().copied()).unwrap_or_else(|| &table[&None])
+}
+
 fn methods_of(path: &str, serves: impl Fn(&Route) -> bool) -> Vec<&'static str> {
     let raw = path::split(path);
-    let rows = ROUTES.iter().copied().zip(PATTERNS.iter());
+    let rows = candidates(&raw).iter().map(|index| (ROUTES[*index], &PATTERNS[*index]));
     let matching =
         rows.filter(|(route, pattern)| match_path(pattern, route, &raw).is_some() && serves(route));
     matching.map(|(route, _)| route.method.as_str()).collect()
@@ -156,11 +180,12 @@ fn find(
 ) -> Option<(usize, PathParams)> {
     let method = if *method == Method::HEAD { &Method::GET } else { method };
     let raw = path::split(path);
-    ROUTES.iter().zip(PATTERNS.iter()).enumerate().find_map(|(index, (route, pattern))| {
+    candidates(&raw).iter().find_map(|&index| {
+        let route = ROUTES[index];
         if route.method != *method && !route.protocol.is_method_alias(method, route) {
             return None;
         }
-        let params = match_path(pattern, route, &raw)?;
+        let params = match_path(&PATTERNS[index], route, &raw)?;
         let is_selected = route.selector.is_none_or(|selector| query.has(selector));
         (is_selected && serves(route)).then_some((index, params))
     })
