@@ -83,8 +83,9 @@ impl UserRecheck {
             all.into_iter().filter_map(|one| Service::of(state, one, role, proof)).collect();
         let (bound, mut others): (Vec<_>, Vec<_>) =
             services.into_iter().partition(|one| one.is_bound);
-        let is_presumed = bound.is_empty() && presume_entry(&mut others);
-        if !bound.is_empty() {
+        if bound.is_empty() {
+            presume_entry(&mut others);
+        } else {
             // A login at a lenient service must not lift the check that another one asks for.
             others.retain(|one| {
                 one.may_use && one.is_configured && !bound.iter().any(|own| own.is_configured)
@@ -93,9 +94,7 @@ impl UserRecheck {
         self.check_bound(call, role, &bound, proof)
             .await
             .map_err(|denied| denied.for_role(role))?;
-        self.check_unbound(call, role, others, is_presumed)
-            .await
-            .map_err(|denied| denied.for_role(role))
+        self.check_unbound(call, role, others).await.map_err(|denied| denied.for_role(role))
     }
 
     /// No directory of the user may object, or a leaver could keep access with a directory of their own.
@@ -133,12 +132,9 @@ impl UserRecheck {
         call: &mut RequestContext,
         role: &RoleId,
         mut services: Vec<Service>,
-        is_presumed: bool,
     ) -> Result<(), Denied> {
         services.sort_by_key(|service| (!service.may_use, !service.needs_entry));
         let (mut verdict, mut has_own) = (Ok(()), false);
-        // A presumed entry may be in a directory whose outage is tolerated.
-        let (mut absence, mut may_exist) = (Ok(()), false);
         for service in services {
             if has_own && !(service.may_use && service.needs_entry) {
                 break;
@@ -148,8 +144,7 @@ impl UserRecheck {
                 Finding::Active if service.may_use => return Ok(()),
                 Finding::Active => {}
                 Finding::Missing(_) if !service.needs_entry => {}
-                Finding::Missing(denied) if is_presumed => absence = absence.and(Err(denied)),
-                Finding::Unavailable(_) if service.tolerates_outage() => may_exist = true,
+                Finding::Unavailable(_) if service.tolerates_outage() => {}
                 // It may be the directory that has the user.
                 Finding::Unavailable(denied) if denied.refusal != ApiError::UNAUTHENTICATED => {
                     verdict = Err(denied);
@@ -159,7 +154,7 @@ impl UserRecheck {
                 | Finding::Unavailable(denied) => verdict = verdict.and(Err(denied)),
             }
         }
-        if may_exist { verdict } else { verdict.and(absence) }
+        verdict
     }
 
     /// Records that a directory has accepted a user's password, and binds the user if that is still to be done.
@@ -326,14 +321,15 @@ impl UserRecheck {
     }
 }
 
-/// Requires an entry at one of an unbound user's services, unless one of them asks for it anyway. Returns whether it did.
-fn presume_entry(services: &mut [Service]) -> bool {
-    let is_presumed = services.iter().any(|one| one.is_presumed)
-        && !services.iter().any(|one| one.may_use && one.needs_entry);
-    for service in services {
-        service.needs_entry |= is_presumed && service.binds;
+/// Requires an entry at one of an unbound user's services, unless one of them asks for it anyway.
+fn presume_entry(services: &mut [Service]) {
+    if services.iter().any(|one| one.is_presumed)
+        && !services.iter().any(|one| one.may_use && one.needs_entry)
+    {
+        for service in services {
+            service.needs_entry |= service.binds;
+        }
     }
-    is_presumed
 }
 
 /// Refuses to disclose the API key of a user who would pass for a local one, because the login could not bind it.

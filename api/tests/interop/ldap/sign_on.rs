@@ -4,6 +4,7 @@ use http::Method;
 use serde_json::json;
 
 use super::LdapFixture;
+use super::changes::RECHECK;
 use crate::harness::NOW;
 use crate::mocks::ClosedPort;
 use crate::mocks::issuer::{MockIssuer, keys};
@@ -37,7 +38,7 @@ async fn sign_on_needs_an_entry_unless_the_user_is_local_or_was_created_by_the_p
     server.succeed_as("admin", Method::PATCH, "/authn-oidc/idp/demo", "enabled=true").await;
     let sign_on = async |name: &str| {
         let claims = json!({
-            "iss": provider.url, "sub": name, "aud": "idp", "iat": NOW, "exp": NOW + 300, "groups": ["staff"],
+            "iss": provider.url, "sub": name, "aud": "idp", "iat": NOW, "exp": NOW + 900, "groups": ["staff"],
         });
         let body = format!("id_token={}", keys()[0].token(&claims));
         server.post_form("/authn-oidc/idp/demo/authenticate", body).await
@@ -59,6 +60,10 @@ async fn sign_on_needs_an_entry_unless_the_user_is_local_or_was_created_by_the_p
     let without_bob = [("uri", uri.as_str()), ("base_dn", "ou=others,dc=example,dc=org")];
     fixture.add_service("other", &without_bob, SEARCHER_PASSWORD).await;
     fixture.change_setting("uri", &format!("ldap://{}", closed.address())).await;
-    assert_eq!(sign_on("bob").await.status, 200, "only his own directory is down");
-    assert_eq!(fixture.authenticate_by_key("bob").await.status, 502);
+    server.clock.advance(RECHECK);
+    assert_eq!(sign_on("alice").await.status, 200, "bound to the directory that is down");
+    // Nothing shows that bob is not a former user of the directory that responds.
+    fixture.change_setting("on_outage", "allow").await;
+    assert_eq!(sign_on("bob").await.status, 401);
+    assert_eq!(fixture.authenticate_by_key("bob").await.status, 401);
 }
