@@ -350,7 +350,7 @@ impl LdapClient {
         if !matches!(found, SearchMatch::Several) {
             pool.put(context.key.clone(), BoundAs::SearchUser, session);
         }
-        let (name, called, password) = match (found, request) {
+        let (entry, called, password, now) = match (found, request) {
             (SearchMatch::Several, _) => {
                 return Ok(QueryOutcome::Rejected(SEVERAL_ENTRIES.to_owned()));
             }
@@ -370,11 +370,12 @@ impl LdapClient {
                 let id = entry.ids(*id_attribute).next();
                 return Ok(QueryOutcome::Account(id, AccountState::of(&entry, *now)));
             }
-            (SearchMatch::One(entry, called), DirectoryQuery::CheckPassword { password, .. }) => {
-                (entry.dn, called, password)
-            }
+            (
+                SearchMatch::One(entry, called),
+                DirectoryQuery::CheckPassword { password, now, .. },
+            ) => (entry, called, password, *now),
         };
-        let trying = |ldap| bind_user(ldap, &name, password);
+        let trying = |ldap| bind_user(ldap, &entry.dn, password);
         let (bound, session) = self.with_connection(&context, BoundAs::AnyUser, trying).await?;
         let outcome = match bound.rc {
             0 if password_policy::requires_change(&bound.ctrls) => QueryOutcome::Rejected(
@@ -395,7 +396,18 @@ impl LdapClient {
                 )));
             }
         };
-        pool.put(context.key, BoundAs::AnyUser, session);
+        pool.put(context.key.clone(), BoundAs::AnyUser, session);
+        // A lock that the bind has not cleared is one that the server does not enforce.
+        if bound.rc == 0
+            && let Some(reason) = AccountState::of(&entry, now).refusal()
+        {
+            let (found, _) = self.with_connection(&context, BoundAs::SearchUser, searching).await?;
+            let is_active =
+                |entry: &DirectoryEntry| AccountState::of(entry, now) == AccountState::Active;
+            if !matches!(found?, SearchMatch::One(entry, _) if is_active(&entry)) {
+                return Ok(QueryOutcome::Rejected(reason.to_owned()));
+            }
+        }
         Ok(outcome)
     }
 

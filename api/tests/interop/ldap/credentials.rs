@@ -120,21 +120,24 @@ async fn lock_ends_every_credential_within_five_minutes_until_it_is_lifted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn expiry_and_disabling_also_end_a_password_that_the_directory_would_accept() {
+async fn inactive_account_is_refused_even_if_the_directory_accepts_its_password() {
     let fixture = LdapFixture::new().await;
     let credentials = Credentials::obtain(&fixture).await;
-    for (attribute, time, verdict) in [
-        ("pwdEndTime", "20231114000000Z", Refused),
-        ("pwdEndTime", "20991231000000Z", Works),
-        ("pwdStartTime", "20990101000000Z", Refused),
-        ("pwdStartTime", "20231114000000Z", Works),
-        (LOCKED_AT, "000001010000Z", Refused),
+    fixture.server.clock.advance(RECHECK);
+    let (past, future) = ("20231114000000Z", "20991231000000Z");
+    for (attribute, inactive, active) in [
+        ("pwdEndTime", past, Some(future)),
+        ("pwdStartTime", future, Some(past)),
+        (LOCKED_AT, past, None),
+        (LOCKED_AT, "000001010000Z", None),
     ] {
-        fixture.set_attribute("alice", attribute, &[time]).await;
-        fixture.server.clock.advance(RECHECK);
-        assert_eq!(Verdict::of(&fixture.login("corp", "alice", PASSWORD).await), verdict, "{time}");
-        assert_eq!(credentials.try_all().await, [verdict; 6], "{time}");
+        fixture.set_attribute("alice", attribute, &[inactive]).await;
+        assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 401, "{attribute}");
+        assert_eq!(credentials.try_all().await, [Refused; 6], "{attribute}: {inactive}");
+        fixture.set_attribute("alice", attribute, active.as_slice()).await;
     }
+    assert_eq!(credentials.try_all().await, [Works; 6]);
+    assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,7 +9,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::LdapFixture;
-use crate::slapd::{SEARCHER_PASSWORD, Slapd};
+use crate::slapd::{SEARCHER_PASSWORD, Slapd, attribute_sets};
 
 const PASSWORD: &str = "alice-Secret1!";
 
@@ -75,4 +75,22 @@ async fn rejection_that_arrives_after_the_request_has_timed_out_still_counts() {
     // The relay forwards nothing more, so only the recorded rejection can prevent another timeout.
     assert_eq!(login().await.status, StatusCode::BAD_GATEWAY);
     assert_eq!(fixture.slapd.searcher_bind_count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn password_login_clears_an_elapsed_lockout() {
+    let (fixture, dn) = (LdapFixture::new().await, "cn=brief,dc=example,dc=org");
+    let mut policy = attribute_sets(&[
+        ("cn", "brief"),
+        ("pwdAttribute", "userPassword"),
+        ("pwdLockout", "TRUE"),
+        ("pwdLockoutDuration", "60"),
+    ]);
+    policy.push(("objectClass".to_owned(), ["device", "pwdPolicy"].map(str::to_owned).into()));
+    fixture.slapd.connect_as_root().await.add(dn, policy).await.unwrap().success().unwrap();
+    fixture.set_attribute("alice", "pwdPolicySubentry", &[dn]).await;
+    fixture.set_attribute("alice", "pwdAccountLockedTime", &["20231114000000Z"]).await;
+    assert_eq!(fixture.authenticate_by_key("alice").await.status, StatusCode::UNAUTHORIZED);
+    assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, StatusCode::OK);
+    assert_eq!(fixture.authenticate_by_key("alice").await.status, StatusCode::OK);
 }
