@@ -323,6 +323,7 @@ mod tests {
             lookups: &Lookups::default(),
             rebind: &Rebind::Nothing,
             now: Timestamp(0),
+            shadow_expire: conclave_outbound::ldap::account::ShadowExpire::Enforce,
         };
         DirectorySnapshot::from_entries(&mapping(), baseline, people, groups)
     }

@@ -9,7 +9,7 @@ use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::rules::mfa::REQUIRED_GROUP;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_domain::types::time::Timestamp;
-use conclave_outbound::ldap::account::AccountState;
+use conclave_outbound::ldap::account::{AccountState, ShadowExpire};
 use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::entry::DirectoryEntry;
 
@@ -40,12 +40,13 @@ pub(super) struct Baseline<'a> {
     pub(super) lookups: &'a Lookups,
     pub(super) rebind: &'a Rebind,
     pub(super) now: Timestamp,
+    pub(super) shadow_expire: ShadowExpire,
 }
 
 impl Baseline<'_> {
     /// Why an entry's user is disabled. A lockout does not count, because it would last until the next run.
     pub(super) fn inactivity(&self, entry: &DirectoryEntry) -> Option<AccountState> {
-        let state = AccountState::of(entry, self.now);
+        let state = AccountState::of(entry, self.now, self.shadow_expire);
         (!matches!(state, AccountState::Active | AccountState::Locked)).then_some(state)
     }
 

@@ -104,6 +104,7 @@ pub(crate) async fn test_unsaved(
         lookups: &lookups,
         rebind: &Rebind::Nothing,
         now: services.clock.now(),
+        shadow_expire: profile.directory.shadow_expire,
     };
     let snapshot = DirectorySnapshot::from_entries(&profile.mapping, baseline, &people, &groups);
     let user = match &request.login {

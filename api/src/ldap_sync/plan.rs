@@ -175,7 +175,13 @@ fn compare(
             "'rebind_only' is {id}, which this profile has not imported; specify an ID from the preview"
         )));
     }
-    let baseline = Baseline { known: &known, lookups, rebind, now };
+    let baseline = Baseline {
+        known: &known,
+        lookups,
+        rebind,
+        now,
+        shadow_expire: profile.directory.shadow_expire,
+    };
     let snapshot = DirectorySnapshot::from_entries(&profile.mapping, baseline, people, groups);
     Ok(compute_changes(state, profile, &snapshot, baseline))
 }

@@ -14,6 +14,7 @@ use conclave_domain::model::records::Version;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::parse_ca_certs;
+use conclave_outbound::ldap::account::ShadowExpire;
 use conclave_outbound::ldap::client::{
     LdapClient, SearchUser, compact_filter, is_valid_filter, servers_from_annotations,
 };
@@ -290,6 +291,9 @@ impl ProfileBuilder<'_> {
                 filter_template: String::new(),
                 login_attribute: None,
                 authorities,
+                shadow_expire: ShadowExpire::from_setting(
+                    self.annotation(annotation::SYNC_SHADOW_EXPIRE).as_deref(),
+                ),
             },
             name: self.name,
             owner: self.owner,

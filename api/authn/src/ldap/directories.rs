@@ -12,6 +12,7 @@ use conclave_domain::rules::identity::setting;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_outbound::client::{Outage, OutboundClient, parse_ca_certs};
+use conclave_outbound::ldap::account::ShadowExpire;
 use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::client::{
     DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, SearchUser, compact_filter,
@@ -233,5 +234,8 @@ pub(super) fn read_client(
         filter_template: template,
         login_attribute: called_by,
         authorities,
+        shadow_expire: ShadowExpire::from_setting(
+            setting(annotation::LDAP_SHADOW_EXPIRE, &None).as_deref(),
+        ),
     })
 }

@@ -3,6 +3,7 @@
 use conclave_domain::types::time::Timestamp;
 
 use crate::ldap::entry::DirectoryEntry;
+use crate::ldap::kerberos_lockout;
 
 const CONTROL: &str = "userAccountControl";
 const COMPUTED_CONTROL: &str = "msDS-User-Account-Control-Computed";
@@ -12,9 +13,12 @@ const PASSWORD_END: &str = "pwdEndTime";
 const PRINCIPAL_END: &str = "krbPrincipalExpiration";
 const INACTIVATED: &str = "nsAccountLock";
 const LOCKED_AT: &str = "pwdAccountLockedTime";
+const UNLOCKS_AT: &str = "accountUnlockTime";
+const RETRIES: &str = "passwordRetryCount";
+const SHADOW_EXPIRE: &str = "shadowExpire";
 
 /// The attributes that [`AccountState::of`] reads.
-pub const STATE_ATTRIBUTES: [&str; 8] = [
+pub const STATE_ATTRIBUTES: [&str; 15] = [
     CONTROL,
     COMPUTED_CONTROL,
     EXPIRES,
@@ -23,6 +27,13 @@ pub const STATE_ATTRIBUTES: [&str; 8] = [
     PRINCIPAL_END,
     INACTIVATED,
     LOCKED_AT,
+    UNLOCKS_AT,
+    RETRIES,
+    SHADOW_EXPIRE,
+    kerberos_lockout::FAILURES,
+    kerberos_lockout::LAST_FAILURE,
+    kerberos_lockout::LAST_UNLOCK,
+    kerberos_lockout::POLICY,
 ];
 
 const DISABLED_FLAG: i64 = 0x2;
@@ -32,6 +43,23 @@ const PERMANENT_LOCK: &str = "000001010000";
 /// Active Directory counts units of 100 ns since 1601.
 const TICKS_PER_MS: i64 = 10_000;
 const MS_BEFORE_1970: i64 = 11_644_473_600_000;
+const MS_PER_DAY: i64 = 86_400_000;
+
+/// Whether `shadowExpire` counts. Directories do not enforce it, so its values can be stale.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShadowExpire {
+    /// The account expires at the start of that day.
+    Enforce,
+    /// It has no effect.
+    Ignore,
+}
+
+impl ShadowExpire {
+    /// Reads the annotation of an authenticator or a profile.
+    pub fn from_setting(value: Option<&str>) -> Self {
+        if value == Some("ignore") { Self::Ignore } else { Self::Enforce }
+    }
+}
 
 /// The state of a user's account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,11 +78,17 @@ pub enum AccountState {
 
 impl AccountState {
     /// The state of an entry that was read with [`STATE_ATTRIBUTES`].
-    pub fn of(entry: &DirectoryEntry, now: Timestamp) -> Self {
+    pub fn of(entry: &DirectoryEntry, now: Timestamp, shadow: ShadowExpire) -> Self {
         let has_flag = |name, flag: i64| entry.number(name).is_some_and(|flags| flags & flag != 0);
         let has_passed = |ticks: i64| ticks > 0 && ticks / TICKS_PER_MS - MS_BEFORE_1970 <= now.0;
         let has_ended = |name| entry.time(name).is_some_and(|end| end <= now);
         let locked_at = entry.values(LOCKED_AT).first();
+        // Both 0 and -1 are used for accounts that never expire.
+        let expiry_day =
+            entry.number(SHADOW_EXPIRE).filter(|day| *day > 0 && shadow == ShadowExpire::Enforce);
+        // 389 Directory Server writes the time 0 for a lock without an end, and lifts a lock by resetting the count.
+        let awaits_unlock = entry.number(RETRIES).is_some_and(|count| count > 0)
+            && entry.time(UNLOCKS_AT).is_some_and(|time| time.0 == 0 || time > now);
         if has_flag(CONTROL, DISABLED_FLAG)
             || entry.values(INACTIVATED).iter().any(|value| value.eq_ignore_ascii_case("true"))
             || locked_at.is_some_and(|time| time.starts_with(PERMANENT_LOCK))
@@ -63,11 +97,16 @@ impl AccountState {
         } else if entry.number(EXPIRES).is_some_and(has_passed)
             || has_ended(PASSWORD_END)
             || has_ended(PRINCIPAL_END)
+            || expiry_day.is_some_and(|day| day <= now.0 / MS_PER_DAY)
         {
             Self::Expired
         } else if entry.time(PASSWORD_START).is_some_and(|start| start > now) {
             Self::NotYetValid
-        } else if has_flag(COMPUTED_CONTROL, LOCKOUT_FLAG) || locked_at.is_some() {
+        } else if has_flag(COMPUTED_CONTROL, LOCKOUT_FLAG)
+            || locked_at.is_some()
+            || awaits_unlock
+            || kerberos_lockout::is_locked(entry, now)
+        {
             Self::Locked
         } else {
             Self::Active
@@ -112,6 +151,11 @@ mod tests {
         for (name, value, state) in [
             (INACTIVATED, "TRUE", Disabled),
             (INACTIVATED, "FALSE", Active),
+            (SHADOW_EXPIRE, "-1", Active),
+            (SHADOW_EXPIRE, "0", Active),
+            (SHADOW_EXPIRE, "1", Expired),
+            (SHADOW_EXPIRE, "19675", Expired),
+            (SHADOW_EXPIRE, "19676", Active),
             (EXPIRES, "0", Active),
             (EXPIRES, "9223372036854775807", Active),
             (PRINCIPAL_END, "20231114221320Z", Expired),
@@ -124,7 +168,11 @@ mod tests {
         ] {
             let attributes = [(name.to_lowercase(), vec![value.to_owned()])].into();
             let entry = DirectoryEntry { attributes, ..DirectoryEntry::default() };
-            assert_eq!(AccountState::of(&entry, now), state, "{name}: {value}");
+            assert_eq!(
+                AccountState::of(&entry, now, ShadowExpire::Enforce),
+                state,
+                "{name}: {value}"
+            );
         }
     }
 }

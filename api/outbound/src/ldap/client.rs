@@ -22,14 +22,14 @@ use rustls::ClientConfig;
 use tokio::time::Instant;
 
 use crate::client::OutboundClient;
-use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, bind_refusal};
+use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, ShadowExpire, bind_refusal};
 use crate::ldap::binding::Binding;
 use crate::ldap::connection::{connect, with_deadline};
 use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES, PRIMARY_GROUP_ATTRIBUTE, SID_ATTRIBUTE};
 use crate::ldap::filter::{LoginPattern, attribute_filter, login_filter};
 use crate::ldap::groups::{self, find_groups};
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
-use crate::ldap::{password_policy, ranged_attributes};
+use crate::ldap::{kerberos_lockout, password_policy, ranged_attributes};
 
 /// How long the check of a reused connection may take before a new one is opened.
 const REUSE_CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(1);
@@ -54,6 +54,8 @@ pub struct LdapClient {
     pub login_attribute: Option<String>,
     /// The CA certificates for the servers; `None` for those of the system.
     pub authorities: Option<String>,
+    /// Whether accounts expire as they do on Unix hosts.
+    pub shadow_expire: ShadowExpire,
 }
 
 /// The result of a query.
@@ -163,7 +165,7 @@ impl DirectoryQuery<'_> {
     }
 
     /// Why the entry that was found does not count.
-    fn refusal(&self, entry: &DirectoryEntry) -> Option<&'static str> {
+    fn refusal(&self, entry: &DirectoryEntry, shadow: ShadowExpire) -> Option<&'static str> {
         match self {
             Self::CheckPassword { binding, .. }
             | Self::FindUser { binding, .. }
@@ -172,10 +174,10 @@ impl DirectoryQuery<'_> {
             {
                 Some(OTHER_ENTRY)
             }
-            Self::FindGroups { now, .. } => AccountState::of(entry, *now).refusal(),
+            Self::FindGroups { now, .. } => AccountState::of(entry, *now, shadow).refusal(),
             // OpenLDAP enforces a state only under a password policy, and only a bind clears an elapsed lockout.
             Self::CheckPassword { now, .. } => {
-                let state = AccountState::of(entry, *now);
+                let state = AccountState::of(entry, *now, shadow);
                 state.refusal().filter(|_| state != AccountState::Locked)
             }
             Self::FindLogin { .. } | Self::FindUser { .. } | Self::FindGroupsNamed { .. } => None,
@@ -368,7 +370,10 @@ impl LdapClient {
             }
             (SearchMatch::One(entry, _), DirectoryQuery::FindUser { id_attribute, now, .. }) => {
                 let id = entry.ids(*id_attribute).next();
-                return Ok(QueryOutcome::Account(id, AccountState::of(&entry, *now)));
+                return Ok(QueryOutcome::Account(
+                    id,
+                    AccountState::of(&entry, *now, self.shadow_expire),
+                ));
             }
             (
                 SearchMatch::One(entry, called),
@@ -399,11 +404,12 @@ impl LdapClient {
         pool.put(context.key.clone(), BoundAs::AnyUser, session);
         // A lock that the bind has not cleared is one that the server does not enforce.
         if bound.rc == 0
-            && let Some(reason) = AccountState::of(&entry, now).refusal()
+            && let Some(reason) = AccountState::of(&entry, now, self.shadow_expire).refusal()
         {
             let (found, _) = self.with_connection(&context, BoundAs::SearchUser, searching).await?;
-            let is_active =
-                |entry: &DirectoryEntry| AccountState::of(entry, now) == AccountState::Active;
+            let is_active = |entry: &DirectoryEntry| {
+                AccountState::of(entry, now, self.shadow_expire) == AccountState::Active
+            };
             if !matches!(found?, SearchMatch::One(entry, _) if is_active(&entry)) {
                 return Ok(QueryOutcome::Rejected(reason.to_owned()));
             }
@@ -554,7 +560,12 @@ impl LdapClient {
             }
         }
         let ended = search.finish().await;
-        let refusal = names.first().and_then(|entry| request.refusal(&entry.clone().into()));
+        if let [entry] = &mut names[..] {
+            kerberos_lockout::add_limits(&mut ldap, entry).await?;
+        }
+        let refusal = names
+            .first()
+            .and_then(|entry| request.refusal(&entry.clone().into(), self.shadow_expire));
         if let (0, Some(reason)) = (ended.rc, refusal) {
             return Ok(Ok(SearchMatch::NoMatch(reason.to_owned())));
         }

@@ -8,6 +8,7 @@ pub mod dn;
 pub mod entry;
 mod filter;
 mod groups;
+mod kerberos_lockout;
 pub mod lookup;
 mod password_policy;
 pub mod pool;

@@ -170,6 +170,7 @@ mod tests {
             search_user: None,
             filter_template: "(cn=%s)".to_owned(),
             login_attribute: None,
+            shadow_expire: crate::ldap::account::ShadowExpire::Enforce,
             authorities: None,
         };
         let outbound = OutboundClient::new(

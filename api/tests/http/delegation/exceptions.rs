@@ -2,6 +2,7 @@
 
 use conclave_domain::access::admission::authenticators;
 use conclave_domain::model::feature_level::IDENTITIES;
+use conclave_domain::rules::identity_upgrade::unreviewed_exceptions;
 use conclave_domain::types::id::AccountName;
 use http::Method;
 
@@ -67,22 +68,28 @@ async fn upgrade_sets_only_the_exceptions_that_an_authenticator_needs() {
     wiki.server.update_root(&[policy, GRANT_IN_ROOT].concat()).await;
     wiki.server.upgrade();
     let expected = [
+        "checked ldap-authn/shadow_expire: ignore",
         "checked ldap-authn/unbound_users: local",
         "mapped ldap-authn/group_matching: name",
         "mapped ldap-authn/on_outage: allow",
+        "mapped ldap-authn/shadow_expire: ignore",
         "mapped ldap-authn/unbound_users: local",
         "synced ldap-authn/id_attribute: auto",
         "synced ldap-authn/on_outage: allow",
+        "synced ldap-authn/shadow_expire: ignore",
         "synced ldap-authn/unbound_users: local",
     ];
     assert_eq!(exceptions(&wiki), expected);
+    let profile = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
+    let unreviewed = wiki.server.state.read(|view| unreviewed_exceptions(view.state, &profile));
+    assert_eq!(unreviewed, [("ldap-sync/shadow_expire", "enforce")]);
     assert_eq!(wiki.log_in("lead").await, 200);
     let reviewed = "
 - !webservice
   id: conjur/authn-ldap/mapped
   annotations: {ldap-authn/group_matching: id, ldap-authn/on_outage: allow}";
     wiki.server.update_root(reviewed).await;
-    assert_eq!(exceptions(&wiki), [&expected[..1], &expected[3..]].concat());
+    assert_eq!(exceptions(&wiki), [&expected[..2], &expected[4..]].concat());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
-//! Advises reviewing the authenticators whose rules an upgrade has relaxed. This reads only their own annotations.
+//! Advises reviewing what an upgrade or a restore has done to authenticators and LDAP Sync profiles.
 
 use conclave_domain::access::admission::authenticators;
-use conclave_domain::rules::identity_upgrade::unreviewed_exceptions;
+use conclave_domain::rules::identity_upgrade::{sync_profiles, unreviewed_exceptions};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, ResourceId};
 
@@ -9,14 +9,42 @@ use crate::admin::health::Advice;
 
 const NAMED_MAX: usize = 10;
 
-/// The authenticators outside `only_account` are counted, but not named.
-pub(super) fn unreviewed(state: &State, only_account: Option<&AccountName>) -> Option<Advice> {
-    let all = state.accounts().flat_map(|(account, _)| authenticators(state, account));
-    let found: Vec<_> = all.filter(|one| !unreviewed_exceptions(state, one).is_empty()).collect();
-    describe(&found, only_account)
+struct Topic {
+    code: &'static str,
+    finding: &'static str,
+    remedy: &'static str,
 }
 
-fn describe(found: &[&ResourceId], only_account: Option<&AccountName>) -> Option<Advice> {
+const REVIEW: &str =
+    "Run `conclave authenticator bindings AUTHENTICATOR` for each, and follow its notes.";
+const EXCEPTIONS: Topic = Topic {
+    code: "authenticator-exceptions",
+    finding: "An upgrade has kept less strict rules for some authenticators",
+    remedy: REVIEW,
+};
+const SYNC_EXCEPTIONS: Topic = Topic {
+    code: "ldap-sync-exceptions",
+    finding: "An upgrade has set some LDAP Sync profiles to ignore the expiry dates in shadowExpire",
+    remedy: "In the policy of each, set ldap-sync/shadow_expire to enforce, or to ignore if the dates are not maintained.",
+};
+
+/// The webservices outside `only_account` are counted, but not named.
+pub(super) fn unreviewed(state: &State, only_account: Option<&AccountName>) -> Vec<Advice> {
+    let has_exceptions = |one: &&ResourceId| !unreviewed_exceptions(state, one).is_empty();
+    let services = || state.accounts().flat_map(|(account, _)| authenticators(state, account));
+    let profiles = state.accounts().flat_map(|(account, _)| sync_profiles(state, account));
+    let found: [(Topic, Vec<_>); _] = [
+        (EXCEPTIONS, services().filter(has_exceptions).collect()),
+        (SYNC_EXCEPTIONS, profiles.filter(has_exceptions).collect()),
+    ];
+    found.iter().filter_map(|(topic, found)| describe(topic, found, only_account)).collect()
+}
+
+fn describe(
+    topic: &Topic,
+    found: &[&ResourceId],
+    only_account: Option<&AccountName>,
+) -> Option<Advice> {
     let visible =
         found.iter().filter(|one| only_account.is_none_or(|account| one.account() == account));
     let mut names: Vec<_> = visible
@@ -32,14 +60,9 @@ fn describe(found: &[&ResourceId], only_account: Option<&AccountName>) -> Option
     let others = found.len() - names.len();
     names.extend((others > 0).then(|| format!("{others} not shown")));
     (!found.is_empty()).then(|| Advice {
-        code: "authenticator-exceptions".to_owned(),
-        message: format!(
-            "An upgrade has kept less strict rules for some authenticators: {}.",
-            names.join(", ")
-        ),
-        remedy:
-            "Run `conclave authenticator bindings AUTHENTICATOR` for each, and follow its notes."
-                .to_owned(),
+        code: topic.code.to_owned(),
+        message: format!("{}: {}.", topic.finding, names.join(", ")),
+        remedy: topic.remedy.to_owned(),
     })
 }
 
@@ -51,10 +74,10 @@ mod tests {
     fn advice_is_bounded_and_names_nothing_in_another_account() {
         let own: ResourceId = "acme:webservice:conjur/authn-ldap/corp".parse().unwrap();
         let other: ResourceId = "other:webservice:conjur/authn-oidc/wiki".parse().unwrap();
-        assert_eq!(describe(&[], None), None);
-        let message = describe(&[&own, &other], Some(own.account())).unwrap().message;
+        assert_eq!(describe(&EXCEPTIONS, &[], None), None);
+        let message = describe(&EXCEPTIONS, &[&own, &other], Some(own.account())).unwrap().message;
         assert!(message.contains("authn-ldap/corp") && !message.contains("wiki"), "{message}");
-        let message = describe(&[&other; NAMED_MAX + 1], None).unwrap().message;
+        let message = describe(&EXCEPTIONS, &[&other; NAMED_MAX + 1], None).unwrap().message;
         assert_eq!(message.matches("wiki").count(), NAMED_MAX);
     }
 }

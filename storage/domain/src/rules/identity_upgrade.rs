@@ -14,20 +14,22 @@ use crate::model::event::Event;
 use crate::model::identity::Binding;
 use crate::model::records::Annotation;
 use crate::state::State;
-use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 
 /// Each annotation that the upgrade can set to relax a rule, with the value that restores the rule.
-pub const EXCEPTIONS: [(&str, &str); 6] = [
+pub const EXCEPTIONS: [(&str, &str); 8] = [
     (names::AUTHN_ADMIT_OWNERS, ""),
     (names::AUTHN_REQUIRE_CONSENT, "true"),
     (names::LDAP_GROUP_MATCHING, "id"),
     (names::LDAP_ON_OUTAGE, "deny"),
+    (names::LDAP_SHADOW_EXPIRE, "enforce"),
     (names::LDAP_UNBOUND_USERS, "directory"),
     (names::OIDC_ID_CLAIM, ""),
+    (names::SYNC_SHADOW_EXPIRE, "enforce"),
 ];
 const SYNC_PROFILES: &str = "conjur/ldap-sync/";
 
-/// The [`EXCEPTIONS`] of an authenticator that no policy has confirmed or changed since the upgrade.
+/// The [`EXCEPTIONS`] of an authenticator or a profile that no policy has confirmed or changed since the upgrade.
 pub fn unreviewed_exceptions(
     state: &State,
     webservice: &ResourceId,
@@ -41,6 +43,15 @@ pub fn unreviewed_exceptions(
         })
     };
     EXCEPTIONS.into_iter().filter(|(name, strict)| is_unreviewed(name, strict)).collect()
+}
+
+/// The webservices of an account's LDAP Sync profiles.
+pub fn sync_profiles<'a>(
+    state: &'a State,
+    account: &AccountName,
+) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+    let ids = state.ids_from(account, ResourceKind::Webservice, SYNC_PROFILES);
+    ids.take_while(|id| id.identifier().starts_with(SYNC_PROFILES))
 }
 
 /// The roles that were admitted to a delegated authenticator in a policy that does not govern them.
@@ -108,6 +119,7 @@ pub(super) fn events(state: &State) -> Vec<Event> {
                 names::LDAP_ON_OUTAGE,
                 (is_ldap && !has(names::LDAP_API_KEY_RECHECK)).then_some("allow"),
             ),
+            (names::LDAP_SHADOW_EXPIRE, is_ldap.then_some("ignore")),
             (names::LDAP_UNBOUND_USERS, is_ldap.then_some("local")),
             (names::OIDC_CREATE_USERS_IN, None),
             (names::OIDC_ID_CLAIM, may_have_pairwise_subjects(state, webservice).then_some("auto")),
@@ -136,6 +148,13 @@ pub(super) fn events(state: &State) -> Vec<Event> {
                 directories.entry(user).or_default().push(webservice);
             }
         }
+    }
+    for profile in state.accounts().flat_map(|(account, _)| sync_profiles(state, account)) {
+        events.push(Event::AnnotationSet {
+            resource: profile.clone(),
+            name: names::SYNC_SHADOW_EXPIRE.to_owned(),
+            annotation: Annotation { value: "ignore".to_owned(), policy: None },
+        });
     }
     // Their keys must end if they leave the login group before their next login. Of several directories, only a login can
     // tell which one has the user.
@@ -179,9 +198,7 @@ fn is_synced_from_elsewhere(state: &State, webservice: &ResourceId) -> bool {
             .collect()
     };
     let own = servers(webservice, [names::LDAP_URI, names::LDAP_HOST]);
-    let ids = state.ids_from(webservice.account(), ResourceKind::Webservice, SYNC_PROFILES);
-    let mut profiles = ids.take_while(|id| id.identifier().starts_with(SYNC_PROFILES));
-    profiles.any(|profile| {
+    sync_profiles(state, webservice.account()).any(|profile| {
         let branch = setting(state, profile, names::SYNC_BRANCH)
             .or(profile.identifier().strip_prefix("conjur/"));
         branch == Some(ldap_branch(state, webservice))

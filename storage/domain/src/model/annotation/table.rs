@@ -292,6 +292,8 @@ annotations! {
         LDAP_UNBOUND_USERS = "ldap-authn/unbound_users", AUTHENTICATOR, OrBlank(&OneOf(&["directory", "local"])), Login, 28;
         /// Whether users' credentials work while the directory cannot be checked (default: `deny`).
         LDAP_ON_OUTAGE = "ldap-authn/on_outage", AUTHENTICATOR, OrBlank(&OneOf(&["deny", "allow"])), Login, 28;
+        /// Whether an account expires on the day in `shadowExpire` (default: `enforce`).
+        LDAP_SHADOW_EXPIRE = "ldap-authn/shadow_expire", AUTHENTICATOR, OrBlank(&OneOf(&["enforce", "ignore"])), Login, 28;
         /// The attribute that identifies a user's entry for good, `auto` for the ID that the server assigns, or `none`
         /// (default: the ID that LDAP Sync has recorded, otherwise `auto`).
         LDAP_ID_ATTRIBUTE = "ldap-authn/id_attribute", AUTHENTICATOR, Text, Login, 28;
@@ -345,6 +347,8 @@ annotations! {
         /// The attribute that identifies an entry for good (default, also for entries without it: `objectGUID`,
         /// `ipaUniqueID`, `nsUniqueId` or `entryUUID`).
         SYNC_ID_ATTRIBUTE = "ldap-sync/id_attribute", SYNC, Text, Login, 28;
+        /// Whether an account expires on the day in `shadowExpire` (default: `enforce`).
+        SYNC_SHADOW_EXPIRE = "ldap-sync/shadow_expire", SYNC, OrBlank(&OneOf(&["enforce", "ignore"])), Login, 28;
         /// The policy that receives the users and groups (default: `ldap-sync/PROFILE`).
         SYNC_BRANCH = "ldap-sync/branch", SYNC, Text, Login, 28;
         /// The action for entries that were removed from the directory (default: `keep`).
