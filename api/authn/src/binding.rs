@@ -9,8 +9,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_domain::model::command::{Actor, Command, Envelope};
 use conclave_domain::model::feature_level::IDENTITIES;
 use conclave_domain::model::identity::IdentityCommand;
-use conclave_domain::model::outcome::Reply;
+use conclave_domain::model::outcome::{Rejection, Reply};
 use conclave_domain::model::records::RequestId;
+use conclave_domain::rules::holds;
+use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use tokio::time::Instant;
 
@@ -43,20 +45,33 @@ pub(crate) async fn bind(
     else {
         return Ok(());
     };
+    if id.is_some() {
+        check_hold(state, webservice, role, id.as_deref())?;
+    }
     let command = IdentityCommand::Bind { role: role.clone(), created_at: record.created_at, id };
     match propose(call, webservice, command).await {
         Ok(Ok(_)) => {}
-        Ok(Err(rejection)) => {
-            return Err(
-                Denied::new(format!("CONJ00002E Invalid credentials: {rejection}")).for_role(role)
-            );
-        }
+        Ok(Err(rejection)) => return Err(refusal(role, &rejection)),
         Err(error) => {
             tracing::warn!(?role, reason = %error.reason(), "authn.binding_postponed");
             call.extensions.insert(Postponed);
         }
     }
     Ok(())
+}
+
+/// Refuses a role that a restore has held back. The log does so too, but a login can proceed without it.
+pub(crate) fn check_hold(
+    state: &State,
+    webservice: &ResourceId,
+    role: &RoleId,
+    id: Option<&str>,
+) -> Result<(), Denied> {
+    holds::check(state, webservice, role, id).map_err(|rejection| refusal(role, &rejection))
+}
+
+fn refusal(role: &RoleId, rejection: &Rejection) -> Denied {
+    Denied::new(format!("CONJ00002E Invalid credentials: {rejection}")).for_role(role)
 }
 
 /// Commits a command, and waits until this node has applied it.

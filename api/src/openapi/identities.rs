@@ -33,5 +33,10 @@ pub(super) fn operations() -> Vec<Operation> {
         ),
         change("identities.unbind", "Remove bindings of an authenticator"),
         change("identities.unbind_service", "Remove bindings of an authenticator service"),
+        change("identities.confirm", "Allow first logins after a restore at an authenticator"),
+        change(
+            "identities.confirm_service",
+            "Allow first logins after a restore at an authenticator service",
+        ),
     ]
 }

@@ -91,6 +91,8 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("identities.rebind_service", 404),
     ("identities.unbind", 404),
     ("identities.unbind_service", 404),
+    ("identities.confirm", 404),
+    ("identities.confirm_service", 404),
     // There is no database issuer.
     ("leases.show", 404),
     ("leases.renew", 404),

@@ -150,8 +150,15 @@ impl Slapd {
         fs::write(at.join("cert.pem"), certificate.pem()).unwrap();
         fs::write(at.join("key.pem"), key.serialize_pem()).unwrap();
         fs::create_dir(at.join("data")).unwrap();
+        // The attributes with which FreeIPA and 389 Directory Server lock an account.
+        let names = "krbLoginFailedCount krbLastFailedAuth krbLastAdminUnlock krbPwdPolicyReference krbPwdMaxFailure \
+                     krbPwdLockoutDuration accountUnlockTime passwordRetryCount";
+        let types = names.split(' ').enumerate().map(|(number, name)| {
+            format!("attributetype ( 1.1.9.{number} NAME '{name}' SUP name )\n")
+        });
+        let lockout_schema = types.collect::<Vec<_>>().concat();
         let config = format!(
-            "{preamble}moduleload ppolicy\n\
+            "{preamble}{lockout_schema}moduleload ppolicy\n\
              attributetype ( 1.3.6.1.4.1.24552.500.1.1.1.13 NAME 'sshPublicKey' EQUALITY octetStringMatch \
              SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
              pidfile {}\n\

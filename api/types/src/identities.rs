@@ -34,6 +34,8 @@ pub struct AuthenticatorReview {
     pub unconfirmed_admissions: RoleExcerpt,
     /// Whether it is delegated, and has `mfa/trusted` from a policy that does not govern second factors.
     pub unconfirmed_trust: bool,
+    /// The roles whose first login a restore has held back.
+    pub held: RoleExcerpt,
     /// The annotations that an upgrade has set, and that no policy has stated since.
     pub exceptions: Vec<UpgradeException>,
     /// The policy update that ends all exceptions.
@@ -80,7 +82,7 @@ pub struct BindingSelection {
     pub all: bool,
 }
 
-/// The result of rebinding or unbinding.
+/// The result of rebinding, unbinding or confirming.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedBindings {
     /// The number of bindings that were changed. It is 0 for a repetition with the same idempotency key.

@@ -104,5 +104,5 @@ named!(Cause: Uptime, Downtime, Correction);
 named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);
 named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode);
 named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed);
-named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind);
+named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind, Confirm);
 named!(StageCommand: Add, Commit, Discard);

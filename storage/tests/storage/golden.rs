@@ -395,7 +395,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows
 }
 
-fn identity_rows() -> [(Row, RowKey); 2] {
+fn identity_rows() -> [(Row, RowKey); 3] {
     let full_id = |text: &str| format!("demo:{text}").parse().unwrap();
     let user = || full_id("user:bob");
     let bindings = [
@@ -410,6 +410,10 @@ fn identity_rows() -> [(Row, RowKey); 2] {
         (
             Row::CredentialIssuers(user(), [full_id("user:alice")].into()),
             RowKey::CredentialIssuers(user()),
+        ),
+        (
+            Row::Holds(user(), [full_id("webservice:conjur/authn-ldap/corp")].into()),
+            RowKey::Holds(user()),
         ),
     ]
 }

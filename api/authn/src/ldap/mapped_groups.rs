@@ -9,6 +9,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation::LDAP_GROUP_MATCHING;
 use conclave_domain::model::feature_level::IDENTITIES;
+use conclave_domain::rules::holds;
 use conclave_domain::rules::identity::setting;
 use conclave_domain::rules::mfa::is_required;
 use conclave_domain::state::State;
@@ -94,6 +95,10 @@ pub(super) async fn find(
                     "{group} is bound to another entry than {dn}; see `conclave authenticator bindings`"
                 );
                 mapping.withheld.push((group, reason));
+                continue;
+            }
+            if let Err(rejection) = holds::check(state, webservice, &group, Some(id)) {
+                mapping.withheld.push((group, rejection.to_string()));
                 continue;
             }
             let question = DirectoryQuery::FindGroupsNamed { name, base: &base };

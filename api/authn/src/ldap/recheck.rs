@@ -196,6 +196,11 @@ impl UserRecheck {
         let QueryOutcome::Account(id, AccountState::Active) = &outcome else {
             return Err(invalid_credentials(&outcome));
         };
+        let version = call.version();
+        let state = version.view().state;
+        if id.is_some() && IdSource::of(state, webservice, role) == IdSource::Authenticator {
+            binding::check_hold(state, webservice, role, id.as_deref())?;
+        }
         let former = self.former_user(call, webservice, role, id.as_deref()).await?;
         former.map_or(Ok(()), |former| Err(renamed(&former)))
     }

@@ -73,7 +73,10 @@ impl Person {
                  has its own subjects, set oidc/id-claim to auto",
             )
             .for_role(&named)),
-            _ => Ok(Self::Known(named, id)),
+            _ => {
+                binding::check_hold(state, webservice, &named, id.as_deref())?;
+                Ok(Self::Known(named, id))
+            }
         }
     }
 

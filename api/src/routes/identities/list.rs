@@ -77,6 +77,7 @@ fn review(
         delegates: excerpt(state, viewer, &delegates(state, webservice)),
         unconfirmed_admissions: excerpt(state, viewer, &unconfirmed_admissions(state, webservice)),
         unconfirmed_trust: has_unconfirmed_trust(state, webservice),
+        held: excerpt(state, viewer, &state.roles_held_at(webservice).cloned().collect()),
         exceptions: exceptions.collect(),
         remedy,
     })

@@ -1,4 +1,4 @@
-//! `POST /{authn}[/{service}]/{account}/rebind` and `unbind`.
+//! `POST /{authn}[/{service}]/{account}/rebind`, `unbind` and `confirm`.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -23,6 +23,12 @@ pub(crate) async fn unbind(call: &mut RequestContext) -> Result<ApiResponse, Api
     let webservice = named(call, "unbind", ("removed the bindings", "remove the bindings"))?;
     let only = selected_role(call).await?;
     commit(call, webservice, IdentityCommand::Unbind(only)).await
+}
+
+pub(crate) async fn confirm(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let webservice = named(call, "confirm", ("lifted the holds", "lift the holds"))?;
+    let only = selected_role(call).await?;
+    commit(call, webservice, IdentityCommand::Confirm(only)).await
 }
 
 /// `None` stands for all roles. It also completes the audit event.

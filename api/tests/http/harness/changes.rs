@@ -1,5 +1,7 @@
 //! Changes in the account `demo` that must succeed.
 
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::records::{ClusterMember, MemberRole};
 use http::Method;
 use serde_json::json;
 
@@ -22,7 +24,19 @@ impl TestServer {
         self.succeed_as("admin", Method::PATCH, "/policies/demo/policy/root", text).await
     }
 
-    /// `action` is `rebind` or `unbind`, and `role` has no account.
+    /// Applies the command with which a restore begins the new cluster.
+    pub(crate) fn refound(&self, node: u64) {
+        let member = ClusterMember {
+            name: "n1".to_owned(),
+            role: MemberRole::Voter,
+            node_key: [1; 32],
+            peer_address: "127.0.0.1:1".to_owned(),
+            api_url: "https://localhost:1".to_owned(),
+        };
+        self.propose(Actor::Node, Command::RefoundCluster { node, member });
+    }
+
+    /// `action` is `rebind`, `unbind` or `confirm`, and `role` has no account.
     pub(crate) async fn release_binding(&self, authenticator: &str, action: &str, role: &str) {
         let body = json!({ "role": format!("demo:{role}") }).to_string();
         self.succeed_as("admin", Method::POST, &format!("/{authenticator}/demo/{action}"), &body)

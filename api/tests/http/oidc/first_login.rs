@@ -216,3 +216,24 @@ async fn releasing_all_bindings_spares_namesakes_blocks_and_created_users() {
         assert_eq!(log_in(&fixture, subject, name).await, result);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_holds_back_a_user_until_its_name_is_confirmed() {
+    let fixture = start().await;
+    let server = &fixture.server;
+    server.refound(1);
+    assert_eq!(log_in(&fixture, "2", "alice").await, "401");
+    let listed = server.succeed_as("admin", Method::GET, "/authn-oidc/idp/demo/bindings", "").await;
+    assert!(
+        listed.json()["review"]["held"]["roles"]
+            .as_array()
+            .unwrap()
+            .contains(&json!("demo:user:alice"))
+    );
+    let (uri, all) = ("/authn-oidc/idp/demo/confirm", r#"{"all":true}"#);
+    assert_eq!(server.send_as("demo/alice", &Method::POST, uri, all).await.status, 403);
+    server.succeed_as("admin", Method::POST, uri, all).await;
+    assert_eq!(log_in(&fixture, "1", "alice").await, "alice");
+    server.refound(2);
+    assert_eq!(log_in(&fixture, "1", "alice").await, "alice");
+}

@@ -21,6 +21,18 @@ impl LdapFixture {
         self.server.update_root(&text).await;
     }
 
+    pub(super) async fn allow_any_attribute(&self, name: &str) {
+        let change = vec![ldap3::Mod::Add("objectClass", ["extensibleObject"].into())];
+        self.slapd
+            .connect_as_root()
+            .await
+            .modify(&person(name), change)
+            .await
+            .unwrap()
+            .success()
+            .unwrap();
+    }
+
     pub(super) async fn remove_entry(&self, dn: &str) {
         self.slapd.connect_as_root().await.delete(dn).await.unwrap().success().unwrap();
     }

@@ -125,7 +125,12 @@ async fn inactive_account_is_refused_even_if_the_directory_accepts_its_password(
     let credentials = Credentials::obtain(&fixture).await;
     fixture.server.clock.advance(RECHECK);
     let (past, future) = ("20231114000000Z", "20991231000000Z");
+    fixture.allow_any_attribute("alice").await;
+    fixture.set_attribute("alice", "passwordRetryCount", &["3"]).await;
     for (attribute, inactive, active) in [
+        ("shadowExpire", "1", Some("99999")),
+        ("accountUnlockTime", future, None),
+        ("accountUnlockTime", "19700101000000Z", Some(past)),
         ("pwdEndTime", past, Some(future)),
         ("pwdStartTime", future, Some(past)),
         (LOCKED_AT, past, None),
@@ -137,6 +142,52 @@ async fn inactive_account_is_refused_even_if_the_directory_accepts_its_password(
         fixture.set_attribute("alice", attribute, active.as_slice()).await;
     }
     assert_eq!(credentials.try_all().await, [Works; 6]);
+    assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 200);
+    fixture.set_attribute("alice", "shadowExpire", &["1"]).await;
+    fixture.change_setting("shadow_expire", "ignore").await;
+    assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_logins_lock_an_account_by_its_kerberos_policy() {
+    let fixture = LdapFixture::new().await;
+    fixture.allow_any_attribute("alice").await;
+    // This entry serves as the policy.
+    fixture.allow_any_attribute("bob").await;
+    for (entry, attribute, value, status) in [
+        ("alice", "krbPwdPolicyReference", &*person("bob"), 200),
+        ("alice", "krbLastFailedAuth", "20200102000000Z", 200),
+        ("alice", "krbLoginFailedCount", "2", 200),
+        ("bob", "krbPwdMaxFailure", "3", 200),
+        ("alice", "krbLoginFailedCount", "3", 401),
+        ("bob", "krbPwdLockoutDuration", "600", 200),
+        ("bob", "krbPwdLockoutDuration", "3000000000", 401),
+        ("alice", "krbLastAdminUnlock", "20200103000000Z", 200),
+        ("alice", "krbLastFailedAuth", "20991231000000Z", 401),
+        ("alice", "krbPwdPolicyReference", &person("hidden"), 200),
+        ("alice", "krbLoginFailedCount", "6", 401),
+    ] {
+        fixture.set_attribute(entry, attribute, &[value]).await;
+        fixture.server.clock.advance(RECHECK);
+        assert_eq!(
+            fixture.authenticate_by_key("alice").await.status,
+            status,
+            "{attribute}: {value}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_gives_an_unbound_user_to_no_namesake() {
+    let fixture = LdapFixture::new().await;
+    let status = async |user: &str| fixture.authenticate_by_key(user).await.status;
+    assert_eq!(status("bob").await, 200);
+    fixture.reuse_name("alice").await;
+    fixture.server.refound(1);
+    fixture.server.clock.advance(RECHECK);
+    assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 401);
+    assert_eq!([status("alice").await, status("bob").await], [401, 200]);
+    fixture.server.release_binding("authn-ldap/corp", "confirm", "user:alice").await;
     assert_eq!(fixture.login("corp", "alice", PASSWORD).await.status, 200);
 }
 

@@ -56,6 +56,13 @@ async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
         (who["groups"].clone(), read.status)
     };
     let (ops, eng) = ("conjur/authn-ldap/teams/groups/ops", "conjur/authn-ldap/teams/groups/eng");
+    fixture.server.refound(1);
+    fixture.server.release_binding("authn-ldap/teams", "confirm", "user:alice").await;
+    assert_eq!(who("alice", "alice-Secret1!").await.0, Value::Null, "a restore holds them back");
+    fixture
+        .server
+        .succeed_as("admin", Method::POST, "/authn-ldap/teams/demo/confirm", r#"{"all":true}"#)
+        .await;
     let key = fixture.server.api_key("demo/alice");
     for password in ["alice-Secret1!", key.as_str()] {
         assert_eq!(who("alice", password).await, (json!([eng, ops]), StatusCode::OK));

@@ -21,7 +21,7 @@ use crate::search::{Newest, TimeRange, parse_id};
 /// The operations that this version records, besides those in the table of the operator's operations.
 const OPERATIONS: &str = "\
     accept-invitation, access, add, append, append-audit, approve, archive-audit, ask, authenticate, authorize, bind, change, \
-    change-intention, change-key, check, check-password, configure, connect, create, create-host, create-tokens, create-user, \
+    change-intention, change-key, check, check-password, configure, confirm, connect, create, create-host, create-tokens, create-user, \
     deactivate, delete, deny, destroy, diff, disable, drop-user, enable, end, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
     get, grant, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
     lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \

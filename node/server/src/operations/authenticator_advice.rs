@@ -27,6 +27,11 @@ const SYNC_EXCEPTIONS: Topic = Topic {
     finding: "An upgrade has set some LDAP Sync profiles to ignore the expiry dates in shadowExpire",
     remedy: "In the policy of each, set ldap-sync/shadow_expire to enforce, or to ignore if the dates are not maintained.",
 };
+const HOLDS: Topic = Topic {
+    code: "logins-held",
+    finding: "Since a restore or recovery, some authenticators refuse the users and groups that were not bound yet",
+    remedy: REVIEW,
+};
 
 /// The webservices outside `only_account` are counted, but not named.
 pub(super) fn unreviewed(state: &State, only_account: Option<&AccountName>) -> Vec<Advice> {
@@ -36,6 +41,7 @@ pub(super) fn unreviewed(state: &State, only_account: Option<&AccountName>) -> V
     let found: [(Topic, Vec<_>); _] = [
         (EXCEPTIONS, services().filter(has_exceptions).collect()),
         (SYNC_EXCEPTIONS, profiles.filter(has_exceptions).collect()),
+        (HOLDS, services().filter(|one| state.roles_held_at(one).next().is_some()).collect()),
     ];
     found.iter().filter_map(|(topic, found)| describe(topic, found, only_account)).collect()
 }

@@ -116,6 +116,7 @@ pub fn subject(row: &Row) -> Option<&Id> {
         | Row::SecretValue(id, ..)
         | Row::PolicyVersion(id, ..)
         | Row::Bindings(id, _)
+        | Row::Holds(id, _)
         | Row::CredentialIssuers(id, _)
         | Row::AuthenticatorConfig(id, _) => Some(id),
         Row::Membership(key, _) => Some(&key.role),

@@ -381,7 +381,10 @@ impl<'a> Planner<'a> {
             if is_own
                 || key.journaled() == Journaled::Disposable
                 || matches!(key, RowKey::Credential(_) | RowKey::PolicyVersion(..))
-                || matches!(key, RowKey::Bindings(_) | RowKey::CredentialIssuers(_))
+                || matches!(
+                    key,
+                    RowKey::Bindings(_) | RowKey::Holds(_) | RowKey::CredentialIssuers(_)
+                )
                 || matches!(key, RowKey::SecretId(_))
                     && current.feature_level() >= SECRET_IDS_END_WITH_HOST
             {
@@ -436,7 +439,7 @@ impl<'a> Planner<'a> {
                         && self.plan.restored.contains(&Attachment::Credential(name.host.clone()))
                         && !self.next.secret_ids().is_superseded(&record.digest, index, at)
                 }
-                Row::Bindings(role, _) | Row::CredentialIssuers(role, _)
+                Row::Bindings(role, _) | Row::Holds(role, _) | Row::CredentialIssuers(role, _)
                     if role.kind().has_credentials() =>
                 {
                     self.plan.restored.contains(&Attachment::Credential(role.clone()))

@@ -22,6 +22,9 @@ pub struct Binding {
 /// The bindings of a role, by webservice. They outlast it, so that deleting an authenticator revives no leaver's key.
 pub type Bindings = BTreeMap<ResourceId, Binding>;
 
+/// The authenticators at which a restore may have lost a role's stable ID, so that its name alone must not bind it.
+pub type Holds = BTreeSet<ResourceId>;
+
 /// The roles that have issued or reset a role's current credentials, and may have kept them.
 pub type CredentialIssuers = BTreeSet<RoleId>;
 
@@ -50,6 +53,8 @@ pub enum IdentityCommand {
     Rebind(Option<RoleId>),
     /// Removes the binding of one role or of all, so that the directory no longer governs their credentials.
     Unbind(Option<RoleId>),
+    /// Lifts the [hold](Holds) of one role or of all.
+    Confirm(Option<RoleId>),
 }
 
 impl IdentityCommand {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::context::{Decision, DecisionContext, already_exists, done, forbidden, not_found};
+use super::holds;
 use super::writer::EffectWriter;
 use crate::access::governance::{configures, governs};
 use crate::access::rbac::{Subject, admin_role, is_visible, root_policy};
@@ -50,19 +51,21 @@ pub fn user_suffix(branch: &str) -> String {
     if branch == "root" { String::new() } else { format!("@{}", branch.replace('/', "-")) }
 }
 
-/// The events by which an actor rebinds or unbinds roles; none for the commands of a login.
+/// The events by which an actor rebinds, unbinds or confirms roles; none for the commands of a login.
 ///
 /// # Errors
 /// When the role is hidden or has no binding, or the actor does not govern it. Whoever configures the authenticator can
-/// rebind, too.
+/// rebind and confirm, too.
 pub fn release(
     state: &State,
     actor: Subject<'_>,
     webservice: &ResourceId,
     command: &IdentityCommand,
 ) -> Result<Vec<Event>, Rejection> {
-    let (IdentityCommand::Rebind(only) | IdentityCommand::Unbind(only)) = command else {
-        return Ok(Vec::new());
+    let only = match command {
+        IdentityCommand::Rebind(only) | IdentityCommand::Unbind(only) => only,
+        IdentityCommand::Confirm(only) => return confirm(state, actor, webservice, only.as_ref()),
+        IdentityCommand::Bind { .. } | IdentityCommand::CreateUser { .. } => return Ok(Vec::new()),
     };
     let (is_rebind, is_delegate) =
         (matches!(command, IdentityCommand::Rebind(_)), configures(state, actor, webservice));
@@ -80,13 +83,7 @@ pub fn release(
         }
         None if is_delegate && is_rebind => rebindable(state, webservice),
         None if is_delegate => state.bindings_at(webservice).collect(),
-        None => {
-            return Err(forbidden(
-                actor.role,
-                "update",
-                &webservice.at_prefix(ResourceKind::Policy, webservice.identifier()),
-            ));
-        }
+        None => return Err(not_a_delegate(actor, webservice)),
     };
     if !bound.iter().all(|(role, _)| may_release(role)) {
         return Err(forbidden(
@@ -111,6 +108,34 @@ pub fn release(
             )
         })
         .collect())
+}
+
+fn confirm(
+    state: &State,
+    actor: Subject<'_>,
+    webservice: &ResourceId,
+    only: Option<&RoleId>,
+) -> Result<Vec<Event>, Rejection> {
+    let (is_delegate, lift) =
+        (configures(state, actor, webservice), |role| holds::lift(state, webservice, role));
+    match only {
+        None if is_delegate => Ok(state.roles_held_at(webservice).filter_map(lift).collect()),
+        None => Err(not_a_delegate(actor, webservice)),
+        Some(role) => match lift(role) {
+            Some(event) if is_delegate || governs(state, actor, role) => Ok(vec![event]),
+            _ if !is_visible(state, actor, role) => Err(not_found(role)),
+            Some(_) => Err(forbidden(actor.role, "update", role)),
+            None => Ok(Vec::new()),
+        },
+    }
+}
+
+fn not_a_delegate(actor: Subject<'_>, webservice: &ResourceId) -> Rejection {
+    forbidden(
+        actor.role,
+        "update",
+        &webservice.at_prefix(ResourceKind::Policy, webservice.identifier()),
+    )
 }
 
 /// The bindings that can be forgotten together. A disabled user's block must keep following its entry, and a login's name
@@ -153,7 +178,9 @@ impl DecisionContext<'_> {
             IdentityCommand::CreateUser { user, id, key } => {
                 create_user(self.state, webservice, user, id, key)
             }
-            IdentityCommand::Rebind(_) | IdentityCommand::Unbind(_) => {
+            IdentityCommand::Rebind(_)
+            | IdentityCommand::Unbind(_)
+            | IdentityCommand::Confirm(_) => {
                 release(self.state, self.require_role()?, webservice, command)
             }
         };
@@ -179,7 +206,13 @@ fn bind(
         Some(Binding { id: Some(_), .. }) => Err(already_exists("binding", role)),
         known => {
             let is_creator = known.is_some_and(|known| known.is_creator);
-            Ok(vec![changed(role, webservice, Some(Binding { id: id.cloned(), is_creator }))])
+            let mut events =
+                vec![changed(role, webservice, Some(Binding { id: id.cloned(), is_creator }))];
+            if let Some(id) = id {
+                holds::check(state, webservice, role, Some(id))?;
+                events.extend(holds::lift(state, webservice, role));
+            }
+            Ok(events)
         }
     }
 }

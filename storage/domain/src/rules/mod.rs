@@ -19,6 +19,7 @@ pub mod consent;
 mod context;
 pub(crate) mod credentials;
 pub mod folder_write;
+pub mod holds;
 pub mod host_factory;
 pub mod identity;
 pub mod identity_upgrade;
@@ -234,6 +235,7 @@ impl EffectWriter<'_> {
             Event::BindingChanged { role, webservice, binding } => {
                 self.binding_changed(role, webservice, binding.as_ref());
             }
+            Event::HoldLifted { role, webservice } => self.hold_lifted(role, webservice),
             Event::UserDisabled { role, disabled } => self.user_disabled(role, *disabled),
             Event::Access(event) => {
                 self.extend(access_request::effects_of_event(self.state, event));

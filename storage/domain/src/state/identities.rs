@@ -46,6 +46,19 @@ impl State {
         })
     }
 
+    /// The authenticators that hold back a role's first login.
+    pub fn holds<'a>(&'a self, role: &RoleId) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+        self.plain().holds.get(role).into_iter().flatten()
+    }
+
+    /// The roles that an authenticator holds back.
+    pub fn roles_held_at<'a>(
+        &'a self,
+        webservice: &'a ResourceId,
+    ) -> impl Iterator<Item = &'a RoleId> {
+        self.plain().holds.iter().filter(|(_, all)| all.contains(webservice)).map(|(role, _)| role)
+    }
+
     /// The roles other than `admin` that have issued or reset a role's current credentials.
     pub fn credential_issuers<'a>(
         &'a self,

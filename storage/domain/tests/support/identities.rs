@@ -10,7 +10,7 @@ use super::id;
 
 const WEBSERVICE: &str = "webservice:conjur/authn-oidc/idp";
 
-pub(super) fn commands() -> [Command; 4] {
+pub(super) fn commands() -> [Command; 5] {
     let key = NewApiKey { sealed: Sealed(vec![1, 2]), digest: Digest([3; 32]) }.into();
     [
         IdentityCommand::Bind {
@@ -21,11 +21,15 @@ pub(super) fn commands() -> [Command; 4] {
         IdentityCommand::CreateUser { user: id("user:bob"), id: "entry".to_owned(), key },
         IdentityCommand::Rebind(Some(id("user:bob"))),
         IdentityCommand::Unbind(None),
+        IdentityCommand::Confirm(None),
     ]
     .map(|command| Command::Identity(id(WEBSERVICE), command))
 }
 
-pub(super) fn event() -> Event {
+pub(super) fn events() -> [Event; 2] {
     let binding = Some(Binding { id: Some("entry".to_owned()), is_creator: true });
-    Event::BindingChanged { role: id("user:bob"), webservice: id(WEBSERVICE), binding }
+    [
+        Event::BindingChanged { role: id("user:bob"), webservice: id(WEBSERVICE), binding },
+        Event::HoldLifted { role: id("user:bob"), webservice: id(WEBSERVICE) },
+    ]
 }

@@ -72,7 +72,7 @@ variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
     Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed,
 );
 variants!(IDENTITY_COMMANDS, identity_command_name, IdentityCommand, "Identity":
-    Bind, CreateUser, Rebind, Unbind,
+    Bind, CreateUser, Rebind, Unbind, Confirm,
 );
 variants!(STAGE_COMMANDS, stage_command_name, StageCommand, "Stage": Add, Commit, Discard);
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
@@ -604,7 +604,7 @@ pub(crate) fn events() -> Vec<Event> {
     events.push(Event::Resealed {
         values: vec![ResealedValue { location, sealed: Sealed(vec![1]) }],
     });
-    events.push(identities::event());
+    events.extend(identities::events());
     events
 }
 

@@ -17,6 +17,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     scripts: &[
         (3, &[bind, bind, rebind, bind]),
         (2, &[bind, unbind]),
+        (1, &[super::members::refound, bind, confirm, delete_role, undo_last]),
         (3, &[create_user, create_user]),
         (1, &[create_user, undo_last]),
         (2, &[bind, delete_role, undo_last]),
@@ -103,6 +104,10 @@ fn rebind(cx: &Context<'_>) -> Option<Proposal> {
 
 fn unbind(cx: &Context<'_>) -> Option<Proposal> {
     release(cx, IdentityCommand::Unbind)
+}
+
+fn confirm(cx: &Context<'_>) -> Option<Proposal> {
+    release(cx, IdentityCommand::Confirm)
 }
 
 fn delete_role(cx: &Context<'_>) -> Option<Proposal> {

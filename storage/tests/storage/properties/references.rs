@@ -100,7 +100,10 @@ fn assert_no_dangling_references(state: &State) {
                 role(&key.member);
             }
             // A binding outlasts its authenticator, and an issuer's name outlasts the issuer.
-            Row::Credential(id, _) | Row::Bindings(id, _) | Row::CredentialIssuers(id, _) => {
+            Row::Credential(id, _)
+            | Row::Bindings(id, _)
+            | Row::Holds(id, _)
+            | Row::CredentialIssuers(id, _) => {
                 role(&id);
             }
             Row::SecretVersion(id, ..) | Row::KvConfig(id, _) => resource(&id),

@@ -1,4 +1,4 @@
-//! `authenticator bindings|rebind|unbind`: lists and changes the stable IDs of roles.
+//! `authenticator bindings|rebind|unbind|confirm`: lists and changes the stable IDs of roles.
 
 use clap::Args;
 use conclave_api_types::identities::{
@@ -30,7 +30,7 @@ pub struct BindingsArgs {
     offset: usize,
 }
 
-/// Arguments of `authenticator rebind` and `authenticator unbind`.
+/// Arguments of `authenticator rebind`, `unbind` and `confirm`.
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub struct ReleaseArgs {
     /// The user or mapped group, such as alice, user:alice or group:conjur/authn-ldap/corp/groups/ops.
     #[arg(short, long, required_unless_present = "all", conflicts_with = "all")]
     role: Option<String>,
-    /// Change all bindings of the authenticator.
+    /// Select all users and mapped groups of the authenticator.
     #[arg(long)]
     all: bool,
     /// With --all, do not ask for confirmation.
@@ -46,34 +46,40 @@ pub struct ReleaseArgs {
     yes: bool,
 }
 
-/// What distinguishes `rebind` from `unbind`.
+/// What distinguishes these commands.
 pub(super) struct Release {
     route: &'static str,
     risk: &'static str,
     done: &'static str,
+    noun: &'static str,
 }
 
 pub(super) const REBIND: Release = Release {
     route: "rebind",
     risk: "Whoever next logs in with a user's name gets that user's access, even if the name has been reused.",
     done: "Reset",
+    noun: "binding",
 };
 
 pub(super) const UNBIND: Release = Release {
     route: "unbind",
     risk: "The API keys and local passwords of people who have left can work again, unless their users are disabled.",
     done: "Removed",
+    noun: "binding",
 };
+
+pub(super) const CONFIRM: Release =
+    Release { route: "confirm", risk: REBIND.risk, done: "Lifted", noun: "hold" };
 
 pub(super) async fn release(
     args: &ReleaseArgs,
     action: &Release,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let id = args.authenticator.id();
+    let (id, noun) = (args.authenticator.id(), action.noun);
     if args.all {
         print_note(format_args!(
-            "This changes all bindings of {id}, and cannot be undone. {}",
+            "This changes all {noun}s of {id}, and cannot be undone. {}",
             action.risk
         ));
         input::confirm_yes(args.yes)?;
@@ -90,8 +96,8 @@ pub(super) async fn release(
     })
     .await?;
     let result: ChangedBindings = parse_response(&response.success()?)?;
-    let noun = if result.changed == 1 { "binding" } else { "bindings" };
-    output.show(&result, || format!("{} {} {noun} of {id}", action.done, result.changed))
+    let plural = if result.changed == 1 { "" } else { "s" };
+    output.show(&result, || format!("{} {} {noun}{plural} of {id}", action.done, result.changed))
 }
 
 pub(super) async fn list(args: &BindingsArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -140,7 +146,12 @@ fn review_sections(review: &AuthenticatorReview) -> Vec<Text> {
     );
     let trust = "Its logins count as having a second factor, by a policy that does not govern conjur/mfa. \
                  If that is not intended, set mfa/trusted to false.";
+    let held = roles_text(
+        "A restore has held back these roles. Delete those of people who have left, and run `conclave authenticator confirm`:",
+        &review.held,
+    );
     let sections = [
+        held,
         delegates,
         admissions,
         review.unconfirmed_trust.then(|| Text::line(trust)),
@@ -189,6 +200,7 @@ mod tests {
                 "delegates": {"roles": ["acme:group:it"], "omitted": 0},
                 "unconfirmed_admissions": {"roles": [], "omitted": 2},
                 "unconfirmed_trust": true,
+                "held": {"roles": [], "omitted": 0},
                 "exceptions": [{"annotation": "ldap-authn/on_outage", "value": "allow", "recommended": "deny"}],
                 "remedy": {"branch": "conjur/authn-ldap", "policy": policy},
             },

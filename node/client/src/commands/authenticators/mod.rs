@@ -13,7 +13,7 @@ use conclave_common::text::Text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use self::bindings::{BindingsArgs, REBIND, ReleaseArgs, UNBIND};
+use self::bindings::{BindingsArgs, CONFIRM, REBIND, ReleaseArgs, UNBIND};
 pub use self::name::AuthenticatorArgs;
 use crate::api::retry::Retry;
 use crate::api::{Caller, ClientRequest, parse_response};
@@ -56,6 +56,11 @@ Examples:
 Example:
   conclave authenticator unbind authn-ldap/corp --role user:alice")]
     Unbind(ReleaseArgs),
+    /// After a restore, confirm that the name of an unbound role has not been reused, so that it can log in.
+    #[command(after_help = "\
+Example:
+  conclave authenticator confirm authn-ldap/corp --all")]
+    Confirm(ReleaseArgs),
 }
 
 /// Names an authenticator, and optionally a login to test.
@@ -103,6 +108,7 @@ pub async fn authenticator(
         AuthenticatorCommand::Bindings(args) => bindings::list(&args, output).await,
         AuthenticatorCommand::Rebind(args) => bindings::release(&args, &REBIND, output).await,
         AuthenticatorCommand::Unbind(args) => bindings::release(&args, &UNBIND, output).await,
+        AuthenticatorCommand::Confirm(args) => bindings::release(&args, &CONFIRM, output).await,
     }
 }
 

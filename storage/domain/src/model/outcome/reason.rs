@@ -173,6 +173,7 @@ reasons! {
         "setting {name} on {webservice} requires the update privilege on the policy {policy}; \
          ask someone who has it to make this change";
     created_user_unbound(user, webservice) => "{webservice} has created {user}, who could not log in without its binding; rebind, disable or delete the user instead";
+    held_back(role) => "{role} is held back since a restore; if its name has not been reused, run `conclave authenticator confirm`";
     not_bound(role, webservice) => "{role} is not bound to an entry of {webservice}; `conclave authenticator bindings` lists the roles that are";
     factor_enrolled() => "this factor is already enrolled";
     too_many_factors(count_max) => "a user can have at most {count_max} second factors; remove one first";

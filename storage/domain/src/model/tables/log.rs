@@ -650,7 +650,8 @@ variants! {
         },
         /// Changes which entries of an authenticator's directory or provider the roles stand for.
         54: Identity(webservice: ResourceId, command: IdentityCommand) => match command {
-            IdentityCommand::Bind { .. } | IdentityCommand::Rebind(_) | IdentityCommand::Unbind(_) => {
+            IdentityCommand::Bind { .. } | IdentityCommand::Rebind(_) | IdentityCommand::Unbind(_)
+            | IdentityCommand::Confirm(_) => {
                 level: IDENTITIES, journal: None, ends_logins: false, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
@@ -1191,6 +1192,10 @@ variants! {
             name: "binding-changed", history: true, revokes: binding.as_ref().is_some_and(|one| !one.is_creator),
             scope: Resource(role),
             shows: [role, webservice, is_bound = binding.is_some(), id = binding.as_ref().and_then(|one| one.id.clone())],
+        },
+        /// A role that a restore had held back can be bound by its name again.
+        56: HoldLifted { role: RoleId, webservice: ResourceId } => {
+            name: "hold-lifted", history: true, revokes: false, scope: Resource(role), shows: [role, webservice],
         },
     }
 }

@@ -23,7 +23,7 @@ use crate::model::declare::rows::{
     Accounts, Conflicts, Journaled, LogIndexes, Memory, accounts, rows,
 };
 use crate::model::declare::store::{Single, SmallMap, Store as _};
-use crate::model::identity::{BindingTable, Bindings, CredentialIssuers};
+use crate::model::identity::{BindingTable, Bindings, CredentialIssuers, Holds};
 use crate::model::journal::Retention;
 use crate::model::keys::RootKeys;
 use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
@@ -298,6 +298,11 @@ rows! {
         /// Who has issued the credentials of a user or host, or has stored a setting of an authenticator.
         0x60 CredentialIssuers(role: RoleId) -> CredentialIssuers {
             format: derived, memory: PerResource(credential_issuers: Map<RoleId, CredentialIssuers>),
+            revision: [], journal: Trash, conflicts: All, log_index: None,
+        }
+        /// The authenticators that hold back the first login of a user or mapped group.
+        0x61 Holds(role: RoleId) -> Holds {
+            format: derived, memory: PerResource(holds: Map<RoleId, Holds>),
             revision: [], journal: Trash, conflicts: All, log_index: None,
         }
     }

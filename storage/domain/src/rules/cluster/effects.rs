@@ -55,6 +55,7 @@ impl EffectWriter<'_> {
         self.effects
             .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
         self.extend(refounded(state).map(Effect::put));
+        self.hold_unbound_roles();
         self.put(Row::Member(node, member.clone()));
     }
 

@@ -1,0 +1,113 @@
+//! Holds back first logins after a restore or recovery.
+//!
+//! A role without a stable ID may have received one in the lost part of the log, and its name may have been reused since.
+//! Nothing in the state can tell, so the name binds the role again only after a confirmation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::identity::setting;
+use super::writer::EffectWriter;
+use crate::access::admission::{
+    AUTHENTICATE, authenticator_type, authenticators, grantees, is_admitted,
+};
+use crate::access::rbac::{admin_role, permitted_roles};
+use crate::model::annotation::{self as names, value::NONE};
+use crate::model::effect::{Row, RowKey};
+use crate::model::event::Event;
+use crate::model::feature_level::IDENTITIES;
+use crate::model::identity::Holds;
+use crate::model::outcome::{Rejection, reason};
+use crate::state::State;
+use crate::types::id::{ResourceId, ResourceKind, RoleId};
+
+/// Checks that an entry may be bound to the role of its name. It may if the role has its ID at another authenticator.
+///
+/// # Errors
+/// When the role is held back.
+pub fn check(
+    state: &State,
+    webservice: &ResourceId,
+    role: &RoleId,
+    id: Option<&str>,
+) -> Result<(), Rejection> {
+    let is_known = |id| state.roles_with_id(id).any(|one| one == role);
+    if lift(state, webservice, role).is_none() || id.is_some_and(is_known) {
+        return Ok(());
+    }
+    Err(Rejection::Invalid(reason::held_back(role)))
+}
+
+/// The event that ends a hold, if there is one.
+pub(super) fn lift(state: &State, webservice: &ResourceId, role: &RoleId) -> Option<Event> {
+    let is_held = state.holds(role).any(|one| one == webservice);
+    is_held.then(|| Event::HoldLifted { role: role.clone(), webservice: webservice.clone() })
+}
+
+/// The users whose stable IDs an authenticator records itself.
+fn users(state: &State, webservice: &ResourceId) -> BTreeSet<RoleId> {
+    let (id_source, can_use_sync) = match authenticator_type(webservice) {
+        Some("authn-ldap") => (setting(state, webservice, names::LDAP_ID_ATTRIBUTE), true),
+        Some("authn-oidc") => (setting(state, webservice, names::OIDC_ID_CLAIM), false),
+        _ => (Some(NONE), false),
+    };
+    if id_source == Some(NONE) {
+        return BTreeSet::new();
+    }
+    let granted = grantees(state, webservice);
+    let admitted = permitted_roles(state, AUTHENTICATE, webservice).into_iter().filter(|role| {
+        granted.contains(role)
+            || *role != admin_role(role.account()) && is_admitted(state, role.into(), webservice)
+    });
+    let is_synced = |role: &RoleId| {
+        can_use_sync
+            && id_source.is_none()
+            && setting(state, role, names::SYNC_UPSTREAM_ID).is_some()
+    };
+    let all = admitted.chain(state.bindings_at(webservice).map(|(role, _)| role.clone()));
+    all.filter(|role| role.kind() == ResourceKind::User && !is_synced(role)).collect()
+}
+
+/// The mapped groups that an authenticator binds.
+fn groups(state: &State, webservice: &ResourceId) -> Vec<RoleId> {
+    if setting(state, webservice, names::LDAP_GROUP_BASE_DN).is_none()
+        || setting(state, webservice, names::LDAP_GROUP_MATCHING) == Some("name")
+    {
+        return Vec::new();
+    }
+    let prefix = format!("{}/groups/", webservice.identifier());
+    let ids = state.ids_from(webservice.account(), ResourceKind::Group, &prefix);
+    ids.take_while(|id| id.identifier().starts_with(&prefix)).cloned().collect()
+}
+
+impl EffectWriter<'_> {
+    pub(super) fn hold_unbound_roles(&mut self) {
+        let state = self.state;
+        if state.feature_level() < IDENTITIES {
+            return;
+        }
+        let mut all = BTreeMap::<RoleId, Holds>::new();
+        for webservice in state.accounts().flat_map(|(account, _)| authenticators(state, account)) {
+            for role in users(state, webservice).into_iter().chain(groups(state, webservice)) {
+                if state.binding(&role, webservice).is_none_or(|binding| binding.id.is_none()) {
+                    let holds = all
+                        .entry(role)
+                        .or_insert_with_key(|role| state.holds(role).cloned().collect());
+                    holds.insert(webservice.clone());
+                }
+            }
+        }
+        for (role, holds) in all {
+            self.put(Row::Holds(role, holds));
+        }
+    }
+
+    pub(super) fn hold_lifted(&mut self, role: &RoleId, webservice: &ResourceId) {
+        let others: Holds =
+            self.state.holds(role).filter(|one| *one != webservice).cloned().collect();
+        if others.is_empty() {
+            self.delete(RowKey::Holds(role.clone()));
+        } else {
+            self.put(Row::Holds(role.clone(), others));
+        }
+    }
+}
