@@ -38,16 +38,16 @@ pub(crate) async fn bind(
 ) -> Result<(), Denied> {
     let version = call.version();
     let state = version.view().state;
+    // A role that is held back is bound without its ID, so that the deletion of the entry does not make it a local user.
+    let verdict = id.as_deref().map_or(Ok(()), |id| check_hold(state, webservice, role, Some(id)));
+    let id = id.filter(|_| verdict.is_ok());
     let is_known =
         state.binding(role, webservice).is_some_and(|known| known.id.is_some() || id.is_none());
     let Some(record) =
         state.resource(role).filter(|_| !is_known && state.feature_level() >= IDENTITIES)
     else {
-        return Ok(());
+        return verdict;
     };
-    if id.is_some() {
-        check_hold(state, webservice, role, id.as_deref())?;
-    }
     let command = IdentityCommand::Bind { role: role.clone(), created_at: record.created_at, id };
     match propose(call, webservice, command).await {
         Ok(Ok(_)) => {}
@@ -57,7 +57,7 @@ pub(crate) async fn bind(
             call.extensions.insert(Postponed);
         }
     }
-    Ok(())
+    verdict
 }
 
 /// Refuses a role that a restore has held back. The log does so too, but a login can proceed without it.

@@ -140,9 +140,8 @@ impl SyncProfile {
             ))
         });
         let (owner, annotations, password, authorities) = read?;
-        let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
-        parts.build(password, authorities.map(|(pem, _)| pem.to_string()), plain_allowed)
+        parts.build(password, authorities.map(|(pem, _)| pem.to_string()), services)
     }
 
     /// Builds a profile from a request alone, treating its values as [`Self::read`] would.
@@ -165,10 +164,9 @@ impl SyncProfile {
             return Err(invalid_profile("a bind DN requires a bind password"));
         }
         let authorities = request.tls_ca_cert.as_deref().and_then(variable);
-        let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
         let password = password.map(|text| (text, None));
-        let profile = parts.build(password, authorities.as_deref().cloned(), plain_allowed)?;
+        let profile = parts.build(password, authorities.as_deref().cloned(), services)?;
         // A person has entered this password in order to test it.
         profile.directory.resume_logins();
         Ok(profile)
@@ -221,11 +219,15 @@ impl ProfileBuilder<'_> {
         self,
         password: Option<Versioned>,
         authorities: Option<String>,
-        plain_allowed: bool,
+        services: &Services,
     ) -> Result<SyncProfile, LdapSyncError> {
         self.check_setting_names()?;
-        let servers = servers_from_annotations(self.annotations, None, plain_allowed)
-            .map_err(invalid_profile)?;
+        let servers = servers_from_annotations(
+            self.annotations,
+            None,
+            services.settings().ldap.plain_allowed,
+        )
+        .map_err(invalid_profile)?;
         if let Some(pem) = &authorities {
             parse_ca_certs(pem)
                 .map_err(|error| invalid_profile(format!("tls-ca-cert: {error}")))?;
@@ -293,6 +295,7 @@ impl ProfileBuilder<'_> {
                 authorities,
                 shadow_expire: ShadowExpire::from_setting(
                     self.annotation(annotation::SYNC_SHADOW_EXPIRE).as_deref(),
+                    services.state.read(|view| view.state.feature_level()),
                 ),
             },
             name: self.name,

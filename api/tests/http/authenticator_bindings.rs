@@ -163,9 +163,9 @@ async fn upgraded_server() -> TestServer {
 async fn remedy_ends_the_exceptions_and_keeps_the_owner() {
     let server = upgraded_server().await;
     for (name, branch, exceptions) in [
-        (CORP, "root", 3),
-        ("authn-ldap", "root", 2),
-        ("authn-ldap/own", "conjur/authn-ldap/own", 5),
+        (CORP, "root", 4),
+        ("authn-ldap", "root", 3),
+        ("authn-ldap/own", "conjur/authn-ldap/own", 6),
         ("authn-jwt/ci", "conjur/authn-jwt", 1),
     ] {
         let id = webservice(name);

@@ -34,7 +34,7 @@ pub struct AuthenticatorReview {
     pub unconfirmed_admissions: RoleExcerpt,
     /// Whether it is delegated, and has `mfa/trusted` from a policy that does not govern second factors.
     pub unconfirmed_trust: bool,
-    /// The roles whose first login a restore has held back.
+    /// The roles whose first login a restore has held back, after the first `offset` of them.
     pub held: RoleExcerpt,
     /// The annotations that an upgrade has set, and that no policy has stated since.
     pub exceptions: Vec<UpgradeException>,

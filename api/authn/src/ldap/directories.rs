@@ -236,6 +236,7 @@ pub(super) fn read_client(
         authorities,
         shadow_expire: ShadowExpire::from_setting(
             setting(annotation::LDAP_SHADOW_EXPIRE, &None).as_deref(),
+            call.version().view().state.feature_level(),
         ),
     })
 }

@@ -173,10 +173,12 @@ impl UserRecheck {
             && state.feature_level() >= IDENTITIES
             && is_admitted(state, role.into(), webservice)
             && let Some(login) = directory_login(state, webservice, role)
-            && let Finding::Refused(denied) =
-                self.look_up(call, webservice, role, &login, true).await?
         {
-            return Err(denied.for_role(role));
+            match self.look_up(call, webservice, role, &login, true).await? {
+                Finding::Refused(denied) => return Err(denied.for_role(role)),
+                Finding::Missing(_) => binding::check_hold(state, webservice, role, None)?,
+                Finding::Active | Finding::Unavailable(_) => {}
+            }
         }
         self.remember(cache_key(call, webservice, role), call.now, Finding::Active);
         Ok(())

@@ -1,5 +1,6 @@
 //! Whether a directory lets an account log in, and why not.
 
+use conclave_domain::model::feature_level::IDENTITIES;
 use conclave_domain::types::time::Timestamp;
 
 use crate::ldap::entry::DirectoryEntry;
@@ -55,9 +56,9 @@ pub enum ShadowExpire {
 }
 
 impl ShadowExpire {
-    /// Reads the annotation of an authenticator or a profile.
-    pub fn from_setting(value: Option<&str>) -> Self {
-        if value == Some("ignore") { Self::Ignore } else { Self::Enforce }
+    /// Reads the annotation of an authenticator or a profile. An upgrade sets it only when it raises the feature level.
+    pub fn from_setting(value: Option<&str>, level: u32) -> Self {
+        if value == Some("ignore") || level < IDENTITIES { Self::Ignore } else { Self::Enforce }
     }
 }
 

@@ -21,16 +21,12 @@ pub(super) async fn add_limits(ldap: &mut Ldap, user: &mut SearchEntry) -> Resul
     let (Some(1..), [policy]) = (entry.number(FAILURES), entry.values(POLICY)) else {
         return Ok(());
     };
-    let SearchResult(mut found, result) =
+    let SearchResult(mut found, _) =
         ldap.search(policy, Scope::Base, "(objectClass=*)", [FAILURES_MAX, LOCK_SECONDS]).await?;
-    match (found.pop(), result.rc) {
-        (Some(policy), 0) => user.attrs.extend(SearchEntry::construct(policy).attrs),
-        // The policy is hidden, on another server, or missing.
-        (_, 0 | 10 | 32 | 34 | 50) => user
-            .attrs
-            .extend(DEFAULT_LIMITS.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]))),
-        _ => return Err(LdapError::LdapResult { result }),
-    }
+    let limits = found.pop().map(|policy| SearchEntry::construct(policy).attrs);
+    let defaults =
+        || DEFAULT_LIMITS.map(|(name, value)| (name.to_owned(), vec![value.to_owned()])).into();
+    user.attrs.extend(limits.filter(|limits| !limits.is_empty()).unwrap_or_else(defaults));
     Ok(())
 }
 

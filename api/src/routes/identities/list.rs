@@ -34,7 +34,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             budget.check()?;
             visible.extend(is_visible(state, viewer, role).then_some((role, binding)));
         }
-        let review = review(state, viewer, &webservice);
+        let review = review(state, viewer, &webservice, offset);
         if review.is_none() && visible.is_empty() {
             return Err(ApiError::not_found(&webservice));
         }
@@ -55,6 +55,7 @@ fn review(
     state: &State,
     viewer: Subject<'_>,
     webservice: &ResourceId,
+    offset: usize,
 ) -> Option<AuthenticatorReview> {
     let record = state.resource(webservice)?;
     if !is_visible(state, viewer, webservice) && !configures(state, viewer, webservice) {
@@ -77,7 +78,11 @@ fn review(
         delegates: excerpt(state, viewer, &delegates(state, webservice)),
         unconfirmed_admissions: excerpt(state, viewer, &unconfirmed_admissions(state, webservice)),
         unconfirmed_trust: has_unconfirmed_trust(state, webservice),
-        held: excerpt(state, viewer, &state.roles_held_at(webservice).cloned().collect()),
+        held: excerpt(
+            state,
+            viewer,
+            &state.roles_held_at(webservice).skip(offset).cloned().collect(),
+        ),
         exceptions: exceptions.collect(),
         remedy,
     })

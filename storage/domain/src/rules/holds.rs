@@ -3,14 +3,13 @@
 //! A role without a stable ID may have received one in the lost part of the log, and its name may have been reused since.
 //! Nothing in the state can tell, so the name binds the role again only after a confirmation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::identity::setting;
+use super::identity::{ldap_branch, setting, user_suffix};
+use super::unbound_users::is_local_user;
 use super::writer::EffectWriter;
-use crate::access::admission::{
-    AUTHENTICATE, authenticator_type, authenticators, grantees, is_admitted,
-};
-use crate::access::rbac::{admin_role, permitted_roles};
+use crate::access::admission::{authenticator_type, authenticators};
+use crate::access::rbac::admin_role;
 use crate::model::annotation::{self as names, value::NONE};
 use crate::model::effect::{Row, RowKey};
 use crate::model::event::Event;
@@ -43,28 +42,31 @@ pub(super) fn lift(state: &State, webservice: &ResourceId, role: &RoleId) -> Opt
     is_held.then(|| Event::HoldLifted { role: role.clone(), webservice: webservice.clone() })
 }
 
-/// The users whose stable IDs an authenticator records itself.
-fn users(state: &State, webservice: &ResourceId) -> BTreeSet<RoleId> {
-    let (id_source, can_use_sync) = match authenticator_type(webservice) {
+/// The users whose stable IDs an authenticator would record. Their admission may have been lost too, and be repeated.
+fn users(state: &State, webservice: &ResourceId) -> Vec<RoleId> {
+    let (id_source, is_ldap) = match authenticator_type(webservice) {
         Some("authn-ldap") => (setting(state, webservice, names::LDAP_ID_ATTRIBUTE), true),
         Some("authn-oidc") => (setting(state, webservice, names::OIDC_ID_CLAIM), false),
         _ => (Some(NONE), false),
     };
     if id_source == Some(NONE) {
-        return BTreeSet::new();
+        return Vec::new();
     }
-    let granted = grantees(state, webservice);
-    let admitted = permitted_roles(state, AUTHENTICATE, webservice).into_iter().filter(|role| {
-        granted.contains(role)
-            || *role != admin_role(role.account()) && is_admitted(state, role.into(), webservice)
-    });
-    let is_synced = |role: &RoleId| {
-        can_use_sync
-            && id_source.is_none()
-            && setting(state, role, names::SYNC_UPSTREAM_ID).is_some()
+    let (admin, suffix) =
+        (admin_role(webservice.account()), user_suffix(ldap_branch(state, webservice)));
+    let is_synced = |user| {
+        setting(state, user, names::SYNC_UPSTREAM_ID)
+            .is_some_and(|id| id == NONE || id.contains('='))
     };
-    let all = admitted.chain(state.bindings_at(webservice).map(|(role, _)| role.clone()));
-    all.filter(|role| role.kind() == ResourceKind::User && !is_synced(role)).collect()
+    let is_exempt =
+        |user| is_local_user(state, webservice, user) || id_source.is_none() && is_synced(user);
+    let all =
+        state.resources(Some(webservice.account()), Some(ResourceKind::User)).map(|(user, _)| user);
+    all.filter(|&user| {
+        *user != admin && (!is_ldap || user.identifier().ends_with(&suffix) && !is_exempt(user))
+    })
+    .cloned()
+    .collect()
 }
 
 /// The mapped groups that an authenticator binds.

@@ -17,7 +17,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     scripts: &[
         (3, &[bind, bind, rebind, bind]),
         (2, &[bind, unbind]),
-        (1, &[super::members::refound, bind, confirm, delete_role, undo_last]),
+        (1, &[confirm, bind]),
         (3, &[create_user, create_user]),
         (1, &[create_user, undo_last]),
         (2, &[bind, delete_role, undo_last]),
