@@ -221,7 +221,17 @@ async fn releasing_all_bindings_spares_namesakes_blocks_and_created_users() {
 async fn restore_holds_back_a_user_until_its_name_is_confirmed() {
     let fixture = start().await;
     let server = &fixture.server;
+    let deleted = server.update_root("- !delete {record: !user unentitled}").await;
     server.refound(1);
+    server
+        .succeed_as(
+            "admin",
+            Method::POST,
+            &format!("/undo/demo/{}", deleted.header("x-conclave-undo")),
+            "",
+        )
+        .await;
+    assert_eq!(log_in(&fixture, "3", "unentitled").await, "401");
     assert_eq!(log_in(&fixture, "2", "alice").await, "401");
     let listed = server.succeed_as("admin", Method::GET, "/authn-oidc/idp/demo/bindings", "").await;
     assert!(

@@ -30,8 +30,8 @@ use crate::model::kv::KvEvent;
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
 use crate::model::records::{Credential, Role};
-use crate::rules::mfa;
 use crate::rules::policy::removal_effects;
+use crate::rules::{holds, mfa};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
 use crate::types::time::{LogIndex, Timestamp};
@@ -116,6 +116,12 @@ pub fn plan<A: Archive>(
         planner.check_references();
         planner.remove_attachments();
         planner.restore(trash);
+        if state.retention().is_some_and(|row| entry < row.timeline_start) {
+            // The lost part of the log may have undone this entry too.
+            for hold in holds::of_restored(&planner.next, |id| state.resource(id).is_none()) {
+                planner.write(hold);
+            }
+        }
         // A secret that was deleted from a folder belongs to the folder's readers, including the new ones.
         if summary.folders().next().is_none() {
             let permits = planner.revocable_folder_permits(actor);

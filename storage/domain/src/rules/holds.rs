@@ -11,7 +11,7 @@ use super::writer::EffectWriter;
 use crate::access::admission::{authenticator_type, authenticators};
 use crate::access::rbac::admin_role;
 use crate::model::annotation::{self as names, value::NONE};
-use crate::model::effect::{Row, RowKey};
+use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::IDENTITIES;
 use crate::model::identity::Holds;
@@ -81,28 +81,27 @@ fn groups(state: &State, webservice: &ResourceId) -> Vec<RoleId> {
     ids.take_while(|id| id.identifier().starts_with(&prefix)).cloned().collect()
 }
 
-impl EffectWriter<'_> {
-    pub(super) fn hold_unbound_roles(&mut self) {
-        let state = self.state;
-        if state.feature_level() < IDENTITIES {
-            return;
-        }
-        let mut all = BTreeMap::<RoleId, Holds>::new();
-        for webservice in state.accounts().flat_map(|(account, _)| authenticators(state, account)) {
-            for role in users(state, webservice).into_iter().chain(groups(state, webservice)) {
-                if state.binding(&role, webservice).is_none_or(|binding| binding.id.is_none()) {
-                    let holds = all
-                        .entry(role)
-                        .or_insert_with_key(|role| state.holds(role).cloned().collect());
-                    holds.insert(webservice.clone());
-                }
+/// Holds back each unbound role at each authenticator, if either is from before the restore.
+pub(crate) fn of_restored(state: &State, is_restored: impl Fn(&ResourceId) -> bool) -> Vec<Effect> {
+    if state.feature_level() < IDENTITIES {
+        return Vec::new();
+    }
+    let mut all = BTreeMap::<RoleId, Holds>::new();
+    for webservice in state.accounts().flat_map(|(account, _)| authenticators(state, account)) {
+        for role in users(state, webservice).into_iter().chain(groups(state, webservice)) {
+            if (is_restored(&role) || is_restored(webservice))
+                && state.binding(&role, webservice).is_none_or(|binding| binding.id.is_none())
+            {
+                let holds =
+                    all.entry(role).or_insert_with_key(|role| state.holds(role).cloned().collect());
+                holds.insert(webservice.clone());
             }
         }
-        for (role, holds) in all {
-            self.put(Row::Holds(role, holds));
-        }
     }
+    all.into_iter().map(|(role, holds)| Effect::put(Row::Holds(role, holds))).collect()
+}
 
+impl EffectWriter<'_> {
     pub(super) fn hold_lifted(&mut self, role: &RoleId, webservice: &ResourceId) {
         let others: Holds =
             self.state.holds(role).filter(|one| *one != webservice).cloned().collect();

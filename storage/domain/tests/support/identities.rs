@@ -10,7 +10,7 @@ use super::id;
 
 const WEBSERVICE: &str = "webservice:conjur/authn-oidc/idp";
 
-pub(super) fn commands() -> [Command; 5] {
+pub(super) fn commands() -> [Command; 4] {
     let key = NewApiKey { sealed: Sealed(vec![1, 2]), digest: Digest([3; 32]) }.into();
     [
         IdentityCommand::Bind {
@@ -21,9 +21,12 @@ pub(super) fn commands() -> [Command; 5] {
         IdentityCommand::CreateUser { user: id("user:bob"), id: "entry".to_owned(), key },
         IdentityCommand::Rebind(Some(id("user:bob"))),
         IdentityCommand::Unbind(None),
-        IdentityCommand::Confirm(None),
     ]
     .map(|command| Command::Identity(id(WEBSERVICE), command))
+}
+
+pub(super) fn confirmation() -> Command {
+    Command::Identity(id(WEBSERVICE), IdentityCommand::Confirm(None))
 }
 
 pub(super) fn events() -> [Event; 2] {

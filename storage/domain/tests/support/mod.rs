@@ -449,7 +449,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             },
         ))
         .chain(identities::commands())
-        .chain([access::confirmed_approval()])
+        .chain([access::confirmed_approval(), identities::confirmation()])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

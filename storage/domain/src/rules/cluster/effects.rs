@@ -5,6 +5,7 @@ use crate::model::cluster_ca::FOLLOWER_PREFIX;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::feature_level;
 use crate::model::records::{ClusterMember, Digest, JoinToken};
+use crate::rules::holds;
 use crate::rules::login_revocation::{ENABLED_SETTING, enabled_by_files};
 use crate::rules::writer::EffectWriter;
 use crate::state::State;
@@ -55,7 +56,7 @@ impl EffectWriter<'_> {
         self.effects
             .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
         self.extend(refounded(state).map(Effect::put));
-        self.hold_unbound_roles();
+        self.extend(holds::of_restored(state, |_| true));
         self.put(Row::Member(node, member.clone()));
     }
 
