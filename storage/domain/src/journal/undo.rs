@@ -31,7 +31,7 @@ use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
 use crate::model::records::{Credential, Role};
 use crate::rules::policy::removal_effects;
-use crate::rules::{holds, mfa};
+use crate::rules::{lost_bindings, mfa};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
 use crate::types::time::{LogIndex, Timestamp};
@@ -118,7 +118,7 @@ pub fn plan<A: Archive>(
         planner.restore(trash);
         if state.retention().is_some_and(|row| entry < row.timeline_start) {
             // The lost part of the log may have undone this entry too.
-            for hold in holds::of_restored(&planner.next, |id| state.resource(id).is_none()) {
+            for hold in lost_bindings::holds(&planner.next, |id| state.resource(id).is_none()) {
                 planner.write(hold);
             }
         }

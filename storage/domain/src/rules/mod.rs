@@ -28,6 +28,7 @@ mod keys;
 pub mod kv;
 pub mod lease;
 pub mod login_revocation;
+pub(crate) mod lost_bindings;
 pub mod mfa;
 pub mod pki;
 pub(crate) mod policy;

@@ -5,8 +5,8 @@ use crate::model::cluster_ca::FOLLOWER_PREFIX;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::feature_level;
 use crate::model::records::{ClusterMember, Digest, JoinToken};
-use crate::rules::holds;
 use crate::rules::login_revocation::{ENABLED_SETTING, enabled_by_files};
+use crate::rules::lost_bindings;
 use crate::rules::writer::EffectWriter;
 use crate::state::State;
 
@@ -56,7 +56,7 @@ impl EffectWriter<'_> {
         self.effects
             .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
         self.extend(refounded(state).map(Effect::put));
-        self.extend(holds::of_restored(state, |_| true));
+        self.extend(lost_bindings::holds(state, |_| true));
         self.put(Row::Member(node, member.clone()));
     }
 
