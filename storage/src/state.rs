@@ -60,7 +60,7 @@ use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 pub use self::staging::Readiness;
-use self::staging::{Base, Committed, Missed, Preparation};
+use self::staging::{Base, Committed, Missed, Preparation, to_follow};
 pub use self::version::{StateVersion, View};
 use crate::audit::AuditChain;
 use crate::datadir::Datadir;
@@ -111,11 +111,14 @@ struct Writer {
     state: State,
     /// Reused for its memory.
     batch: Batch,
-    /// For the stage that was prepared last, as long as that exists.
-    preparation: Option<Arc<Preparation>>,
+    /// For the stages that were prepared last, as long as those exist.
+    preparations: Vec<Arc<Preparation>>,
 }
 
 impl StateStore {
+    /// Most staged changes that a member keeps prepared. Each takes memory in proportion to its size.
+    pub const PREPARATIONS_MAX: usize = 4;
+
     /// Opens the state of a data directory and loads it into memory.
     ///
     /// # Errors
@@ -153,7 +156,7 @@ impl StateStore {
             writer: Mutex::new(Writer {
                 state: state.clone(),
                 batch: Batch::new(),
-                preparation: None,
+                preparations: Vec::new(),
             }),
             published: ArcSwap::from_pointee(StateVersion::new(
                 state,
@@ -248,7 +251,7 @@ impl StateStore {
         entries: &[CommittedEntry],
         commands: &[Result<Option<Envelope>, DecodeError>],
     ) -> Result<Vec<Vec<u8>>, StorageError> {
-        let (current, Writer { state, batch, preparation }) = (self.current(), writer);
+        let (current, Writer { state, batch, preparations }) = (self.current(), writer);
         let (journal, points) = (Journal(&*current.rows), self.fail_points());
         let mut expected = current.mark.as_ref().map(|mark| mark.index + 1);
         let mut membership = None;
@@ -275,20 +278,27 @@ impl StateStore {
                 EntryKind::Command(_) => match command {
                     Ok(Some(envelope)) => {
                         let index = LogIndex(entry.index);
-                        let (execution, is_barrier) =
-                            if let Some(id) = stage::committed_by(envelope) {
-                                let own = preparation.take_if(|one| one.stage == id);
-                                let own = own.unwrap_or_else(|| Preparation::new(id));
-                                let execution;
-                                (execution, committed) =
-                                    own.commit(state, batch, journal, points, (index, envelope))?;
-                                of_stage = committed.as_ref().map_or(0, |one| one.checksum);
-                                (execution, committed.is_some())
-                            } else {
-                                apply_command(state, batch, journal, points, entry.index, envelope)?
-                            };
-                        if preparation.is_some() {
-                            missed.add(index, &execution.effects, is_barrier);
+                        let (execution, is_barrier) = if let Some(id) =
+                            stage::committed_by(envelope)
+                        {
+                            let own = preparations.extract_if(.., |one| one.stage == id).next();
+                            let own = own.unwrap_or_else(|| Preparation::new(id));
+                            let execution;
+                            (execution, committed) =
+                                own.commit(state, batch, journal, points, (index, envelope))?;
+                            if let Some(committed) = &mut committed {
+                                of_stage = committed.checksum;
+                                missed.add(
+                                    index,
+                                    committed.effects.take().filter(|_| !preparations.is_empty()),
+                                );
+                            }
+                            (execution, false)
+                        } else {
+                            apply_command(state, batch, journal, points, entry.index, envelope)?
+                        };
+                        if !preparations.is_empty() {
+                            missed.add(index, (!is_barrier).then(|| to_follow(&execution.effects)));
                         }
                         outcome::codec::encode(&execution.reply, state.feature_level())
                     }
@@ -335,9 +345,9 @@ impl StateStore {
         }
         *self.digest() = digest;
         self.publish(state.snapshot_after(&current.state), mark, Arc::clone(&current.generation));
-        preparation.take_if(|one| !state.has_stage(one.stage));
-        if let Some(preparation) = preparation {
-            preparation.record(missed);
+        preparations.retain(|one| state.has_stage(one.stage));
+        for preparation in preparations {
+            preparation.record(&missed);
         }
         Ok(replies)
     }
@@ -354,8 +364,14 @@ impl StateStore {
             if !writer.state.has_stage(stage) {
                 return Ok(Readiness::Lost);
             }
-            writer.preparation.take_if(|other| other.stage != stage);
-            Arc::clone(writer.preparation.get_or_insert_with(|| Preparation::new(stage)))
+            let all = &mut writer.preparations;
+            let own = all
+                .extract_if(.., |one| one.stage == stage)
+                .next()
+                .unwrap_or_else(|| Preparation::new(stage));
+            all.insert(0, Arc::clone(&own));
+            all.truncate(Self::PREPARATIONS_MAX);
+            own
         };
         let readiness = at_low_priority(|| {
             preparation.advance(points, |prepare| {
@@ -370,6 +386,11 @@ impl StateStore {
             self.engine().write(&batch, Durability::Buffered)?;
         }
         Ok(readiness)
+    }
+
+    /// Whether all members can keep several stages prepared.
+    pub fn prepares_side_by_side(&self) -> bool {
+        self.read(|view| view.state.feature_level()) >= feature_level::READ_SETS
     }
 
     /// Whether the newest version has a part of a stage.
@@ -504,7 +525,7 @@ impl StateStore {
         write_current_generation(datadir, number)?;
         points.hit("snapshot.install.pointed")?;
         self.current().generation.retire();
-        (writer.state, writer.preparation) = (state.clone(), None);
+        (writer.state, writer.preparations) = (state.clone(), Vec::new());
         self.publish(state, snapshot.mark().clone(), Arc::new(generation));
         // After the generation, so that the copied digest is never reported as this node's own.
         *self.digest() = digest;

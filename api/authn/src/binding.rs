@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -91,8 +90,7 @@ pub(crate) async fn propose(
         client_ip: call.client_ip.to_string(),
         body: Command::Identity(webservice.clone(), command),
     };
-    let (index, reply) =
-        services.propose(&envelope, Pace::after_conflicts(0), Instant::now() + WAIT_MAX).await?;
+    let (index, reply) = services.propose(&envelope, Instant::now() + WAIT_MAX).await?;
     if reply.is_ok() {
         services.proposer.wait_applied(index, WAIT_MAX).await?;
     }

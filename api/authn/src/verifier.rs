@@ -20,6 +20,7 @@ use conclave_api_core::credentials::invitation::Invitation;
 use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
+use conclave_api_core::quota::Client;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{
     Basis, Conditions, Credential, NO_SECOND_FACTOR, REPLACED,
@@ -508,7 +509,11 @@ async fn identify_password(
     let hash = stored.and_then(|stored| stored.password_hash.clone());
     let has_totp = stored.is_some_and(|stored| stored.totp().is_some());
     let password = Zeroizing::new(mfa::without_code(call, has_totp, password).to_vec());
-    let is_right = call.services.passwords.check(password, hash.clone()).await?;
+    let is_right = call
+        .services
+        .passwords
+        .check(Client::new(role, call.client_ip), password, hash.clone())
+        .await?;
     match role.zip(stored).filter(|_| is_right) {
         Some((role, stored)) => {
             call.extensions.insert(PasswordChecked);

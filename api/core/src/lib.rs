@@ -5,6 +5,7 @@
 //! [`services`] holds what outlives a request. [`ports`] and [`pki::port`] define what the server must provide.
 
 pub mod acme;
+pub mod activity;
 pub mod audit;
 pub mod authenticator_names;
 pub mod blocking;
@@ -23,6 +24,7 @@ pub mod outage;
 pub mod page_cache;
 pub mod pki;
 pub mod ports;
+pub mod quota;
 pub mod request;
 pub mod services;
 pub mod settings;

@@ -115,7 +115,7 @@ pub struct Settings {
     pub voters_url: Option<String>,
     /// Restrictions on policies.
     pub policy_rules: PolicyRules,
-    /// How long a policy load waits for another one in the same account before it gets 409.
+    /// How long a policy load is planned again after conflicts before it gets 409.
     pub policy_wait_max: Duration,
     /// Whether the response to an appended policy lists the changes that the append ignored.
     pub ignored_changes_header: bool,

@@ -93,6 +93,22 @@ pub struct AdminStatus {
     /// The verdict and its reasons; older versions do not send it.
     #[serde(default)]
     pub health: Option<Health>,
+    /// The ten clients that have sent this node the most requests in the last one to two minutes.
+    #[serde(default)]
+    pub clients: Vec<ClientActivity>,
+}
+
+/// The recent requests of one role at one address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClientActivity {
+    /// The full ID of the role; null for requests without one.
+    pub role: Option<String>,
+    /// The IPv4 address or IPv6 network.
+    pub address: String,
+    /// The number of requests.
+    pub requests: u64,
+    /// How many of them got status 429 or 503.
+    pub refused: u64,
 }
 
 /// The last results of a background job. It travels as JSON, so only add fields.

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -86,7 +85,7 @@ impl NewLease {
             body: Command::Lease { now, command: LeaseCommand::Revoke(vec![self.id]) },
         };
         let deadline = Instant::now() + services.settings().request_time_max;
-        services.propose(&envelope, Pace::Prepared, deadline).await?.1?;
+        services.propose(&envelope, deadline).await?.1?;
         let id = self.id.to_text(&self.variable);
         let event = AuditEvent {
             message_id: "lease",

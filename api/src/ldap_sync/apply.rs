@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use conclave_api_core::audit::{AuditEvent, with_audit};
 use conclave_api_core::blocking::off_runtime;
-use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::metrics::SYNC_RUNS;
@@ -14,7 +13,7 @@ use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::ldap_sync::{SyncOutcome, SyncRun};
 use conclave_domain::model::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::model::outcome::{Outcome, Rejection, Reply};
-use conclave_domain::model::records::{RequestId, Revision};
+use conclave_domain::model::records::RequestId;
 use conclave_domain::types::digest::{hex, sha256};
 use conclave_domain::types::id::ResourceId;
 use conclave_domain::types::time::LogIndex;
@@ -27,12 +26,11 @@ use crate::ldap_sync::fetch::FetchedDirectory;
 use crate::ldap_sync::plan::{Remainder, SyncPlan, plan_sync};
 use crate::ldap_sync::profile::SyncProfile;
 use crate::ldap_sync::runs::{LOAD_TIME_MIN, SyncRequest, failure_reason};
+use crate::policy_load::attempts::attempts;
 use crate::policy_load::audit_events::events_for_changes;
 use crate::policy_load::complete::complete_plan;
 use crate::policy_load::overtaken::{OwnLoads, check_overtaken_except};
 
-/// How often a run is planned again when others change the account at the same time.
-const ATTEMPTS_MAX: usize = 8;
 /// Most loads of one run.
 const LOADS_MAX: usize = 100;
 
@@ -122,7 +120,7 @@ impl Loader<'_> {
     async fn load_next(&mut self) -> Result<bool, LdapSyncError> {
         let (services, order, found) = (self.services, self.order, self.found);
         let mut deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-        for conflicts in 0..ATTEMPTS_MAX {
+        for _ in attempts(services) {
             services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
             let mut draft =
                 plan_sync(services, found, order.rebind.clone(), self.remainder.take()).await?;
@@ -139,8 +137,8 @@ impl Loader<'_> {
                     &self.own,
                 )
             })?;
-            let (pace, started) = (Pace::after_conflicts(conflicts), Instant::now());
-            if let Some(index) = self.commit(plan, text, pace, deadline).await? {
+            let started = Instant::now();
+            if let Some(index) = self.commit(plan, text, deadline).await? {
                 return Ok(self.conclude_load(index, draft));
             }
             deadline += started.elapsed();
@@ -150,7 +148,7 @@ impl Loader<'_> {
 
     /// Counts a committed load, and returns whether the run is complete.
     fn conclude_load(&mut self, index: LogIndex, draft: SyncPlan) -> bool {
-        let SyncPlan { sync_changes: mut changes, created, updated, deleted, .. } = draft;
+        let SyncPlan { sync_changes: mut changes, created, updated, deleted, compared, .. } = draft;
         self.run.created += created.len();
         self.run.updated += updated.iter().filter(|id| !self.counted.contains(*id)).count();
         self.run.removed += std::mem::take(&mut changes.removed).len();
@@ -161,20 +159,20 @@ impl Loader<'_> {
             return false;
         }
         let is_complete = changes.loads.is_empty();
-        self.remainder = Some(Remainder { changes, revision: Revision(index.0) });
+        self.remainder = Some(Remainder { changes, compared, loaded_at: index });
         is_complete
     }
 
     /// Returns the entry of the load; `None` if another change came first.
     async fn commit(
         &mut self,
-        plan: Plan,
+        mut plan: Plan,
         text: String,
-        pace: Pace,
         deadline: Instant,
     ) -> Result<Option<LogIndex>, LdapSyncError> {
         let (services, order, found) = (self.services, self.order, self.found);
-        let (branch, based_on, cipher) = (&found.profile.branch, plan.based_on, services.cipher()?);
+        let (branch, based_on, cipher) =
+            (&found.profile.branch, std::mem::take(&mut plan.based_on), services.cipher()?);
         let (changes, _keys) = complete_plan(services, &cipher, plan).await?;
         let newest = services.state.read(|view| {
             let versions = view.state.policy_versions(branch)?;
@@ -199,13 +197,12 @@ impl Loader<'_> {
             let records: Vec<_> = run_event.into_iter().chain(&events).map(record).collect();
             with_audit(&services.state, services.proposer.status().node_id, &records, command)
         });
-        let (index, reply) =
-            propose(services, order, &found.profile, command, pace, deadline).await?;
+        let (index, reply) = propose(services, order, &found.profile, command, deadline).await?;
         let Some(version) = loaded_version(reply)? else { return Ok(None) };
         if !is_recorded {
             self.pending_events.extend(run_event.cloned());
         }
-        // A load without changes may have taken the number: the records name the right one.
+        // Another load may have taken the number: the records name the right one.
         if !is_recorded || version != next_version {
             set_version(&mut events, branch, version);
             self.pending_events.extend(events);
@@ -253,7 +250,6 @@ async fn propose(
     order: &SyncRequest,
     profile: &SyncProfile,
     body: Command,
-    pace: Pace,
     deadline: Instant,
 ) -> Result<(u64, Reply), LdapSyncError> {
     let mut id = [0_u8; 16];
@@ -265,5 +261,5 @@ async fn propose(
         client_ip: order.client_ip.clone(),
         body,
     };
-    Ok(services.propose(&envelope, pace, deadline).await?)
+    Ok(services.propose(&envelope, deadline).await?)
 }

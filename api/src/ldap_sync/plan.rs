@@ -1,18 +1,20 @@
 //! Plans the next load of a run on the current state.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
 use conclave_api_core::services::Services;
 use conclave_api_types::ldap_sync::{LdapSyncDraft, SkippedEntry};
 use conclave_domain::access::rbac;
+use conclave_domain::journal::{Archive, RowChange};
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
-use conclave_domain::model::records::Revision;
-use conclave_domain::state::State;
+use conclave_domain::state::{ReadSet, State};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::ResourceId;
-use conclave_domain::types::time::Timestamp;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, Plan, PolicyRules};
 
 use crate::ldap_sync::changes::{SyncChanges, compute_changes};
@@ -21,7 +23,7 @@ use crate::ldap_sync::error::LdapSyncError;
 use crate::ldap_sync::fetch::{Entries, FetchedDirectory};
 use crate::ldap_sync::matching::{Baseline, Rebind};
 use crate::ldap_sync::profile::SyncProfile;
-use crate::ldap_sync::synced::synced_records;
+use crate::ldap_sync::synced::{groups_that_require_mfa, synced_records};
 use crate::policy_load::plan::{PlanError, plan_load};
 
 /// What a run would do, planned on the current state.
@@ -32,16 +34,45 @@ pub(crate) struct SyncPlan {
     pub(super) created: Vec<ResourceId>,
     pub(super) updated: Vec<ResourceId>,
     pub(super) deleted: Vec<ResourceId>,
+    pub(super) compared: Compared,
 }
 
-/// The changes that remain after a load. They are valid only while nobody else has changed the account.
+/// What the comparison with the directory has read from the state.
+pub(super) struct Compared {
+    reads: ReadSet,
+    /// Up to this entry, only the run itself has changed any of it.
+    valid_at: LogIndex,
+}
+
+/// The changes that remain after a load.
 pub(super) struct Remainder {
     pub(super) changes: SyncChanges,
-    pub(super) revision: Revision,
+    pub(super) compared: Compared,
+    /// The entry of that load.
+    pub(super) loaded_at: LogIndex,
+}
+
+impl Remainder {
+    fn is_valid(&self, view: &View<'_>) -> bool {
+        let (journal, Compared { reads, valid_at }) = (view.journal(), &self.compared);
+        let mut is_valid = view.state.retention().is_some_and(|row| row.deltas_after <= *valid_at);
+        let read = journal.summaries(*valid_at, view.applied, |summary| {
+            if summary.index != self.loaded_at {
+                is_valid &= !journal
+                    .delta(summary.index)?
+                    .changes
+                    .iter()
+                    .flat_map(RowChange::rows)
+                    .any(|row| reads.contains(row));
+            }
+            Ok(if is_valid { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        });
+        is_valid && read.is_ok()
+    }
 }
 
 impl SyncPlan {
-    fn new(proposal: SyncChanges, load: Option<(Plan, String)>) -> Self {
+    fn new(proposal: SyncChanges, compared: Compared, load: Option<(Plan, String)>) -> Self {
         let changes = load.as_ref().map_or(&[][..], |(plan, _)| plan.changes.as_slice());
         let of = |pick: fn(&Event) -> Option<&ResourceId>| -> BTreeSet<ResourceId> {
             changes.iter().filter_map(pick).cloned().collect()
@@ -71,7 +102,7 @@ impl SyncPlan {
             .filter(|id| !created.contains(id) && !deleted.contains(id))
             .collect();
         let (created, deleted) = (created.into_iter().collect(), deleted.into_iter().collect());
-        Self { sync_changes: proposal, load, created, updated, deleted }
+        Self { sync_changes: proposal, load, created, updated, deleted, compared }
     }
 
     /// The plan as the API shows it.
@@ -128,19 +159,32 @@ pub(super) async fn plan_sync(
     let depth_max = services.settings().group_depth_max;
     let work = move || -> Result<SyncPlan, LdapSyncError> {
         let version = state.current();
-        let state = version.view().state;
-        let revision = state.account(profile.branch.account()).map(|account| account.revision);
-        let mut changes = match remainder {
-            Some(remainder) if Some(remainder.revision) == revision => remainder.changes,
-            _ => compare(state, &profile, &entries, &rebind, now)?,
-        };
+        let view = version.view();
+        let (mut changes, reads) =
+            if let Some(remainder) = remainder.filter(|one| one.is_valid(&view)) {
+                (remainder.changes, remainder.compared.reads)
+            } else {
+                let mut recording = view.state.recording();
+                (compare(&recording, &profile, &entries, &rebind, now)?, recording.take_reads())
+            };
+        let compared = Compared { reads, valid_at: view.applied };
         while let Some(text) = changes.loads.pop_front() {
-            let plan = plan_text(state, &profile, &text, rules, depth_max)?;
+            let mut recording = view.state.recording();
+            let mut plan = plan_text(&recording, &profile, &text, rules, depth_max)?;
             if !plan.changes.is_empty() {
-                return Ok(SyncPlan::new(changes, Some((plan, text))));
+                if changes.replaces {
+                    // A group that begins to require a second factor must no longer be replaced.
+                    groups_that_require_mfa(&recording, profile.branch.account());
+                }
+                // A change of any other imported record must not hold up a leaver's removal.
+                let mut reads = recording.take_reads();
+                reads.extend_known(&compared.reads, &profile.branch);
+                plan.based_on =
+                    view.state.precondition(profile.branch.account(), &reads, Some(view.applied));
+                return Ok(SyncPlan::new(changes, compared, Some((plan, text))));
             }
         }
-        Ok(SyncPlan::new(changes, None))
+        Ok(SyncPlan::new(changes, compared, None))
     };
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| ApiError::Internal(format!("cannot plan the sync: {error}")))?

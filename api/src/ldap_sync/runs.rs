@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::commit::Pace;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
@@ -94,7 +93,7 @@ async fn try_save_run(
         body: Command::SetSecret { resource: runs, value, fingerprint },
     };
     let deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    match services.propose(&envelope, Pace::Prepared, deadline).await?.1 {
+    match services.propose(&envelope, deadline).await?.1 {
         Ok(_) => Ok(()),
         Err(rejection) => Err(LdapSyncError::Invalid(rejection.to_string())),
     }

@@ -75,13 +75,12 @@ pub(super) fn synced_records(state: &State, profile: &SyncProfile) -> SyncedReco
     let branch = PolicyBranch(&profile.branch);
     let account = profile.branch.account();
     let need_factor = groups_that_require_mfa(state, account);
-    let [users, groups] = [ResourceKind::User, ResourceKind::Group]
-        .map(|kind| state.resources(Some(account), Some(kind)));
-    let records = users.chain(groups).filter_map(|(id, row)| {
+    let declared = state.declared_by(&profile.branch).roles;
+    let roles =
+        declared.iter().filter(|id| matches!(id.kind(), ResourceKind::User | ResourceKind::Group));
+    let records = roles.filter_map(|id| {
         let text = |name| annotation_text(state, id, name);
-        if row.policy.as_ref() != Some(&profile.branch)
-            || text(annotation::SYNC_PROFILE) != Some(&profile.name)
-        {
+        if text(annotation::SYNC_PROFILE) != Some(&profile.name) {
             return None;
         }
         let record = SyncedRecord {
@@ -106,7 +105,7 @@ pub(super) fn synced_records(state: &State, profile: &SyncProfile) -> SyncedReco
 }
 
 /// The groups in [`mfa::REQUIRED_GROUP`], directly or through other roles. Ownership does not count.
-fn groups_that_require_mfa(state: &State, account: &AccountName) -> HashSet<ResourceId> {
+pub(super) fn groups_that_require_mfa(state: &State, account: &AccountName) -> HashSet<ResourceId> {
     let mut pending: Vec<ResourceId> = mfa::required_group(state, account).into_iter().collect();
     let mut found = HashSet::<ResourceId>::new();
     while let Some(role) = pending.pop() {

@@ -44,6 +44,7 @@ pub(crate) async fn run(
     logins: &Arc<Registry>,
 ) -> (Response<Body>, u64) {
     if let Err(error) = admit(&mut call, entry) {
+        count(&call, error.status());
         return (entry.route.protocol.error_response(&call, error), 0);
     }
     if matches!(entry.route.access, Access::Read | Access::Scan | Access::Watch) {
@@ -66,7 +67,7 @@ pub(crate) async fn run(
 
 /// Refuses what this node has no room for. These refusals are not audited, since that needs room too.
 fn admit(call: &mut RequestContext, entry: Entry) -> Result<(), ApiError> {
-    call.progress.permit = Some(call.services.capacity.start_request()?);
+    call.progress.permit = Some(call.services.capacity.start_request(call.client())?);
     match call.services.spool.check() {
         // A full disk must not hide the node's status.
         Err(SpoolError::DiskFull) if call.method.is_safe() && !needs_credential(entry) => {}
@@ -77,6 +78,19 @@ fn admit(call: &mut RequestContext, entry: Entry) -> Result<(), ApiError> {
         return Err(ApiError::UriTooLong { bytes: entry.uri_bytes, bytes_max: URI_BYTES_MAX });
     }
     Ok(())
+}
+
+fn count(call: &RequestContext, status: StatusCode) {
+    let (services, mut client) = (&call.services, call.client());
+    // The name in a failed login can be somebody else's, or even a password.
+    client.role.take_if(|role| {
+        call.principal.is_none()
+            && (status.is_client_error()
+                || services.state.read(|view| view.state.role(role).is_none()))
+    });
+    let is_refused =
+        matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
+    services.capacity.activity.add(client, is_refused, services.clock.now());
 }
 
 fn needs_credential(entry: Entry) -> bool {
@@ -120,6 +134,7 @@ async fn respond(
             entry.route.protocol.error_response(call, error)
         }
     };
+    count(call, response.status());
     entry.protocol.add_headers(call, &mut response);
     (response, call.log_index)
 }
@@ -135,6 +150,10 @@ async fn serve(
         *credential = caller::find_credential(call, entry).await?;
     }
     caller::establish(call, entry, credential.as_ref(), logins).await?;
+    if call.principal.is_some() && call.services.capacity.is_contended() {
+        call.progress.permit = None;
+        call.progress.permit = Some(call.services.capacity.start_request(call.client())?);
+    }
     let mut response = handle(call, entry.route, logins).await?;
     if call.end_waiting() {
         // What was true before the wait no longer counts, so the first response is discarded.
@@ -152,7 +171,7 @@ async fn serve(
         return Ok(response);
     }
     check_in_service(call)?;
-    call.services.capacity.hold_response(response.body).map(|body| ApiResponse { body, ..response })
+    call.hold_response(response.body).map(|body| ApiResponse { body, ..response })
 }
 
 fn check_request(call: &RequestContext) -> Result<(), ApiError> {

@@ -3,6 +3,7 @@
 use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, Secret};
+use conclave_api_core::quota::Client;
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_api_core::services::Services;
 use conclave_domain::model::event::Event;
@@ -50,7 +51,7 @@ pub(crate) async fn complete_plan(
         // The operator can configure initial passwords for new users.
         let password = services.settings().user_passwords.password_for(role);
         if let Some(password) = password {
-            let password_hash = services.passwords.hash(password).await?;
+            let password_hash = services.passwords.hash(Client::of_role(role), password).await?;
             changes.push(Event::PasswordChanged { role: role.clone(), password_hash });
         }
     }

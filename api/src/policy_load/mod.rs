@@ -3,6 +3,7 @@
 
 mod access_warnings;
 mod admissions;
+pub(crate) mod attempts;
 pub(crate) mod audit_events;
 pub(crate) mod complete;
 pub(crate) mod overtaken;

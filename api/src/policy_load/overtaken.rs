@@ -1,15 +1,13 @@
 //! Keeps a load from taking back a revocation that was committed while the load was on its way.
-#![expect(clippy::wildcard_enum_match_arm, reason = "the other changes give no access")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
-use conclave_domain::journal::{Archive, RowChange, Summary};
-use conclave_domain::model::annotation;
-use conclave_domain::model::effect::{Row, RowKey};
-use conclave_domain::model::event::Event;
+use conclave_domain::journal::overtaken::{granting_row, reverts};
+use conclave_domain::journal::{Archive, Summary};
+use conclave_domain::model::effect::RowKey;
 use conclave_domain::types::id::Id;
 use conclave_domain::types::time::LogIndex;
 use conclave_policy::Plan;
@@ -79,41 +77,6 @@ pub(crate) fn check_overtaken_except(
              would revert that"
         ))),
         None => Ok(()),
-    }
-}
-
-/// The row by which a change can give access, and its record.
-fn granting_row(change: &Event) -> Option<(RowKey, &Id)> {
-    Some(match change {
-        Event::ResourceAdded { resource, .. } | Event::OwnerChanged { resource, .. } => {
-            (RowKey::Resource(resource.clone()), resource)
-        }
-        Event::MembershipAdded { key, .. } => (RowKey::Membership(key.clone()), &key.role),
-        Event::PermissionAdded { key, .. } => (RowKey::Permission(key.clone()), &key.resource),
-        Event::RestrictionChanged { role, .. } => (RowKey::Credential(role.clone()), role),
-        // An annotation can restrict logins, so its removal can give access too.
-        Event::AnnotationSet { resource, name, .. }
-        | Event::AnnotationRemoved { resource, name } => {
-            (RowKey::Annotation(resource.clone(), name.clone()), resource)
-        }
-        _ => return None,
-    })
-}
-
-fn reverts(planned: &Event, other: &RowChange) -> bool {
-    match (planned, other.before.as_deref()) {
-        // Any other value may be less strict.
-        (
-            Event::AnnotationSet { resource, name, .. }
-            | Event::AnnotationRemoved { resource, name },
-            _,
-        ) if annotation::bearing(resource.kind(), name).affects_access() => other.is_significant(),
-        // A third value, such as the next build number, takes nothing back.
-        (Event::AnnotationSet { annotation, .. }, Some(Row::Annotation(_, _, before))) => {
-            annotation.value == before.value
-        }
-        (Event::AnnotationRemoved { .. }, before) => before.is_none(),
-        (_, before) => before.is_some() && other.is_significant(),
     }
 }
 

@@ -54,7 +54,8 @@ impl From<Exhausted> for PlanError {
     }
 }
 
-/// Plans a load. `prepared` keeps the parsed text for the next call.
+/// Plans a load. `prepared` keeps the parsed text for the next call. To commit the plan, pass a
+/// [recording](State::recording), and set the precondition.
 pub(crate) fn plan_load(
     state: &State,
     request: &LoadRequest<'_>,
@@ -74,10 +75,11 @@ pub(crate) fn plan_load(
             check_level(state, &plan.changes).map_err(PlanError::Refused)?;
             check_size(state, &plan, request.text).map_err(PlanError::Refused)?;
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
-            let after = || Ok(Preview::of(state, &plan.changes, budget)?.after);
+            let after = |before: &State| Ok(Preview::of(before, &plan.changes, budget)?.after);
             let warnings =
                 review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
             plan.warnings.extend(warnings);
+            let state = &state.unrecorded();
             plan.warnings.extend(review_admissions(state, request, &plan.changes, budget)?);
             plan.warnings.extend(secret_warnings(state, &plan.changes, budget)?);
             plan.warnings.extend(access_warnings(
@@ -104,7 +106,7 @@ pub(crate) fn review_undo(
     let after = Preview::of_effects(state, &plan.effects, budget)?.after;
     consent::check(state, &after, actor, &changes).map_err(|no| PlanError::Refused(no.into()))?;
     Review::new(state, actor, &changes).check_undo(&after, settings.rules_for_policies())?;
-    review_certificates(state, &plan.summary.account, &changes, || Ok(after), budget).map(drop)
+    review_certificates(state, &plan.summary.account, &changes, |_| Ok(after), budget).map(drop)
 }
 
 /// The log checks for consent too, but a dry run never reaches it.
@@ -166,7 +168,7 @@ fn review_certificates(
     before: &State,
     account: &AccountName,
     changes: &[Event],
-    after: impl FnOnce() -> Result<State, Exhausted>,
+    after: impl FnOnce(&State) -> Result<State, Exhausted>,
     budget: Budget<'_>,
 ) -> Result<Vec<String>, PlanError> {
     let has_cas = before.service_cas().cas_in(account).any(|(ca, _)| !ca.is_reserved());
@@ -192,7 +194,8 @@ fn review_certificates(
     if annotated.is_empty() && signing.is_empty() && !affects_cas {
         return Ok(Vec::new());
     }
-    let after = after()?;
+    let unrecorded = before.unrecorded();
+    let after = after(if annotated.is_empty() { &unrecorded } else { before })?;
     for resource in annotated {
         budget.check()?;
         let stored = review::mistakes(before, resource);
@@ -203,7 +206,8 @@ fn review_certificates(
             return Err(PolicyError::Invalid { object, location: None }.into());
         }
     }
-    let mut warnings = review::warnings(before, &after, account);
+    let after = after.unrecorded();
+    let mut warnings = review::warnings(&unrecorded, &after, account);
     warnings.extend(signing.iter().filter_map(|ca| review::sign_permit_warning(&after, ca)));
     Ok(warnings)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use conclave_api_core::ports::RaftRole;
 use conclave_domain::model::command::{Actor, Command};
@@ -13,7 +14,7 @@ const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_policy_plan_is_retried_and_finally_gets_409() {
-    let server = TestServer::new();
+    let server = TestServer::with_settings(|settings| settings.policy_wait_max = Duration::ZERO);
     server.load_policy("demo", POLICY).await;
     let move_on = |n: u32| {
         let role = "demo:group:g".parse().unwrap();
@@ -27,13 +28,19 @@ async fn stale_policy_plan_is_retried_and_finally_gets_409() {
     };
     server.consensus.commit_first.lock().unwrap().push(move_on(0));
     let uri = "/policies/demo/policy/root";
-    let reply = server.send_as("demo/admin", &Method::POST, uri, "- !variable y\n").await;
+    let grant = "- !grant { role: !group g, member: !user bob }\n";
+    let reply = server.send_as("demo/admin", &Method::POST, uri, grant).await;
     assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
     assert_eq!(reply.json()["version"], 2);
 
-    // Taken from the end: additions and removals alternate, and each changes the account.
+    // Taken from the end: additions and removals alternate, and each changes the grant.
     server.consensus.commit_first.lock().unwrap().extend((0..20).map(move_on));
     let reply = server.send_as("demo/admin", &Method::POST, uri, "- !variable z\n").await;
+    assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+    assert_eq!(server.consensus.commit_first.lock().unwrap().len(), 19, "one attempt");
+
+    let revocation = "- !revoke { role: !group g, member: !user bob }\n";
+    let reply = server.send_as("demo/admin", &Method::PATCH, uri, revocation).await;
     assert_eq!(reply.status, StatusCode::CONFLICT, "{}", reply.text());
     assert_eq!(reply.json()["error"]["code"], "policy_conflict");
     let wait: u32 = reply.header("retry-after").parse().unwrap();

@@ -36,7 +36,8 @@ fn id(text: &str) -> Id {
 /// by no policy.
 fn create_legacy_issuers_policy(server: &TestServer) {
     let base = id("policy:conjur/issuers");
-    let based_on = server.state.read(|view| view.state.account(&account()).unwrap().revision);
+    let based_on =
+        server.state.read(|view| view.state.account(&account()).unwrap().revision).into();
     let changes = vec![
         Event::RoleAdded { role: base.clone(), policy: None },
         Event::ResourceAdded { resource: base, owner: id("policy:root"), policy: None },

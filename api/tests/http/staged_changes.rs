@@ -115,25 +115,7 @@ async fn load_does_not_grant_again_what_was_revoked_while_it_was_staged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_revocation_overtakes_the_load_that_is_in_progress() {
-    let server = TestServer::with_settings(|settings| {
-        settings.request_time_max = Duration::from_mins(1);
-        settings.policy_wait_max = Duration::from_millis(300);
-    });
-    let grant = "{role: !group ops, member: !user ann}";
-    server.load_policy("demo", &format!("[!user ann, !group ops, !grant {grant}]")).await;
-    let loads = &server.app.capacity.policy_loads;
-    let _in_progress = loads.acquire(id("user:ann").account().clone()).await;
-    for (text, status) in [
-        (format!("[!user bo, !revoke {grant}]"), StatusCode::CONFLICT),
-        (format!("[!revoke {grant}]"), StatusCode::CREATED),
-    ] {
-        assert_eq!(server.send_as("demo/admin", &Method::PATCH, ROOT, text).await.status, status);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn load_into_a_busy_account_stops_waiting_for_its_preparation() {
+async fn load_into_a_busy_account_is_prepared_once() {
     let server = server().await;
     let (role, member) = (id("group:ops"), id("user:bo"));
     for _ in 0..4 {
@@ -141,7 +123,7 @@ async fn load_into_a_busy_account_stops_waiting_for_its_preparation() {
         meanwhile(&server, Command::AddMember { role: role.clone(), member: member.clone() });
     }
     assert_eq!(load(&server, "demo/admin").await.status, StatusCode::CREATED);
-    assert_eq!(server.consensus.after_preparation.lock().unwrap().len(), 6);
+    assert_eq!(server.consensus.after_preparation.lock().unwrap().len(), 7);
     assert_eq!((was_staged(&server), variables(&server)), (true, VARIABLES));
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn plan_policy(state: &State, policy: &Id, text: &str) -> Result<Plan
 
 /// The command that applies a plan.
 pub(crate) fn load_policy(plan: Plan, policy: Id, text: &str) -> Command {
-    let based_on = plan.based_on;
+    let based_on = plan.based_on.clone();
     let mut number = 0;
     let changes = plan.into_changes(|_role| {
         number += 1;

@@ -33,7 +33,7 @@ impl Load {
             mode,
             text_sha256: hex(&sha256(text.as_bytes())),
             text,
-            based_on: plan.based_on,
+            based_on: plan.based_on.clone(),
             changes: plan.into_changes(|_| key()),
         })
     }

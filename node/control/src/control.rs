@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::{Record, with_audit};
-use conclave_api_core::commit::{CommitError, Pace, Sender, commit};
+use conclave_api_core::commit::{CommitError, Sender, commit};
 use conclave_api_core::leaderless::Leaderless;
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{ProposeError, RaftProposer};
@@ -132,9 +132,7 @@ impl Control {
         let envelope = Envelope { request_id, actor, at, client_ip, body };
         let (proposer, deadline) =
             (self.shared.proposer.in_group(group), Instant::now() + COMMIT_TIME_MAX);
-        let committed =
-            commit(&proposer, self.state(), &envelope, Sender::Node, Pace::Prepared, deadline)
-                .await;
+        let committed = commit(&proposer, self.state(), &envelope, Sender::Node, deadline).await;
         let (index, reply) = committed.map_err(|error| self.explain(&error))?;
         let outcome = reply.map_err(ChangeError::Rejected)?;
         if !has_records {

@@ -88,7 +88,11 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Memory", vec![core("capacity", "LARGE_BODIES_MAX") * small_body, small_body]),
         ("Memory for decoded", vec![constant("api/core/src/page_cache", "BYTES_MAX")]),
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
-        ("Concurrent policy loads", vec![]),
+        (
+            "Writes in progress",
+            vec![core("capacity", "PROPOSED_BYTES_MAX"), core("capacity", "SMALL_CHANGE_BYTES")],
+        ),
+        ("Password checks", vec![defaults.hashing_queue_max as u64]),
         ("Time to replicate", vec![constant("raft/src/handle/staging", "PREPARE_TIME_MAX")]),
         ("Large changes", vec![domain("rules/stages", "STAGED_BYTES_MAX")]),
         ("Resource ID", vec![domain("types/id", "IDENTIFIER_BYTES_MAX")]),

@@ -27,7 +27,7 @@ pub const PREPARE_TIME_MAX: Duration = Duration::from_mins(2);
 const ROUNDS_MAX: usize = 4;
 /// Other members get as much time again as the leader has needed, and this in addition.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long the next stage waits for the commit of the previous one, which would undo its preparation.
+/// How long the next stage waits for the commit of the previous one, which it must follow.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A stage, and the entry of its last part.
@@ -68,12 +68,16 @@ impl RaftNode {
     }
 
     async fn prepare_all(&self, call: Call) -> Option<Readiness> {
-        let turn = Arc::clone(&self.stage_turn).lock_owned().await;
+        let place = Arc::clone(&self.stage_places).acquire_owned().await.ok()?;
         let members = NodeStatus::of(self).members.into_iter();
         let members = members.filter(|member| member.silent_for.is_some_and(|time| time < GRACE));
         let mut members: Vec<u64> = members.map(|member| member.id).collect();
-        let mut readiness = Readiness::Prepared;
-        for _ in 0..ROUNDS_MAX {
+        let (mut readiness, mut turn) = (Readiness::Prepared, None);
+        for round in 0..ROUNDS_MAX {
+            // Changes are prepared side by side, and take turns only to catch up with each other.
+            if turn.is_none() && (round > 0 || !self.state.prepares_side_by_side()) {
+                turn = Some(Arc::clone(&self.stage_turn).lock_owned().await);
+            }
             let (own, others) = self.prepare_round(call, &members).await?;
             readiness = own;
             if matches!(readiness, Readiness::Lost | Readiness::Rejected(_)) {
@@ -81,14 +85,14 @@ impl RaftNode {
             }
             members = others.iter().map(|(member, _)| *member).collect();
             let mut all = others.iter().map(|(_, other)| other).chain([&readiness]);
-            if all.all(|one| *one != Readiness::Prepared) {
+            if turn.is_some() && all.all(|one| *one != Readiness::Prepared) {
                 break;
             }
         }
         let (state, mut applied) = (self.state.clone(), self.applied.subscribe());
         tokio::spawn(timeout(COMMIT_WAIT_MAX, async move {
             applied.wait_for(|_| !state.has_stage(call.stage)).await.ok();
-            drop(turn);
+            drop((place, turn));
         }));
         Some(readiness)
     }

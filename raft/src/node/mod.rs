@@ -79,7 +79,9 @@ pub(crate) struct RaftNode {
     pub(crate) snapshot_import_lock: tokio::sync::Mutex<()>,
     /// Held while the engine builds a snapshot.
     pub(crate) snapshot_build_lock: Arc<tokio::sync::Mutex<()>>,
-    /// On the leader, held from the preparation of a staged change until its commit.
+    /// On the leader, one is held from the preparation of a staged change until its commit.
+    pub(crate) stage_places: Arc<tokio::sync::Semaphore>,
+    /// Held by the prepared change that is committed next.
     pub(crate) stage_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) sites: SiteState,

@@ -174,6 +174,7 @@ impl RaftHandle {
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             snapshot_build_lock,
+            stage_places: Arc::new(Semaphore::new(StateStore::PREPARATIONS_MAX)),
             stage_turn: Arc::default(),
             fence,
             sites: site_state,

@@ -128,7 +128,10 @@ fn decide<A: Archive>(
     {
         return journal::decide(state, archive, index, envelope, command).map(Decision::Rows);
     }
-    Ok(Decision::Events(rules::decide(state, index, envelope)))
+    let decision = rules::decide(state, index, envelope);
+    let is_stale =
+        decision.is_ok() && journal::overtaken::is_overtaken(archive, envelope.unwrapped().1)?;
+    Ok(Decision::Events(if is_stale { Err(Rejection::STALE) } else { decision }))
 }
 
 /// An entry that is being applied. The state contains all of its effects so far.
@@ -244,7 +247,8 @@ impl<'a> Entry<'a> {
     }
 
     fn check(&self, before: &State) -> Result<(), Rejection> {
-        lease::check_deletions(before, self.state)?;
+        // The commit of a staged change repeats this check.
+        lease::check_deletions(&before.unrecorded(), &self.state.unrecorded())?;
         if let Some(actor) = self.envelope.subject() {
             consent::check(before, self.state, actor, &self.events)?;
         }

@@ -149,7 +149,7 @@ impl Context<'_> {
         let plan = conclave_policy::plan(self.state, &request)
             .ok()
             .filter(|plan| !plan.changes.is_empty())?;
-        let based_on = plan.based_on;
+        let based_on = plan.based_on.clone();
         let changes = plan.into_sealed_changes(
             |_| self.api_key(),
             |_, _| (self.sealed(), self.value().fingerprint),
@@ -172,7 +172,7 @@ impl Context<'_> {
     pub(crate) fn edit(&self, account: &AccountName, changes: Vec<Event>) -> Option<Command> {
         let required =
             RequiredPrivilege { privilege: "update".into(), resource: root_policy(account) };
-        let based_on = self.state.account(account)?.revision;
+        let based_on = self.state.account(account)?.revision.into();
         Some(Command::ChangeAccount {
             account: account.clone(),
             required_privileges: vec![required],

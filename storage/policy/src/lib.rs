@@ -5,8 +5,8 @@
 //! A load has four steps: `yaml` parses the text into nodes with locations, `parse` turns nodes into typed
 //! statements, `resolve` turns statements into the desired rows, and [`plan()`] compares these rows with the state.
 //!
-//! Planning is pure and done by the HTTP API: a [`Plan`] contains the revision it was made from,
-//! and `decide` rejects it if the account has changed since. Most of the work does not need the
+//! Planning is pure and done by the HTTP API: a [`Plan`] records what it has read,
+//! and `decide` rejects it if that has changed since. Most of the work does not need the
 //! state ([`prepare`]). The rest ([`Comparison`]) is done in small steps, so that a request that
 //! times out can stop it.
 

@@ -6,7 +6,8 @@ use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation;
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
-use conclave_domain::model::records::{Fingerprint, NewApiKey, Revision, Sealed, Version};
+use conclave_domain::model::precondition::Precondition;
+use conclave_domain::model::records::{Fingerprint, NewApiKey, Sealed, Version};
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use ipnet::IpNet;
 
@@ -71,8 +72,8 @@ pub struct Plan {
     /// Public keys in the text: the resource and its value. Each load lists them again; an
     /// unchanged value adds no version.
     pub public_keys: Vec<(ResourceId, String)>,
-    /// The account's revision that the plan was made from.
-    pub based_on: Revision,
+    /// What the plan depends on. A [`crate::Comparison`] leaves this to its caller, who may read more.
+    pub based_on: Precondition,
     /// Warnings for the author of the text.
     pub warnings: Vec<String>,
     /// Differences between the text and the state that an append does not apply.

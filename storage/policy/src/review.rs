@@ -144,7 +144,7 @@ impl<'a> Review<'a> {
     fn check_result(&self, after: &State) -> Result<(), PolicyError> {
         // The log checks this for every change, but a dry run never reaches it.
         if self.desired.is_some()
-            && let Err(rejection) = check_deletions(self.before, after)
+            && let Err(rejection) = check_deletions(&self.before.unrecorded(), &after.unrecorded())
         {
             let object = InvalidRecord::IssuerInUse(rejection.to_string());
             return Err(PolicyError::Invalid { object, location: None });

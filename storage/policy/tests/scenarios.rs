@@ -357,7 +357,7 @@ impl ScenarioRunner {
             Ok(plan) => plan,
             Err(error) => return format!("refused: {error}"),
         };
-        let based_on = plan.based_on;
+        let based_on = plan.based_on.clone();
         let seal = |_: &Id, value: &str| (Sealed(value.into()), Fingerprint([7; 16]));
         let load = Command::LoadPolicy {
             policy: policy.clone(),

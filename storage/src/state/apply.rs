@@ -77,7 +77,8 @@ pub(super) fn reject_unreadable_command(
     Ok(outcome::codec::encode(&Err(rejection), state.feature_level()))
 }
 
-/// Executes one command in memory and adds its writes to the batch. Also returns whether it has changed the archive.
+/// Executes one command in memory and adds its writes to the batch. Also returns whether it has changed what the archive
+/// has about earlier entries.
 pub(super) fn apply_command(
     state: &mut State,
     batch: &mut Batch,
@@ -108,7 +109,7 @@ pub(super) fn apply_command(
     if !points.has_bug(SeededBug::HistoryEntryLost) {
         put_history(batch, index, envelope, &execution.events);
     }
-    Ok((execution, !writes.is_empty()))
+    Ok((execution, !writes.iter().all(|write| write.is_own(LogIndex(index)))))
 }
 
 pub(super) fn put_changes(

@@ -79,6 +79,30 @@ impl Journal<'_> {
         self.0.scan(&from, &to, &mut |_, value| visit(decode_summary(value)?))
     }
 
+    /// Visits the summaries of the entries after `after` that have rows in the trash, newest first. It reads no others.
+    pub fn summaries_with_trash(
+        &self,
+        after: LogIndex,
+        mut visit: impl FnMut(Summary) -> Visited,
+    ) -> Result<(), StorageError> {
+        let mut through = LogIndex(u64::MAX);
+        while through > after {
+            let ([from, to], mut next) =
+                ([through, after].map(|entry| entry_key(Table::Trash, entry)), None);
+            self.0.scan(&from, &to, &mut |key, _| {
+                next = Some(split_key(key)?.0);
+                Ok(ControlFlow::Break(()))
+            })?;
+            let Some(entry) = next else { break };
+            if self.summary(entry)?.map(&mut visit).transpose()?.is_some_and(|flow| flow.is_break())
+            {
+                break;
+            }
+            through = LogIndex(entry.0 - 1);
+        }
+        Ok(())
+    }
+
     /// Visits the deltas of the entries in `after < index <= through`, newest first. With `access_to`, they have only
     /// the rows that can affect the access to that resource.
     pub fn deltas(

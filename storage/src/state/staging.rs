@@ -1,7 +1,7 @@
 //! Prepares a staged change while other entries are applied, and commits it. See [`conclave_domain::stage`].
 //!
 //! To keep the commit entry short, each member prepares the result on a copy of the state, and applies later entries to
-//! the copy too. It starts again if one of them touches the change's footprint. The commit swaps the copy in, and
+//! the copy too. It starts again if one of them writes what the change has read. The commit swaps the copy in, and
 //! `write_behind` writes the rows to disk on another thread.
 
 use std::mem::take;
@@ -32,7 +32,7 @@ use crate::util::background::spawn_at_low_priority;
 /// Stands for the entry of the commit in the keys of a prepared batch. Like that entry, it is newer than all others.
 const PENDING: LogIndex = LogIndex(u64::MAX);
 /// A preparation that has missed more writes is given up, so that an abandoned one does not fill the memory.
-const MISSED_WRITES_MAX: usize = 500_000;
+const MISSED_WRITES_MAX: usize = 4_000_000;
 /// Following so few writes delays a commit by a few milliseconds.
 const MISSED_WRITES_AT_COMMIT: usize = 1_000;
 /// How often a preparation tries to get that close.
@@ -54,22 +54,27 @@ pub enum Readiness {
 /// What the entries of one batch mean for a preparation.
 #[derive(Default)]
 pub(super) struct Missed {
-    writes: Vec<(LogIndex, Effect)>,
+    writes: Vec<(LogIndex, Arc<[Effect]>)>,
+    count: usize,
     /// The newest entry that cannot be followed.
     barrier: LogIndex,
 }
 
 impl Missed {
-    pub(super) fn add(&mut self, index: LogIndex, effects: &[Effect], is_barrier: bool) {
-        if is_barrier {
-            self.stop_at(index);
-        } else {
-            self.writes.extend(effects.iter().map(|one| (index, stage::without_payload(one))));
+    /// `None` stands for writes that cannot be followed.
+    pub(super) fn add(&mut self, index: LogIndex, effects: Option<Arc<[Effect]>>) {
+        match effects.filter(|effects| self.count + effects.len() <= MISSED_WRITES_MAX) {
+            Some(effects) => {
+                self.count += effects.len();
+                self.writes.push((index, effects));
+            }
+            None => self.stop_at(index),
         }
     }
 
     fn stop_at(&mut self, index: LogIndex) {
         self.writes.clear();
+        self.count = 0;
         self.barrier = self.barrier.max(index);
     }
 }
@@ -94,6 +99,8 @@ struct Change {
     batch: SortedBatch,
     /// Of the batch before it is renumbered, which is the same on every member. The commit need not read it again.
     checksum: u64,
+    /// See [`Committed::effects`].
+    effects: Option<Arc<[Effect]>>,
     /// The last entry of the state on which it was prepared.
     base: LogIndex,
 }
@@ -111,6 +118,8 @@ pub(super) struct Committed {
     pub(super) large: SortedBatch,
     /// Its contribution to the running digest.
     pub(super) checksum: u64,
+    /// What other preparations must follow; `None` if they cannot.
+    pub(super) effects: Option<Arc<[Effect]>>,
     /// Must be freed on another thread.
     pub(super) garbage: Box<dyn Send>,
 }
@@ -120,14 +129,13 @@ impl Preparation {
         Arc::new(Self { stage, missed: Mutex::default(), work: Mutex::default() })
     }
 
-    pub(super) fn record(&self, mut new: Missed) {
+    pub(super) fn record(&self, new: &Missed) {
         let mut missed = lock(&self.missed);
         if new.barrier > missed.barrier {
             missed.stop_at(new.barrier);
         }
-        missed.writes.append(&mut new.writes);
-        if let Some(&(last, _)) = missed.writes.get(MISSED_WRITES_MAX..).and_then(<[_]>::last) {
-            missed.stop_at(last);
+        for (index, effects) in &new.writes {
+            missed.add(*index, Some(Arc::clone(effects)));
         }
     }
 
@@ -163,18 +171,21 @@ impl Preparation {
     fn catch_up(&self, work: &mut Work, points: &FailPoints, rounds: usize) {
         for _ in 0..rounds {
             let Some(change) = &mut work.change else { return };
-            let (writes, barrier) = {
+            let (writes, count, barrier) = {
                 let mut missed = lock(&self.missed);
-                (take(&mut missed.writes), missed.barrier)
+                (take(&mut missed.writes), take(&mut missed.count), missed.barrier)
             };
             let ignores_conflicts = points.has_bug(SeededBug::PreparationIgnoresWrites);
-            let mut later = writes.iter().filter(|(index, _)| *index > change.base);
+            let mut later = writes
+                .iter()
+                .filter(|(index, _)| *index > change.base)
+                .flat_map(|(_, effects)| effects.iter());
             if barrier > change.base
-                || !later.all(|(_, effect)| change.prepared.follow(effect) || ignores_conflicts)
+                || !later.all(|effect| change.prepared.follow(effect) || ignores_conflicts)
             {
                 release(work.change.take());
             }
-            if writes.len() <= MISSED_WRITES_AT_COMMIT {
+            if count <= MISSED_WRITES_AT_COMMIT {
                 return;
             }
         }
@@ -214,14 +225,16 @@ impl Preparation {
         };
         put_changes(batch, &writes, &execution.effects)?;
         let Work { staged, change } = take(&mut *work);
-        let committed = change.map(|Change { prepared, batch: mut large, checksum, .. }| {
-            if let Some(account) = prepared.deleted_account() {
-                empty_trash(batch, journal, state, account)?;
-            }
-            renumber(&mut large, index, commit.at);
-            let garbage = Box::new((staged, prepared));
-            Ok::<_, StorageError>(Committed { large, checksum, garbage })
-        });
+        let committed =
+            change.map(|Change { prepared, batch: mut large, checksum, effects, .. }| {
+                if let Some(account) = prepared.deleted_account() {
+                    empty_trash(batch, journal, state, account)?;
+                }
+                renumber(&mut large, index, commit.at);
+                let garbage = Box::new((staged, prepared, effects.clone()));
+                let effects = effects.filter(|_| writes.iter().all(|write| write.is_own(index)));
+                Ok::<_, StorageError>(Committed { large, checksum, effects, garbage })
+            });
         Ok((execution, committed.transpose()?))
     }
 
@@ -256,12 +269,21 @@ impl Work {
             Ok(executed) => executed,
             Err(rejection) => return Ok(Err(rejection)),
         };
+        let effects = bulk
+            .writes
+            .iter()
+            .all(|write| write.is_own(staged.index))
+            .then(|| to_follow(&bulk.effects));
         let batch = encode(staged, bulk)?;
         let (writes, positions) = batch.last_writes();
         let checksum = checksum(writes, positions);
-        self.change = Some(Change { prepared, batch, checksum, base: applied });
+        self.change = Some(Change { prepared, batch, checksum, effects, base: applied });
         Ok(Ok(()))
     }
+}
+
+pub(super) fn to_follow(effects: &[Effect]) -> Arc<[Effect]> {
+    effects.iter().map(stage::without_payload).collect()
 }
 
 fn encode(staged: &Staged, mut bulk: Bulk) -> Result<SortedBatch, StorageError> {

@@ -28,6 +28,11 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
+    /// This view with a copy of its state, such as a [recording](State::recording).
+    pub fn with_state<'s>(&'s self, state: &'s State) -> View<'s> {
+        View { state, applied: self.applied, engine: self.engine }
+    }
+
     /// The encrypted value of a version of a secret; `None` if that version is deleted or no longer kept. Whatever
     /// returns or uses a value gets it here.
     ///

@@ -108,7 +108,7 @@ pub(crate) fn declare_variable(index: u64, based_on: Revision) -> CommittedEntry
         text: "- !variable db/password".to_owned(),
         text_sha256: "00".repeat(32),
         changes,
-        based_on,
+        based_on: based_on.into(),
     };
     command_entry(index, Actor::Role(id(ResourceKind::User, "admin")), body)
 }

@@ -59,7 +59,7 @@ impl Node {
 
     pub(crate) fn load(&self, policy: &str, changes: Vec<Event>) -> Result<LogIndex, Rejection> {
         let based_on =
-            self.store.read(|view| view.state.account(&account("acme")).unwrap().revision);
+            self.store.read(|view| view.state.account(&account("acme")).unwrap().revision).into();
         let (policy, mode, text, text_sha256) =
             (id(policy), LoadMode::Update, String::new(), String::new());
         self.run(

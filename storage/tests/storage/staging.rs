@@ -104,7 +104,7 @@ impl Member {
             self.0.read(|view| view.state.account(&account("acme")).map(|one| one.revision));
         let (policy, mode, text, text_sha256) =
             (id("policy:root"), LoadMode::Update, "- text".into(), String::new());
-        let based_on = revision.unwrap_or_default();
+        let based_on = revision.unwrap_or_default().into();
         Command::LoadPolicy { policy, mode, text, text_sha256, changes, based_on }
     }
 
@@ -305,6 +305,45 @@ fn commit_has_the_same_result_whether_it_is_prepared_unprepared_or_one_entry() {
     }
     assert_eq!(outcomes.len(), 8, "{outcomes:?}");
     assert!(outcomes[&("followed", false)] > outcomes[&("prepared again", false)], "{outcomes:?}");
+}
+
+#[test]
+fn preparations_follow_unrelated_policy_changes_and_each_other() {
+    let members = [(); 2].map(|()| Member::new());
+    let load = |record: &str| {
+        let based_on = members[0].0.read(|view| {
+            let mut recording = view.state.recording();
+            assert!(recording.resource(&id(record)).is_none());
+            view.state.precondition(&account("acme"), &recording.take_reads(), Some(view.applied))
+        });
+        Command::ChangeAccount {
+            account: account("acme"),
+            required_privileges: vec![command::RequiredPrivilege {
+                privilege: "create".to_owned(),
+                resource: id("policy:root"),
+            }],
+            changes: declaration(record),
+            based_on,
+        }
+    };
+    let changes = [(u64::MAX, "variable:one/v"), (u64::MAX - 1, "variable:two/v")]
+        .map(|(request, record)| envelope(request, load(record)));
+    let [stages, _] =
+        members.each_ref().map(|member| changes.each_ref().map(|change| member.stage(change)));
+    for (_, stage) in &stages {
+        assert_eq!(members[0].0.prepare_stage(*stage).unwrap(), Readiness::Prepared);
+    }
+    for member in &members {
+        member.run(member.load(declaration("host:other"))).unwrap();
+    }
+    for (commit, stage) in &stages {
+        assert_eq!(members[0].0.prepare_stage(*stage).unwrap(), Readiness::Ready);
+        for member in &members {
+            member.apply(commit).unwrap();
+        }
+    }
+    assert_eq!(members[0].contents(), members[1].contents());
+    assert_eq!(digest(&members[0].0), digest(&members[1].0));
 }
 
 #[test]

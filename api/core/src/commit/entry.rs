@@ -9,6 +9,7 @@ use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::capacity::{Capacity, Client, Share};
 use crate::leaderless::Leaderless;
 use crate::outage::Outage;
 use crate::ports::{ProposeError, Proposer};
@@ -32,6 +33,8 @@ pub enum Sender<'a> {
         /// Dates each attempt. A request may have waited for its body, its turn or a leader, and the history must not
         /// show a revocation before the reads that it did not yet prevent.
         clock: &'a dyn Clock,
+        /// The bytes that may be proposed at a time, and whose share of them the command takes.
+        quota: (&'a Capacity, &'a Client),
     },
     /// The node itself or its operator, whose commands may be what ends an outage.
     Node,
@@ -45,6 +48,29 @@ impl Sender<'_> {
             Self::Client { is_revoked, .. } if is_revoked() => Err(CommitError::Revoked),
             Self::Client { .. } | Self::Node => Ok(()),
         }
+    }
+
+    /// Encodes a command once it is the sender's turn.
+    async fn admit(
+        self,
+        envelope: &Envelope,
+        deadline: Instant,
+    ) -> Result<(Vec<u8>, Option<Share>), CommitError> {
+        let encode = || command::codec::encode_at(envelope, self.time_of(envelope));
+        let Self::Client { quota: (capacity, client), .. } = self else {
+            return Ok((encode(), None));
+        };
+        let bytes = encode();
+        let (quota, size) = capacity.proposals(bytes.len());
+        let client = match quota.try_acquire(client.clone(), size) {
+            Ok(share) => return Ok((bytes, Some(share))),
+            Err(client) => client,
+        };
+        drop(bytes);
+        let share = timeout_at(deadline, quota.acquire_many(client, size)).await.ok().flatten();
+        let share = share.ok_or(ProposeError::Overloaded)?;
+        self.check_present()?;
+        Ok((encode(), Some(share)))
     }
 
     /// The time with which a command is proposed now.
@@ -107,7 +133,7 @@ pub(super) async fn commit_entry(
     deadline: Instant,
 ) -> Result<(u64, Reply), CommitError> {
     let prepared_after = state.read(|view| promotion(view.state));
-    let (mut pause, mut is_in_doubt) = (PAUSE_FIRST, false);
+    let (mut pause, mut is_in_doubt, mut share) = (PAUSE_FIRST, false, None);
     loop {
         if let Some(outage) = proposer.outage()
             && (outage == Outage::Fenced || matches!(sender, Sender::Client { .. }))
@@ -125,8 +151,18 @@ pub(super) async fn commit_entry(
                 CommitError::Leaderless(leaderless)
             });
         }
+        let bytes = if share.is_some() {
+            command::codec::encode_at(envelope, sender.time_of(envelope))
+        } else {
+            let bytes;
+            (bytes, share) = sender.admit(envelope, deadline).await?;
+            bytes
+        };
+        // The command may rely on a credential or an encryption key that a new timeline does not have.
+        if state.read(|view| promotion(view.state)) != prepared_after {
+            return Err(ProposeError::OutcomeUnknown.into());
+        }
         let leadership = proposer.leadership();
-        let bytes = command::codec::encode_at(envelope, sender.time_of(envelope));
         let error = match timeout_at(deadline, proposer.propose(bytes)).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
@@ -151,10 +187,6 @@ pub(super) async fn commit_entry(
         // If the command may be in the log, the audit record must say whether it is.
         if !is_in_doubt {
             sender.check_present()?;
-        }
-        // The command may rely on a credential or an encryption key that the new timeline does not have.
-        if state.read(|view| promotion(view.state)) != prepared_after {
-            return Err(ProposeError::OutcomeUnknown.into());
         }
     }
 }

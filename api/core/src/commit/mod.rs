@@ -9,9 +9,9 @@ use conclave_storage::StateStore;
 use tokio::time::Instant;
 
 pub use self::entry::{CommitError, Sender};
+pub use self::staged::STAGING_TIME_MAX;
 use self::staged::Staging;
 pub(crate) use self::staged::is_staged;
-pub use self::staged::{Pace, STAGING_TIME_MAX};
 use crate::ports::Proposer;
 
 /// Returns the log index of the command and its reply. A large load, deletion or undo is staged, and can take
@@ -21,7 +21,6 @@ pub async fn commit(
     state: &StateStore,
     envelope: &Envelope,
     sender: Sender<'_>,
-    pace: Pace,
     deadline: Instant,
 ) -> Result<(u64, Reply), CommitError> {
     let needed = envelope.required_level();
@@ -31,7 +30,7 @@ pub async fn commit(
     }
     if is_staged(state, envelope) {
         let staging = Staging::new(proposer, state, envelope, sender, deadline);
-        return Box::pin(staging.commit(pace)).await;
+        return Box::pin(staging.commit()).await;
     }
     entry::commit_entry(proposer, state, envelope, sender, deadline).await
 }

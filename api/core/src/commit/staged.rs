@@ -32,25 +32,6 @@ const ATTEMPTS_MAX: usize = 3;
 /// The time for each entry, even if planning has used up that of the request.
 const ENTRY_TIME_MIN: Duration = Duration::from_secs(10);
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
-/// See [`Pace::after_conflicts`].
-const PREPARED_CONFLICTS_MAX: usize = 2;
-
-/// Whether the commit of a staged change waits until the members have prepared it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pace {
-    /// It waits, so that it delays no other write.
-    Prepared,
-    /// It does not wait, and other writes wait for it instead.
-    Immediate,
-}
-
-impl Pace {
-    /// The pace for a change that was rejected so often because its account had changed. On a busy account, a prepared
-    /// change would never be committed.
-    pub fn after_conflicts(conflicts: usize) -> Self {
-        if conflicts < PREPARED_CONFLICTS_MAX { Self::Prepared } else { Self::Immediate }
-    }
-}
 
 /// Whether a command is large enough to be staged, and all members support that.
 pub(crate) fn is_staged(state: &StateStore, envelope: &Envelope) -> bool {
@@ -102,14 +83,14 @@ impl<'a> Staging<'a> {
         Self { proposer, state, envelope, sender, entry_time, ends_at: now + STAGING_TIME_MAX }
     }
 
-    pub(super) async fn commit(&self, pace: Pace) -> Result<(u64, Reply), CommitError> {
+    pub(super) async fn commit(&self) -> Result<(u64, Reply), CommitError> {
         let timeline = || self.state.read(|view| promotion(view.state));
         let (planned_in, mut has_proposed_commit) = (timeline(), false);
         for _ in 0..ATTEMPTS_MAX {
             let at = self.sender.time_of(self.envelope);
             let stage = off_runtime(|| stage::split(self.envelope, at, PART_BYTES))?;
             let id = stage.id;
-            let mut prepared = self.add_and_prepare(stage, pace).await;
+            let mut prepared = self.add_and_prepare(stage).await;
             // The command may rely on a credential or an encryption key that the new timeline does not have.
             if timeline() != planned_in {
                 prepared = Err(ProposeError::OutcomeUnknown.into());
@@ -154,7 +135,6 @@ impl<'a> Staging<'a> {
     async fn add_and_prepare(
         &self,
         Stage { id, parts }: Stage,
-        pace: Pace,
     ) -> Result<(u64, Option<Readiness>), CommitError> {
         let too_slow = || {
             CommitError::Interrupted(format!(
@@ -175,9 +155,6 @@ impl<'a> Staging<'a> {
                 }
                 (index, _) => last = index,
             }
-        }
-        if pace == Pace::Immediate {
-            return Ok((last, Some(Readiness::Ready)));
         }
         let prepared = timeout_at(self.ends_at, self.proposer.prepare_stage(id, last)).await;
         Ok((last, prepared.map_err(|_elapsed| too_slow())?))

@@ -13,4 +13,3 @@ pub mod seal_labels;
 pub(crate) mod signed;
 pub mod signing_keys;
 pub mod token_service;
-pub(crate) mod work_queue;

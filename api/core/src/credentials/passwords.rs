@@ -1,18 +1,16 @@
 //! Checks how strong passwords are, hashes them and verifies them.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
-use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::credentials::error::CredentialError;
 use crate::credentials::random::fill_random;
-use crate::credentials::work_queue::QueueSlot;
 use crate::error::ApiError;
+use crate::quota::{Client, Quota};
 
 /// Whether a password is strong enough: 12 to 128 characters with at least two upper case letters,
 /// two lower case letters, one digit and one space or punctuation mark, and no line break.
@@ -29,9 +27,7 @@ pub fn is_strong_password(password: &str) -> bool {
 
 /// Hashes and checks passwords with Argon2id on the blocking pool, with a limited queue.
 pub struct PasswordService {
-    permits: Arc<Semaphore>,
-    waiting: AtomicUsize,
-    waiting_max: usize,
+    quota: Quota,
     /// Checked for users without a password hash, so that unknown users take the same time.
     dummy_hash: Arc<str>,
 }
@@ -42,9 +38,10 @@ impl PasswordService {
         let mut nobody = Zeroizing::new([0_u8; 32]);
         fill_random(nobody.as_mut())?;
         Ok(Self {
-            permits: Arc::new(Semaphore::new(parallel_max)),
-            waiting: AtomicUsize::new(0),
-            waiting_max,
+            quota: Quota::new(
+                parallel_max.min(waiting_max),
+                waiting_max.saturating_sub(parallel_max),
+            ),
             dummy_hash: hash_password(nobody.as_ref())?.into(),
         })
     }
@@ -53,12 +50,13 @@ impl PasswordService {
     /// time.
     pub async fn check(
         &self,
+        client: Client,
         password: Zeroizing<Vec<u8>>,
         hash: Option<String>,
     ) -> Result<bool, ApiError> {
         let known = hash.is_some();
         let text = hash.map_or_else(|| self.dummy_hash.clone(), Arc::from);
-        let matched = self.run(move || {
+        let matched = self.run(client, move || {
             let Ok(hash) = PasswordHash::new(&text) else { return false };
             Argon2::default().verify_password(&password, &hash).is_ok()
         });
@@ -66,18 +64,24 @@ impl PasswordService {
     }
 
     /// Hashes a new password to a PHC string.
-    pub async fn hash(&self, password: Zeroizing<Vec<u8>>) -> Result<String, ApiError> {
-        Ok(self.run(move || hash_password(&password)).await??)
+    pub async fn hash(
+        &self,
+        client: Client,
+        password: Zeroizing<Vec<u8>>,
+    ) -> Result<String, ApiError> {
+        Ok(self.run(client, move || hash_password(&password)).await??)
     }
 
     async fn run<R: Send + 'static>(
         &self,
+        client: Client,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, ApiError> {
-        let _waiting = QueueSlot::try_enter(&self.waiting, self.waiting_max)
-            .ok_or(ApiError::unavailable("too many password checks are waiting"))?;
-        let permit = self.permits.clone().acquire_owned().await;
-        let permit = permit.map_err(|_closed| ApiError::unavailable("this node is stopping"))?;
+        let permit = self
+            .quota
+            .acquire(client)
+            .await
+            .ok_or_else(|| ApiError::unavailable("too many password checks are waiting"))?;
         let working = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work()

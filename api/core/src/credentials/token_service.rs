@@ -6,7 +6,6 @@
 //! until the token expires; the key and the role are looked up in the state at every use.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use arc_swap::ArcSwap;
@@ -23,9 +22,9 @@ use crate::credentials::access_token::{
     VerifiedToken, header_and_payload, parse_authorization, parse_claims, sign,
 };
 use crate::credentials::seal_labels::signing_key_label;
-use crate::credentials::work_queue::QueueSlot;
 use crate::error::ApiError;
 use crate::ports::Cipher;
+use crate::quota::{Client, Quota};
 
 /// Longest token accepted, in bytes.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
@@ -46,8 +45,8 @@ pub struct TokenService {
     signers: ArcSwap<HashMap<String, Arc<RsaKeyPair>>>,
     verifiers: ArcSwap<HashMap<String, Arc<ParsedPublicKey>>>,
     jobs: mpsc::Sender<SigningJob>,
-    waiting: AtomicUsize,
-    waiting_max: usize,
+    /// Its places are in `jobs`, where each thread finds two full groups.
+    quota: Quota,
 }
 
 type Signed = OnceCell<Arc<IssuedToken>>;
@@ -110,8 +109,7 @@ impl TokenService {
             signers: ArcSwap::default(),
             verifiers: ArcSwap::default(),
             jobs,
-            waiting: AtomicUsize::new(0),
-            waiting_max,
+            quota: Quota::new(2 * GROUP_MAX * parallel_max, waiting_max),
         })
     }
 
@@ -189,7 +187,7 @@ impl TokenService {
             let life = (second, expires_at);
             let bounds = TokenRestrictions { provenance, ..TokenRestrictions::default() };
             let (protected, payload) = header_and_payload(&key.id, &role.to_login(), life, &bounds);
-            self.sign(signer, protected, payload).await.map(Arc::new)
+            self.sign(role, signer, protected, payload).await.map(Arc::new)
         });
         token.await.cloned()
     }
@@ -206,7 +204,7 @@ impl TokenService {
     ) -> Result<IssuedToken, ApiError> {
         let signer = self.signing_key(cipher, role.account(), key)?;
         let (protected, payload) = header_and_payload(&key.id, &role.to_login(), life, bounds);
-        self.sign(signer, protected, payload).await
+        self.sign(role, signer, protected, payload).await
     }
 
     fn cached_token(
@@ -262,14 +260,16 @@ impl TokenService {
 
     async fn sign(
         &self,
+        role: &RoleId,
         signer: Arc<RsaKeyPair>,
         protected: Vec<u8>,
         payload: Vec<u8>,
     ) -> Result<IssuedToken, ApiError> {
-        let _waiting = QueueSlot::try_enter(&self.waiting, self.waiting_max)
-            .ok_or(ApiError::unavailable("too many logins are waiting for a token signature"))?;
+        let _place = self.quota.acquire(Client::of_role(role)).await.ok_or_else(|| {
+            ApiError::unavailable("too many logins are waiting for a token signature")
+        })?;
         let (answer, token) = oneshot::channel();
-        let waiting = self.waiting.load(Ordering::Relaxed);
+        let waiting = self.quota.used();
         let queued =
             self.jobs.send(SigningJob { signer, protected, payload, waiting, reply: answer });
         queued.map_err(|_no_signer| {

@@ -1,12 +1,13 @@
 //! Limits the work, the waiting and the output of one request.
 
+use bytes::Bytes;
 use conclave_domain::types::budget::Budget;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::blocking::cancellable;
 pub use crate::blocking::off_runtime;
-use crate::capacity::{Client, Lane, RESPONSE_BYTES_MAX, Share, response_too_large};
+use crate::capacity::{Lane, RESPONSE_BYTES_MAX, Share, response_too_large};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::ports::View;
@@ -14,8 +15,9 @@ use crate::request::context::RequestContext;
 use crate::wire::json;
 
 impl RequestContext {
-    fn client(&self) -> Client {
-        Client::new(self.principal.as_ref().map(|caller| &caller.role), self.client_ip)
+    /// Counts the memory of a response until the client has received it.
+    pub fn hold_response(&self, body: Bytes) -> Result<Bytes, ApiError> {
+        self.services.capacity.hold_response(|| self.client(), body)
     }
 
     /// As [`RequestContext::with_view`], with a budget that is exhausted when the request times out.
@@ -64,6 +66,7 @@ impl RequestContext {
         tokio::time::timeout_at(self.deadline, turn).await.ok().flatten().ok_or_else(|| {
             ApiError::unavailable(match lane {
                 Lane::General => "too many searches, lists and policy loads are in progress",
+                Lane::SmallLoads => "too many policy loads are in progress",
                 Lane::Watchers => "too many watchers are reading changes",
                 Lane::Audit => "too many audit searches are in progress",
             })

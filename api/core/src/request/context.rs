@@ -12,12 +12,11 @@ use conclave_domain::types::time::Timestamp;
 use http::header::{AUTHORIZATION, HeaderValue};
 use http::{Extensions, HeaderMap, Method};
 use rustls::pki_types::CertificateDer;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::audit::AuditEvent;
-use crate::capacity::Share;
+use crate::capacity::{Client, Share};
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::error::ApiError;
 use crate::http::limits;
@@ -117,16 +116,14 @@ pub struct RequestContext {
 #[expect(clippy::struct_excessive_bools, reason = "each is set by a different step")]
 pub struct Progress {
     /// Its place among the requests in progress. A request that waits for a change gives it up.
-    pub permit: Option<OwnedSemaphorePermit>,
+    pub permit: Option<Share>,
     /// Its place among the requests that wait for a change.
     pub(crate) waiting: Option<Share>,
     pub(crate) has_waited: bool,
     /// The memory reserved for a large body.
-    pub(crate) body_memory: Option<OwnedSemaphorePermit>,
+    pub(crate) body_memory: Option<Share>,
     /// The digest of the body, if the request has an idempotency key.
     pub(crate) body_digest: Option<[u8; 32]>,
-    /// How many of its staged changes the log has rejected because the account had changed.
-    pub stale_stages: usize,
     /// Set for requests that continue after their client has disconnected.
     pub cancellation: Option<Cancellation>,
     /// The version of the state that the request reads; without one, it reads the newest.
@@ -240,6 +237,12 @@ impl RequestContext {
         self.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)
     }
 
+    /// The client to whose shares the request counts.
+    pub fn client(&self) -> Client {
+        let caller = self.principal.as_ref().map(|caller| &caller.role);
+        Client::new(caller.or(self.progress.claimed_role.as_ref()), self.client_ip)
+    }
+
     /// The token in `Authorization: Bearer`.
     pub fn bearer_token(&self) -> Option<&str> {
         let (scheme, token) = self.header(AUTHORIZATION.as_str())?.split_once(' ')?;
@@ -256,7 +259,8 @@ impl RequestContext {
             return Err(ApiError::BodyTooLarge { bytes_max });
         }
         let expected = size.exact().and_then(|bytes| bytes.try_into().ok()).unwrap_or(bytes_max);
-        self.progress.body_memory = self.services.capacity.reserve_body(expected)?;
+        self.progress.body_memory =
+            self.services.capacity.reserve_body(|| self.client(), expected)?;
         let bytes = limits::read_body(body, bytes_max, time_max).await?;
         if self.has_idempotency_key() && !bytes.is_empty() {
             self.progress.body_digest = Some(sha256(&bytes));

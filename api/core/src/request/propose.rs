@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use conclave_domain::model::command::{Actor, Command, Envelope};
 use conclave_domain::model::feature_level;
-use conclave_domain::model::outcome::{self, Rejection, Reply};
+use conclave_domain::model::outcome::{self, Reply};
 use conclave_domain::model::records::RequestId;
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
 
-use crate::commit::{CommitError, Pace, Sender, commit, is_staged};
+use crate::commit::{CommitError, Sender, commit, is_staged};
 use crate::console::login_changes::changes_login;
 use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
+use crate::quota::Client;
 use crate::request::context::RequestContext;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
@@ -103,7 +104,6 @@ impl RequestContext {
         };
         let services = self.services.clone();
         let started = is_staged(&services.state, &envelope).then(Instant::now);
-        let pace = Pace::after_conflicts(self.progress.stale_stages);
         let (cancellation, conditions) =
             (self.progress.cancellation.as_ref(), &self.progress.conditions);
         let caller = self.principal.as_ref().filter(|_| started.is_some());
@@ -115,9 +115,10 @@ impl RequestContext {
                 })
             },
             clock: &*services.clock,
+            quota: (&services.capacity, &self.client()),
         };
         let (index, reply) = services
-            .propose_for(sender, &envelope, pace, self.deadline)
+            .propose_for(sender, &envelope, self.deadline)
             .await
             .inspect_err(|refusal| {
                 let reason = refusal.reason();
@@ -126,8 +127,6 @@ impl RequestContext {
         if let Some(started) = started {
             // Staging has a time limit of its own.
             self.deadline += started.elapsed();
-            self.progress.stale_stages +=
-                usize::from(matches!(reply, Err(Rejection::Stale { .. })));
         }
         if reply.is_ok() {
             // A change that takes several commands is finished once it has begun.
@@ -168,25 +167,30 @@ impl Services {
     pub async fn propose(
         &self,
         envelope: &Envelope,
-        pace: Pace,
         deadline: Instant,
     ) -> Result<(u64, Reply), ApiError> {
-        let sender =
-            Sender::Client { has_left: &|| false, is_revoked: &|| false, clock: &*self.clock };
-        self.propose_for(sender, envelope, pace, deadline).await
+        let sender = Sender::Client {
+            has_left: &|| false,
+            is_revoked: &|| false,
+            clock: &*self.clock,
+            quota: (
+                &self.capacity,
+                &Client::new(envelope.subject().map(|one| one.role), [0; 4].into()),
+            ),
+        };
+        self.propose_for(sender, envelope, deadline).await
     }
 
     async fn propose_for(
         &self,
         sender: Sender<'_>,
         envelope: &Envelope,
-        pace: Pace,
         deadline: Instant,
     ) -> Result<(u64, Reply), ApiError> {
         if let Some(reason) = &self.storage_status().writes_refused {
             return Err(ApiError::DiskFull(reason.clone()));
         }
-        let committed = commit(&*self.proposer, &self.state, envelope, sender, pace, deadline);
+        let committed = commit(&*self.proposer, &self.state, envelope, sender, deadline);
         committed.await.map_err(|error| match error {
             CommitError::Propose(error) => error.into(),
             CommitError::Leaderless(leaderless) => leaderless.into(),

@@ -72,7 +72,7 @@ pub(crate) async fn update(
         return Err(weak_password());
     }
     let id = call.command_id(&sha256(&password))?;
-    let password_hash = call.services.passwords.hash(password).await?;
+    let password_hash = call.services.passwords.hash(call.client(), password).await?;
     let command = Command::ChangePassword {
         role: proven.role.clone(),
         password_hash,

@@ -1,12 +1,11 @@
 //! `POST`, `PATCH` and `PUT /policies/{account}/policy/{id}`: loads a policy. It is planned here on
-//! one view, and planned again if the account has changed before the commit. Loads into one account
-//! wait for each other for a limited time, except that a revocation does not wait for a large load.
+//! one view, and planned again if something that it has read has changed before the commit.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::blocking::polled_off_runtime;
+use conclave_api_core::blocking::{off_runtime, polled_off_runtime};
+use conclave_api_core::capacity::{Lane, SMALL_CHANGE_BYTES};
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::credentials::api_keys::api_key_digest;
 use conclave_api_core::credentials::random::fill_random;
@@ -29,20 +28,14 @@ use conclave_policy::{IgnoredChange, LoadRequest, ParseRejection, PolicyError, P
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use tokio::time::timeout;
 
 use super::{dry_run, undo_header};
+use crate::policy_load::attempts::attempts;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
 use crate::policy_load::overtaken::check_overtaken;
 use crate::policy_load::plan::{PlanError, plan_load};
 
-/// Most attempts to plan a load before the client gets 409.
-const PLANS_MAX: usize = 8;
-/// A load that only removes access waits this long for another one. It then goes first, and the other is planned again.
-const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(100);
-/// A longer text is not planned just to find out whether it is such a load.
-const REVOCATION_BYTES_MAX: usize = 64 << 10;
 /// With a retry, a client sends the last log index that it had seen before its first attempt.
 const RETRY_SINCE_HEADER: &str = "x-conclave-retry-since";
 /// The header that lists the changes that an append ignored.
@@ -105,7 +98,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     };
     let mut prepared = None;
     let mut plan = |state: &State, caller: &VerifiedToken, budget: Budget<'_>| {
-        check_load_permission(state, caller, &target, mode)?;
+        // The log repeats this check.
+        check_load_permission(&state.unrecorded(), caller, &target, mode)?;
         let request =
             LoadRequest { policy: &target, mode, text: &text, actor: caller.as_subject(), rules };
         plan_load(state, &request, &mut prepared, depth_max, budget).map_err(|error| match error {
@@ -125,33 +119,13 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             dry_run::response(view, plan, wants_access, parent.flatten(), caller, budget)
         });
         let body = body.await?.into();
-        return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
+        return Ok(ApiResponse::json_bytes(call.hold_response(body)?));
     }
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
     let actor = Actor::Role(call.caller()?.role.clone());
-    // One load per account at a time on this node: concurrent loads would only make each other plan
-    // again.
-    let services = call.services.clone();
-    let (capacity, wait_max) = (&services.capacity, services.settings().policy_wait_max);
-    let mut turn =
-        Box::pin(timeout(wait_max, capacity.policy_loads.acquire(target.account().clone())));
-    let may_revoke = mode != LoadMode::Append && text.len() <= REVOCATION_BYTES_MAX;
-    let only_removes = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
-        let changes = plan(view.state, caller, budget)?.changes;
-        Ok(!changes.is_empty() && changes.iter().all(undo_header::is_removal))
-    };
-    let turn = match timeout(REVOCATION_WAIT_MAX, &mut turn).await {
-        Ok(turn) => turn,
-        Err(_) if may_revoke && call.scan(only_removes).await.unwrap_or(false) => {
-            drop(turn);
-            timeout(wait_max, capacity.revocations.acquire(target.account().clone())).await
-        }
-        Err(_) => turn.await,
-    };
-    let Ok(Some(_turn)) = turn else { return Err(conflict_error()?) };
-    for _ in 0..PLANS_MAX {
+    for _ in attempts(&call.services) {
         call.linearizable_barrier().await?;
         let cipher = call.services.cipher()?;
         // Only success is final: a retry after an error is planned again, since the cause may be
@@ -169,13 +143,22 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             return Ok(undo_header::add(call, &command_id, answer).await);
         }
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
-            let versions = view.state.policy_versions(&target);
+            let mut recording = view.state.recording();
+            let versions = expected_version.and_then(|_| recording.policy_versions(&target));
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
-            let plan = plan(view.state, caller, budget)?;
+            let mut plan = plan(&recording, caller, budget)?;
             check_overtaken(view, began, &plan)?;
+            plan.based_on = view.state.precondition(
+                target.account(),
+                &recording.take_reads(),
+                Some(view.applied),
+            );
             Ok((plan, newest))
         };
-        let (plan, newest) = call.scan(planning).await?;
+        let lane = if text.len() <= SMALL_CHANGE_BYTES { Lane::SmallLoads } else { Lane::General };
+        let turn = call.turn_in(lane).await?;
+        let (mut plan, newest) = off_runtime(|| call.with_budget(planning))?;
+        drop(turn);
         if let Some(expected) = expected_version.filter(|expected| *expected != newest) {
             let text = format!(
                 "{target} is at version {newest}, but version {expected} was expected; \
@@ -184,7 +167,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             return Err(ApiError::Plain(StatusCode::CONFLICT, text));
         }
         let (warnings, ignored) = (plan.warnings.clone(), plan.ignored.clone());
-        let based_on = plan.based_on;
+        let based_on = std::mem::take(&mut plan.based_on);
         let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
         let events = audit_events::events_for_changes(&user, &target, &changes);
         let removes = changes.iter().any(undo_header::is_removal);
@@ -227,8 +210,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                     "unexpected reply to a policy load: {other:?}"
                 )));
             }
-            Err(Rejection::Stale { planned, current }) => {
-                tracing::debug!(?planned, ?current, %target, "policy.load retrying after a concurrent change");
+            Err(Rejection::Stale { .. }) => {
+                tracing::debug!(%target, "policy.load retrying after a concurrent change");
             }
             Err(in_use @ Rejection::IssuerInUse { .. }) => {
                 return Err(ApiError::InvalidPolicy {

@@ -138,19 +138,14 @@ fn entries_with_values(
 ) -> Result<Vec<LogIndex>, ApiError> {
     let (journal, mut entries) = (view.journal(), Vec::new());
     let has_value = |row: &Row| matches!(row, Row::SecretVersion(.., record) if record.is_stored());
-    let scan =
-        journal.summaries(require_journal(view.state)?.trash_after, view.applied, |summary| {
-            if summary.trashed_secrets > 0
-                && journal.trashed_versions(summary.index, id)?.iter().any(has_value)
-            {
-                entries.push(summary.index);
-            }
-            Ok(if budget.check().is_ok() {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
-        });
+    let scan = journal.summaries_with_trash(require_journal(view.state)?.trash_after, |summary| {
+        if summary.trashed_secrets > 0
+            && journal.trashed_versions(summary.index, id)?.iter().any(has_value)
+        {
+            entries.push(summary.index);
+        }
+        Ok(if budget.check().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    });
     scan.map_err(unreadable)?;
     budget.check()?;
     Ok(entries)

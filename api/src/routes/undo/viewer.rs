@@ -127,6 +127,9 @@ impl<'a> Viewer<'a> {
         budget: Budget<'_>,
         mut visit: impl FnMut(&Summary) -> Result<Option<T>, ApiError>,
     ) -> Result<Option<T>, ApiError> {
+        if !rbac::sees_anything(self.state, self.subject) {
+            return Ok(None);
+        }
         let mut result = Ok(None);
         let scanned = self.journal.summaries(after, through.max(after), |summary| {
             result = budget.check().map_err(ApiError::from).and_then(|()| visit(&summary));

@@ -52,7 +52,7 @@ pub(crate) async fn create(
         return Err(weak_password());
     }
     let password = Zeroizing::new(password.0.as_bytes().to_vec());
-    let password_hash = call.services.passwords.hash(password).await?;
+    let password_hash = call.services.passwords.hash(call.client(), password).await?;
     let key = seal_api_key(&cipher, &user, &new_api_key()?)?;
     let id = call.command_id(&key.digest.0)?;
     let action = UserAction::AcceptInvitation {

@@ -30,10 +30,9 @@ use http::header::{ACCEPT, HeaderValue};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use crate::policy_load::attempts::attempts;
 use crate::policy_load::plan::check_group_depth;
 
-/// Most attempts to plan a change before the client gets 409.
-const PLANS_MAX: usize = 8;
 /// Largest limit, and largest offset, of a list.
 const PAGE_MAX: usize = 1000;
 /// Largest body.
@@ -276,7 +275,7 @@ impl PlannedChange {
     }
 }
 
-/// Plans a change on a linearizable view and commits it. If the account has changed meanwhile,
+/// Plans a change on a linearizable view and commits it. If what it has read changes meanwhile,
 /// plans again.
 pub(crate) async fn plan_and_commit(
     call: &mut RequestContext,
@@ -287,16 +286,18 @@ pub(crate) async fn plan_and_commit(
     let command_id = call.command_id(body_digest)?;
     let actor = Actor::Role(call.caller()?.role.clone());
     let depth_max = call.services.settings().group_depth_max;
-    for _ in 0..PLANS_MAX {
+    for _ in attempts(&call.services) {
         call.linearizable_barrier().await?;
-        let (planned, based_on) = call.with_view(|view, caller| {
+        let (planned, based_on) = call.with_view(|current, caller| {
+            let mut recording = current.state.recording();
+            let view = &current.with_state(&recording);
             let planned = plan(view, caller)?.with_folder_permits(view.state);
             check_group_depth(view.state, &planned.changes, depth_max)?;
             conclave_policy::Review::new(view.state, caller.as_subject(), &planned.changes)
                 .check()
                 .map_err(|error| ApiError::Unprocessable(error.to_string()))?;
-            let record = view.state.account(account).ok_or(ApiError::FORBIDDEN)?;
-            Ok((planned, record.revision))
+            view.state.account(account).ok_or(ApiError::FORBIDDEN)?;
+            Ok((planned, current.state.precondition(account, &recording.take_reads(), None)))
         })?;
         if planned.changes.is_empty() {
             return Ok(());
@@ -310,8 +311,8 @@ pub(crate) async fn plan_and_commit(
                 // The response is read from this node's state, which may be behind the leader.
                 return call.wait_for_index(call.log_index).await;
             }
-            Err(Rejection::Stale { planned, current }) => {
-                tracing::debug!(?planned, ?current, "v2.change retrying after a concurrent change");
+            Err(Rejection::Stale { .. }) => {
+                tracing::debug!("v2.change retrying after a concurrent change");
             }
             // The permission was revoked after planning.
             Err(Rejection::NotFound { .. } | Rejection::Forbidden { .. }) => {

@@ -199,7 +199,7 @@ impl Model {
         if let Command::LoadPolicy { policy, based_on, .. } = &mut envelope.body
             && let Some(account) = state.account(policy.account())
         {
-            *based_on = account.revision;
+            *based_on = account.revision.into();
         }
         // Without a row for the retention, the archive is never read.
         let (execution, _) = apply::apply(&mut state, &view.journal(), index, envelope)

@@ -60,7 +60,7 @@ pub(crate) fn pause_after(status: StatusCode, headers: &HeaderMap) -> Option<Dur
         StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => {
             !headers.contains_key("x-request-id")
         }
-        // Another policy load is in progress.
+        // Other changes have kept conflicting with it.
         StatusCode::CONFLICT => seconds.is_some(),
         _ => false,
     };

@@ -31,6 +31,9 @@ pub struct ClusterStatusArgs {
     /// Also list the background jobs, with their last success and error.
     #[arg(long)]
     jobs: bool,
+    /// Also list the clients that have recently sent the node the most requests.
+    #[arg(long)]
+    clients: bool,
 }
 
 pub(crate) async fn show(
@@ -42,7 +45,11 @@ pub(crate) async fn show(
     let health = status.health.as_ref().filter(|_| args.check || stdout().is_terminal());
     output.show(&status, || {
         let jobs = if args.jobs { jobs_table(&status) } else { Text::default() };
-        status_text(&status).then(jobs).then(health.map(health_text).unwrap_or_default())
+        let clients = if args.clients { clients_table(&status) } else { Text::default() };
+        status_text(&status)
+            .then(jobs)
+            .then(clients)
+            .then(health.map(health_text).unwrap_or_default())
     })?;
     if !args.check {
         return Ok(ExitCode::SUCCESS);
@@ -70,6 +77,19 @@ fn health_text(health: &Health) -> Text {
     });
     Text::lines([String::new(), format!("health     {}", health.status.as_str())])
         .then(Text::lines(problems.chain(advice)))
+}
+
+fn clients_table(status: &AdminStatus) -> Text {
+    let mut rows = vec![["CLIENT", "ADDRESS", "REQUESTS", "REFUSED"].map(str::to_owned).to_vec()];
+    rows.extend(status.clients.iter().map(|one| {
+        vec![
+            one.role.as_deref().unwrap_or("-").to_owned(),
+            one.address.clone(),
+            one.requests.to_string(),
+            one.refused.to_string(),
+        ]
+    }));
+    Text::line("").then(Text::table(&rows))
 }
 
 fn jobs_table(status: &AdminStatus) -> Text {

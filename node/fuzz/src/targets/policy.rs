@@ -112,7 +112,7 @@ fn plan(state: &State, policy: &Id, mode: LoadMode, text: &str) -> Result<Plan, 
 }
 
 fn load_command(policy: Id, mode: LoadMode, text: &str, plan: Plan) -> Command {
-    let based_on = plan.based_on;
+    let based_on = plan.based_on.clone();
     let seal = |_: &Id, value: &str| (Sealed(value.into()), Fingerprint([5; 16]));
     let changes = plan.into_sealed_changes(|_| api_key(), seal);
     let (text, text_sha256) = (text.to_owned(), "0".repeat(64));

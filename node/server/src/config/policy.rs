@@ -25,8 +25,8 @@ section! {
         /// `X-Conclave-Ignored-Changes` header.
         ignored_changes_header: bool = "ignored_changes_header".default(false).scope(Scope::Cluster), flag;
 
-        /// The number of seconds that a policy load waits for another load in the same account before it fails with
-        /// 409. The maximum is 25.
+        /// The number of seconds for which a policy load is planned again while other requests change the records that
+        /// it depends on. It then fails with 409, but only after eight attempts. The maximum is 25.
         load_wait: Duration = "load_wait_s".default(5).scope(Scope::Cluster),
             |it| it.within(0..=LOAD_WAIT_S_MAX).map(Duration::from_secs);
 

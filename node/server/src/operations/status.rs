@@ -23,6 +23,8 @@ use crate::running_node::RunningNode;
 use crate::running_node::member::Member as _;
 use crate::running_node::settings::SettingsView;
 
+const CLIENTS_SHOWN: usize = 10;
+
 impl Perform for GetStatus {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let mut status = status(call.node).await;
@@ -42,8 +44,26 @@ impl Perform for GetStatus {
                     .read(|view| authenticator_advice::unreviewed(view.state, account)),
             );
         }
+        status.clients = busiest_clients(call);
         Ok(status)
     }
+}
+
+fn busiest_clients(call: &Call<'_>) -> Vec<protocol::ClientActivity> {
+    let app = &call.node.app;
+    let visible =
+        app.capacity.activity.clients(app.clock.now()).into_iter().filter(|(client, _)| {
+            call.only_account().is_none_or(|account| {
+                client.role.as_ref().is_some_and(|role| role.account() == account)
+            })
+        });
+    let shown = visible.take(CLIENTS_SHOWN).map(|(client, counts)| protocol::ClientActivity {
+        role: client.role.map(|role| role.to_text()),
+        address: client.address.to_string(),
+        requests: counts.requests,
+        refused: counts.refused,
+    });
+    shown.collect()
 }
 
 impl Perform for GetClusterHistory {
@@ -166,6 +186,7 @@ fn describe(
                 api_url: member.info.api_url,
             })
             .collect(),
+        clients: Vec::new(),
     }
 }
 

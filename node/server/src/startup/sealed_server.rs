@@ -215,5 +215,6 @@ fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
         active_site: None,
         health: Some(Health::of(vec![Problem::sealed(reason)])),
         writes_refused: None,
+        clients: Vec::new(),
     }
 }

@@ -31,9 +31,7 @@ pub(crate) fn webservices<'a>(
     state: &'a State,
     account: &AccountName,
 ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
-    state
-        .ids_from(account, ResourceKind::Webservice, SERVICE_PREFIX)
-        .take_while(|id| is_authenticator(id))
+    state.ids_with_prefix(account, ResourceKind::Webservice, SERVICE_PREFIX)
 }
 
 /// The authenticators of an account, whether or not they are enabled.
@@ -98,7 +96,7 @@ pub(crate) fn permitted<'a>(
     webservice: &ResourceId,
 ) -> impl Iterator<Item = Handle> + use<'a> {
     let permits =
-        state.find(webservice).into_iter().flat_map(|handle| &state.slot(handle).permissions);
+        state.find(webservice).into_iter().flat_map(|handle| state.slot(handle).permissions());
     permits.filter(|one| *one.privilege == *AUTHENTICATE).map(|one| one.role)
 }
 
@@ -106,13 +104,8 @@ pub(crate) fn permitted<'a>(
 pub(crate) fn granted_roles(state: &State, role: &RoleId) -> BTreeSet<Handle> {
     let (mut pending, mut found) = (Vec::from_iter(state.find(role)), BTreeSet::new());
     while let Some(next) = pending.pop() {
-        if found.insert(next)
-            && let Some(data) = &state.slot(next).role_data
-        {
-            pending.extend(
-                data.memberships.iter().filter(|(_, is_owner)| !is_owner).map(|(role, _)| *role),
-            );
-            pending.extend(data.temporary_groups.iter().copied());
+        if found.insert(next) {
+            pending.extend(state.slot(next).granted_roles());
         }
     }
     found
@@ -122,17 +115,9 @@ pub(crate) fn granted_roles(state: &State, role: &RoleId) -> BTreeSet<Handle> {
 pub(crate) fn with_members(state: &State, mut pending: Vec<Handle>) -> BTreeSet<&RoleId> {
     let mut found = HashSet::new();
     while let Some(next) = pending.pop() {
-        if found.insert(next)
-            && let Some(data) = &state.slot(next).role_data
-        {
-            pending.extend(
-                data.members
-                    .iter()
-                    .filter(|((_, is_owner), _)| !is_owner)
-                    .map(|((member, _), _)| *member),
-            );
-            pending.extend(data.temporary_members.iter().copied());
+        if found.insert(next) {
+            pending.extend(state.slot(next).grantees());
         }
     }
-    found.into_iter().map(|handle| &state.slot(handle).id).collect()
+    found.into_iter().map(|handle| state.slot(handle).id()).collect()
 }

@@ -62,7 +62,7 @@ fn search(state: &State, subject: Option<Subject<'_>>, id: &Id, found: &mut BTre
 
 /// The roles whose current credentials a role may have kept.
 pub fn issued_by(state: &State, issuer: &RoleId) -> Vec<RoleId> {
-    let rows = state.plain().credential_issuers.iter();
+    let rows = state.all_credential_issuers();
     rows.filter(|(role, issuers)| role.kind().has_credentials() && issuers.contains(issuer))
         .map(|(role, _)| role.clone())
         .collect()

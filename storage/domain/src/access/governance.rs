@@ -6,6 +6,7 @@ use super::rbac::{
     Subject, admin_role, holds, home_policy, is_allowed, permitted_roles, root_policy,
 };
 use crate::state::State;
+use crate::state::slot_view::SlotView;
 use crate::types::folder_scope::Scope;
 use crate::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 
@@ -61,8 +62,8 @@ pub(super) fn configuration(state: &State, webservice: &ResourceId) -> Vec<Capab
     let prefix = format!("{}/", webservice.identifier());
     let mut all: Vec<_> = loads(policies_of(state, webservice)).collect();
     all.push(("create", webservice.folder_at(webservice.identifier(), Scope::Keys)));
-    for variable in state.ids_from(webservice.account(), ResourceKind::Variable, &prefix) {
-        let Some(name) = variable.identifier().strip_prefix(&prefix) else { break };
+    for variable in state.ids_with_prefix(webservice.account(), ResourceKind::Variable, &prefix) {
+        let name = &variable.identifier()[prefix.len()..];
         // Teams keep their own policies and secrets below an authenticator, too.
         let is_setting =
             name.split_once('/').is_none_or(|(first, _)| matches!(first, "ca" | "kubernetes"));
@@ -107,15 +108,13 @@ pub fn delegates(state: &State, webservice: &ResourceId) -> BTreeSet<RoleId> {
     let (mut pending, mut found) = (Vec::new(), authors(state, webservice));
     for (privilege, resource) in configuration(state, webservice) {
         let own = state.find(&resource).map(|handle| state.slot(handle));
-        let permits = own
-            .into_iter()
-            .chain(state.folders_above(&resource))
-            .flat_map(|slot| &slot.permissions);
+        let permits =
+            own.into_iter().chain(state.folders_above(&resource)).flat_map(SlotView::permissions);
         pending.extend(permits.filter(|one| *one.privilege == *privilege).map(|one| one.role));
-        pending.extend(own.and_then(|slot| slot.owner));
+        pending.extend(own.and_then(SlotView::owner));
     }
     while let Some(slot) = pending.pop().map(|handle| state.slot(handle)) {
-        if found.insert(slot.id.clone()) && slot.id.kind() == ResourceKind::Policy {
+        if found.insert(slot.id().clone()) && slot.id().kind() == ResourceKind::Policy {
             pending.extend(slot.members());
         }
     }

@@ -17,20 +17,22 @@ use std::collections::{BTreeSet, HashSet};
 
 use crate::model::records::{PermissionKey, Resource};
 pub use crate::model::subject::Subject;
-use crate::state::{Handle, RoleClosure, Slot, State};
+use crate::state::held_roles::RoleClosure;
+use crate::state::slot_view::SlotView;
+use crate::state::{Handle, HandleSet, State};
 use crate::types::folder_scope::Scope;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 
 /// All roles that a subject holds.
-struct HeldRoles {
-    own: RoleClosure,
-    from_groups: Vec<RoleClosure>,
+struct HeldRoles<'s> {
+    own: RoleClosure<'s>,
+    from_groups: Vec<RoleClosure<'s>>,
 }
 
-impl HeldRoles {
+impl<'s> HeldRoles<'s> {
     /// `None` if the role does not exist.
-    fn of(state: &State, subject: Subject<'_>) -> Option<Self> {
-        let is_there = |role: &Handle| state.slot(*role).role.is_some();
+    fn of(state: &'s State, subject: Subject<'_>) -> Option<Self> {
+        let is_there = |role: &Handle| state.slot(*role).is_role();
         let own = state.find(subject.role).filter(is_there)?;
         let groups = subject.groups.iter().filter_map(|group| state.find(group)).filter(is_there);
         let by_groups = groups.map(|group| state.closure_of(group)).collect();
@@ -47,39 +49,47 @@ impl HeldRoles {
 
     /// The resources and folders that they own or have a permission on, with duplicates.
     fn reachable<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Handle> {
-        let sides = self.iter().filter_map(|role| state.slot(role).role_data.as_deref());
-        sides.flat_map(|side| side.owned_resources.iter().chain(side.permitted_resources.iter()))
+        self.iter().flat_map(|role| state.slot(role).reach()).flat_map(HandleSet::iter)
     }
 
     /// Whether [`Self::reachable`] has more items than this.
     fn reach_more_than(&self, state: &State, count_max: usize) -> bool {
-        let mut sides = self.iter().filter_map(|role| state.slot(role).role_data.as_deref());
         let mut count = 0;
-        sides.any(|side| {
-            count += side.owned_resources.len() + side.permitted_resources.len();
+        self.iter().flat_map(|role| state.slot(role).reach()).any(|resources| {
+            count += resources.len();
             count > count_max
         })
     }
 
     /// The roles among them that have a privilege on a folder itself; any privilege if it is `None`.
-    fn permitted_on(&self, folder: &Slot, privilege: Option<&str>) -> impl Iterator<Item = Handle> {
-        let grants = folder.permissions.as_slice();
-        let count = self.own.len() + self.from_groups.iter().map(RoleClosure::len).sum::<usize>();
+    fn permitted_on(
+        &self,
+        folder: SlotView<'_>,
+        privilege: Option<&str>,
+    ) -> impl Iterator<Item = Handle> {
+        let grants = folder.permissions();
+        let count: Option<usize> =
+            self.from_groups.iter().chain([&self.own]).map(RoleClosure::cheap_len).sum();
         // A folder can be shared with thousands of roles, and a role can hold thousands: go through the fewer.
-        let has_fewer_roles = count < grants.len();
+        let has_fewer_roles = count.is_some_and(|count| count < grants.len());
         let searched =
-            self.iter().take(if has_fewer_roles { count } else { 0 }).flat_map(move |role| {
+            has_fewer_roles.then(|| self.iter()).into_iter().flatten().flat_map(move |role| {
                 let first = grants.partition_point(|grant| grant.role < role);
                 grants[first..].iter().take_while(move |grant| grant.role == role)
             });
         let scanned = &grants[..if has_fewer_roles { 0 } else { grants.len() }];
+        let is_wanted = move |name: &str| privilege.is_none_or(|wanted| wanted == name);
         searched
-            .chain(scanned.iter().filter(move |grant| self.contains(grant.role)))
-            .filter(move |grant| privilege.is_none_or(|name| *grant.privilege == *name))
+            .filter(move |grant| is_wanted(&grant.privilege))
+            .chain(
+                scanned
+                    .iter()
+                    .filter(move |grant| is_wanted(&grant.privilege) && self.contains(grant.role)),
+            )
             .map(|grant| grant.role)
     }
 
-    fn have_permit(&self, folder: &Slot, privilege: Option<&str>) -> bool {
+    fn have_permit(&self, folder: SlotView<'_>, privilege: Option<&str>) -> bool {
         self.permitted_on(folder, privilege).next().is_some()
     }
 }
@@ -204,7 +214,7 @@ pub fn folder_permit(
 ) -> Option<PermissionKey> {
     let slot = state.slot(state.find(folder).filter(|_| folder.kind() == ResourceKind::Folder)?);
     let roles = HeldRoles::of(state, subject)?;
-    let role = roles.permitted_on(slot, Some(privilege)).map(|role| &state.slot(role).id).min()?;
+    let role = roles.permitted_on(slot, Some(privilege)).map(|role| state.slot(role).id()).min()?;
     let (resource, role) = (folder.clone(), role.clone());
     Some(PermissionKey { resource, role, privilege: privilege.to_owned() })
 }
@@ -232,7 +242,7 @@ pub fn visible_resources<'a, 's>(
     let mut folders: Vec<&ResourceId> = Vec::new();
     let is_wanted = |one: ResourceKind| kind.is_none_or(|kind| kind == one);
     for handle in roles.reachable(state).collect::<HashSet<_>>() {
-        let id = &state.slot(handle).id;
+        let id = state.slot(handle).id();
         if account.is_some_and(|account| id.account() != account) {
             continue;
         }
@@ -292,7 +302,7 @@ pub fn few_visible_resources<'a>(
     }
     let mut found = Vec::new();
     for handle in roles.reachable(state) {
-        let id = &state.slot(handle).id;
+        let id = state.slot(handle).id();
         if id.kind() == ResourceKind::Folder {
             let left = (count_max - found.len()).saturating_add(1);
             found.extend(state.variables_in(id).take(left).map(|(id, _)| id));
@@ -318,7 +328,7 @@ pub fn few_folder_prefixes<'a>(
         return None;
     }
     let prefixes = roles.reachable(state).filter_map(|handle| {
-        let id = &state.slot(handle).id;
+        let id = state.slot(handle).id();
         let is_policy = id.kind() == ResourceKind::Policy;
         let prefix = if is_policy && id.identifier() == "root" { "" } else { id.path() };
         (is_policy || id.kind() == ResourceKind::Folder).then_some(prefix)
@@ -335,14 +345,11 @@ pub fn sample_of_reach<'a>(
 ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
     let roles: Vec<Handle> =
         HeldRoles::of(state, subject).map(|roles| roles.iter().collect()).unwrap_or_default();
-    let sides = roles.into_iter().filter_map(move |role| state.slot(role).role_data.as_deref());
-    let handles = sides.flat_map(move |side| {
-        side.owned_resources
-            .iter()
-            .take(count_max)
-            .chain(side.permitted_resources.iter().take(count_max))
-    });
-    handles.map(move |handle| &state.slot(handle).id)
+    let handles = roles
+        .into_iter()
+        .flat_map(move |role| state.slot(role).reach())
+        .flat_map(move |all| all.iter().take(count_max));
+    handles.map(move |handle| state.slot(handle).id())
 }
 
 /// Whether any resource or folder is visible to a subject.
@@ -373,7 +380,7 @@ pub fn holds_any(state: &State, subject: Subject<'_>, roles: &BTreeSet<RoleId>) 
             let closure = state.closure_of(role);
             // Once either side is exhausted, all of its roles have been looked up in the other.
             closure.iter().zip(roles).any(|(held, wanted)| {
-                roles.contains(&state.slot(held).id)
+                roles.contains(state.slot(held).id())
                     || state.find(wanted).is_some_and(|wanted| closure.contains(wanted))
             })
         })
@@ -383,7 +390,7 @@ pub fn holds_any(state: &State, subject: Subject<'_>, roles: &BTreeSet<RoleId>) 
 pub fn held_roles(state: &State, role: &RoleId) -> Vec<RoleId> {
     let Some(handle) = state.find(role) else { return vec![role.clone()] };
     let mut roles: Vec<RoleId> =
-        state.closure_of(handle).iter().map(|held| state.slot(held).id.clone()).collect();
+        state.closure_of(handle).iter().map(|held| state.slot(held).id().clone()).collect();
     roles.sort_unstable();
     roles
 }
@@ -396,9 +403,9 @@ pub fn permitted_roles(state: &State, privilege: &str, resource: &ResourceId) ->
         return Vec::new();
     }
     let slots = slot.into_iter().chain(state.folders_above(resource));
-    let grants = slots.flat_map(|slot| &slot.permissions);
+    let grants = slots.flat_map(SlotView::permissions);
     let granted = grants.filter(|grant| *grant.privilege == *privilege).map(|grant| grant.role);
-    with_members(state, slot.and_then(|slot| slot.owner).into_iter().chain(granted).collect())
+    with_members(state, slot.and_then(SlotView::owner).into_iter().chain(granted).collect())
 }
 
 fn with_members(state: &State, roles: Vec<Handle>) -> Vec<RoleId> {
@@ -413,8 +420,8 @@ pub(crate) fn members_of(state: &State, mut pending: Vec<Handle>) -> impl Iterat
     while let Some(next) = pending.pop() {
         pending.extend(state.slot(next).members().filter(|member| seen.insert(*member)));
     }
-    let present = seen.into_iter().map(|role| state.slot(role)).filter(|slot| slot.role.is_some());
-    present.map(|slot| &slot.id)
+    let present = seen.into_iter().map(|role| state.slot(role)).filter(|slot| slot.is_role());
+    present.map(SlotView::id)
 }
 
 /// The policy on which a client needs privileges to change a role's members through the API: its
@@ -472,10 +479,10 @@ pub fn cluster_resource(account: &AccountName) -> ResourceId {
 /// A check of one subject's access to one resource, both of which exist.
 struct AccessCheck<'a> {
     state: &'a State,
-    roles: HeldRoles,
+    roles: HeldRoles<'a>,
     resource: &'a ResourceId,
     /// `None` for a folder without permits of its own.
-    slot: Option<&'a Slot>,
+    slot: Option<SlotView<'a>>,
 }
 
 impl<'a> AccessCheck<'a> {
@@ -511,25 +518,30 @@ impl<'a> AccessCheck<'a> {
 }
 
 /// Every folder exists.
-fn exists(resource: &ResourceId, slot: Option<&Slot>) -> bool {
-    slot.is_some_and(|slot| slot.resource.is_some()) || resource.kind() == ResourceKind::Folder
+fn exists(resource: &ResourceId, slot: Option<SlotView<'_>>) -> bool {
+    slot.is_some_and(|slot| slot.owner().is_some()) || resource.kind() == ResourceKind::Folder
 }
 
 /// Whether the roles own a resource or have a permission on it: any permission if `privilege` is `None`.
-fn has_directly(roles: &HeldRoles, resource: &Slot, privilege: Option<&str>) -> bool {
-    if resource.id.kind() == ResourceKind::Folder {
+fn has_directly(roles: &HeldRoles<'_>, resource: SlotView<'_>, privilege: Option<&str>) -> bool {
+    if resource.id().kind() == ResourceKind::Folder {
         return roles.have_permit(resource, privilege);
     }
-    resource.owner.is_some_and(|owner| roles.contains(owner))
-        || resource.permissions.iter().any(|grant| {
+    resource.owner().is_some_and(|owner| roles.contains(owner))
+        || resource.permissions().iter().any(|grant| {
             privilege.is_none_or(|name| *grant.privilege == *name) && roles.contains(grant.role)
         })
 }
 
-fn inherits(state: &State, roles: &HeldRoles, id: &ResourceId, privilege: Option<&str>) -> bool {
+fn inherits(
+    state: &State,
+    roles: &HeldRoles<'_>,
+    id: &ResourceId,
+    privilege: Option<&str>,
+) -> bool {
     state.folders_above(id).any(|folder| roles.have_permit(folder, privilege))
 }
 
-fn is_visible_to(state: &State, roles: &HeldRoles, resource: &Slot) -> bool {
-    has_directly(roles, resource, None) || inherits(state, roles, &resource.id, None)
+fn is_visible_to(state: &State, roles: &HeldRoles<'_>, resource: SlotView<'_>) -> bool {
+    has_directly(roles, resource, None) || inherits(state, roles, resource.id(), None)
 }

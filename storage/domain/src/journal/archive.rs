@@ -61,6 +61,17 @@ pub enum Write {
     ExpireTrash(LogIndex),
 }
 
+impl Write {
+    /// Whether it only adds to the records of the entry that makes it.
+    pub fn is_own(&self, entry: LogIndex) -> bool {
+        match self {
+            Self::Summary(summary) => summary.index == entry,
+            Self::Delta(index, _) | Self::Trash(index, _) => *index == entry,
+            Self::ExpireDeltas(_) | Self::ExpireTrash(_) => false,
+        }
+    }
+}
+
 /// What an accepted command does.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {

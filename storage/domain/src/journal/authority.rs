@@ -92,7 +92,9 @@ impl<'a> Authority<'a> {
     }
 
     fn revision(&self) -> Option<Revision> {
-        self.state.account(&self.summary.account).map(|account| account.revision)
+        self.state
+            .account(&self.summary.account)
+            .map(|_| self.state.revision(&self.summary.account))
     }
 
     /// Whether the actor governs the values and credentials that the entry has deleted from a record.

@@ -15,6 +15,7 @@ pub(crate) mod kv_trash;
 mod later;
 pub(crate) mod legacy;
 mod memory;
+pub mod overtaken;
 mod paths;
 mod readers;
 mod record;

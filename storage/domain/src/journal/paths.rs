@@ -17,7 +17,7 @@ use crate::types::id::ResourceId;
 pub(super) fn path_row(state: &State, key: &RowKey) -> Option<Row> {
     let is_kept =
         key.journaled() == Journaled::WithPath && state.feature_level() >= VAULT_MIGRATION;
-    is_kept.then(|| key.find_in(state.plain()))?
+    is_kept.then(|| state.row(key))?
 }
 
 /// What an undo does about a policy that encloses a path.

@@ -25,46 +25,13 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
         return Some(Row::Credential(id.clone(), restriction));
     }
     matches!(key.journaled(), Journaled::Policy | Journaled::PolicyAndTrash)
-        .then(|| find(state, key))?
+        .then(|| state.row(key))?
 }
 
 /// A row that goes to the trash when it is deleted. Values do, too, but they are not in the state.
 pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
     matches!(key.journaled(), Journaled::Trash | Journaled::PolicyAndTrash)
-        .then(|| find(state, key))?
-}
-
-/// Looks up a journaled row.
-fn find(state: &State, key: &RowKey) -> Option<Row> {
-    Some(match key {
-        RowKey::Role(id) => Row::Role(id.clone(), state.role(id)?.clone()),
-        RowKey::Resource(id) => Row::Resource(id.clone(), state.resource(id)?.clone()),
-        RowKey::Membership(key) => Row::Membership(key.clone(), state.membership(key)?),
-        RowKey::TemporaryMembership(key) => Row::TemporaryMembership(
-            key.clone(),
-            Box::new(state.access_requests().membership(key)?.clone()),
-        ),
-        RowKey::Permission(key) => Row::Permission(key.clone(), state.permission(key)?),
-        RowKey::Annotation(id, name) => {
-            Row::Annotation(id.clone(), name.clone(), state.annotation(id, name)?.clone())
-        }
-        RowKey::Credential(id) => Row::Credential(id.clone(), state.credential(id)?.clone()),
-        RowKey::SecretVersion(id, version) => Row::SecretVersion(
-            id.clone(),
-            *version,
-            state.secret(id)?.versions.get(version)?.clone(),
-        ),
-        RowKey::PolicyVersion(id, version) => Row::PolicyVersion(
-            id.clone(),
-            *version,
-            state.policy_versions(id)?.get(version)?.as_ref().clone(),
-        ),
-        RowKey::HostFactoryToken(digest) => {
-            Row::HostFactoryToken(*digest, state.host_factory_token(digest)?.clone())
-        }
-        RowKey::SecretId(key) => Row::SecretId(key.clone(), state.secret_ids().get(key)?.clone()),
-        _ => key.find_in(state.plain())?,
-    })
+        .then(|| state.row(key))?
 }
 
 /// The attachment that a row is a part of.

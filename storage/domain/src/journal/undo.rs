@@ -527,9 +527,7 @@ impl<'a> Planner<'a> {
         }
         if let RowKey::Credential(host) = &key {
             // They end with the API key that is replaced.
-            let current = self.next.secret_ids().of_host(host).into_iter();
-            let ended: Vec<_> = current.map(|(name, _)| RowKey::SecretId(name.clone())).collect();
-            for secret_id in ended {
+            for secret_id in self.next.secret_id_keys(host) {
                 self.write(Effect::Delete(secret_id));
             }
         }

@@ -141,6 +141,9 @@ pub const SECRET_IDS_END_WITH_HOST: u32 = 28;
 /// whoever issues a credential or configures an authenticator counts as controlling its roles.
 pub const IDENTITIES: u32 = 28;
 
+/// A plan is stale only if something that it has read has changed.
+pub const READ_SETS: u32 = 28;
+
 /// Hosts can be disabled like users, and a disabled host cannot enroll again.
 pub const DISABLED_HOSTS: u32 = 28;
 

@@ -12,7 +12,7 @@ use crate::model::cluster_ca::key::CertificateKey;
 use crate::model::factor::{Factor, FactorId, Totp};
 use crate::model::pki::rows::CaSecret;
 pub use crate::types::digest::Digest;
-use crate::types::id::{AccountName, ResourceId, RoleId};
+use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 pub use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
@@ -125,8 +125,7 @@ impl Version {
 }
 
 /// Revision of an account: the log index of the last change to its roles, resources, memberships,
-/// permissions or annotations (or the previous revision plus one, if that is greater). A policy
-/// plan contains the revision it was made from and is rejected if the account has changed since.
+/// permissions or annotations (or the previous revision plus one, if that is greater).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Revision(pub u64);
 
@@ -196,6 +195,14 @@ pub struct Membership {
     pub admin_option: bool,
     /// The policy that declared it.
     pub policy: Option<ResourceId>,
+}
+
+impl MembershipKey {
+    /// Whether it grants a group or layer to another one.
+    pub(crate) fn is_nesting(&self) -> bool {
+        let is_group = |id: &RoleId| matches!(id.kind(), ResourceKind::Group | ResourceKind::Layer);
+        !self.ownership && is_group(&self.role) && is_group(&self.member)
+    }
 }
 
 /// Key of a permission: `role` has `privilege` on `resource`.

@@ -7,7 +7,8 @@ use crate::access::rbac::{self, Subject};
 use crate::model::effect::{Effect, RowKey};
 use crate::model::event::Event;
 use crate::rules::evolve;
-use crate::state::{Handle, Slot, State};
+use crate::state::slot_view::SlotView;
+use crate::state::{Handle, HandleSet, State};
 use crate::types::budget::{Budget, Exhausted};
 use crate::types::id::{ResourceId, ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
@@ -161,11 +162,9 @@ impl<'a> Preview<'a> {
         while let Some(role) = pending.pop() {
             let slot = state.slot(role);
             pending.extend(slot.memberships().filter(|held| seen.insert(*held)));
-            if let Some(data) = &slot.role_data {
-                reached.extend(data.owned_resources.iter().chain(data.permitted_resources.iter()));
-            }
+            reached.extend(slot.reach().flat_map(HandleSet::iter));
         }
-        resources.extend(reached.into_iter().map(|handle| &state.slot(handle).id));
+        resources.extend(reached.into_iter().map(|handle| state.slot(handle).id()));
         resources
     }
 }
@@ -198,7 +197,7 @@ impl<'a> Holders<'a> {
         let inherited = self.states.map(|state| {
             grants_on(
                 state,
-                state.folders_above(resource).filter(|slot| covers(&slot.id, resource)),
+                state.folders_above(resource).filter(|slot| covers(slot.id(), resource)),
             )
         });
         self.steps += inherited[0].len() + inherited[1].len();
@@ -269,12 +268,12 @@ impl<'a> Holders<'a> {
 /// Roles with a privilege each; `None` for the owner.
 type Grants<'a> = BTreeSet<(&'a RoleId, Option<&'a str>)>;
 
-fn grants_on<'a>(state: &'a State, slots: impl Iterator<Item = &'a Slot>) -> Grants<'a> {
+fn grants_on<'a>(state: &'a State, slots: impl Iterator<Item = SlotView<'a>>) -> Grants<'a> {
     let all = slots.flat_map(|slot| {
-        let permits = slot.permissions.iter().map(|grant| (grant.role, Some(&*grant.privilege)));
-        permits.chain(slot.owner.map(|owner| (owner, None)))
+        let permits = slot.permissions().iter().map(|grant| (grant.role, Some(&*grant.privilege)));
+        permits.chain(slot.owner().map(|owner| (owner, None)))
     });
-    all.map(|(role, privilege)| (&state.slot(role).id, privilege)).collect()
+    all.map(|(role, privilege)| (state.slot(role).id(), privilege)).collect()
 }
 
 fn with_members<'a>(state: &'a State, role: &RoleId) -> HashSet<&'a RoleId> {

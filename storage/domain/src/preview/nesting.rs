@@ -6,7 +6,7 @@ use crate::model::event::Event;
 use crate::model::records::MembershipKey;
 use crate::rules::evolve;
 use crate::state::State;
-use crate::types::id::{ResourceKind, RoleId};
+use crate::types::id::RoleId;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// The new membership of a group or layer in another that lies on the longest chain of such
@@ -14,7 +14,7 @@ use crate::types::time::{LogIndex, Timestamp};
 pub fn deepest_new_membership(state: &State, events: &[Event]) -> Option<(MembershipKey, usize)> {
     let added = events.iter().filter_map(|event| {
         let Event::MembershipAdded { key, .. } = event else { return None };
-        (is_nesting(key) && state.membership(key).is_none()).then_some(key)
+        (key.is_nesting() && state.membership(key).is_none()).then_some(key)
     });
     let added: Vec<&MembershipKey> = added.collect();
     if added.is_empty() {
@@ -27,13 +27,10 @@ pub fn deepest_new_membership(state: &State, events: &[Event]) -> Option<(Member
         }
     }
     let above = |role: &RoleId| {
-        let rows = after.memberships(role).into_iter().filter(|(key, _)| is_nesting(key));
+        let rows = after.grants_to(role).into_iter().filter(|(key, _)| key.is_nesting());
         rows.map(|(key, _)| key.role).collect()
     };
-    let below = |role: &RoleId| {
-        let rows = after.members(role).into_iter().filter(|(key, _)| is_nesting(key));
-        rows.map(|(key, _)| key.member).collect()
-    };
+    let below = |role: &RoleId| after.subgroups(role);
     let (mut heights, mut depths) = (HashMap::new(), HashMap::new());
     let measured = added.into_iter().map(|key| {
         let height = longest_path(&key.role, above, &mut heights);
@@ -42,14 +39,9 @@ pub fn deepest_new_membership(state: &State, events: &[Event]) -> Option<(Member
     measured.max_by_key(|(_, length)| *length).map(|(key, length)| (key.clone(), length))
 }
 
-fn is_nesting(key: &MembershipKey) -> bool {
-    let is_group = |id: &RoleId| matches!(id.kind(), ResourceKind::Group | ResourceKind::Layer);
-    !key.ownership && is_group(&key.role) && is_group(&key.member)
-}
-
 fn affects_nesting(event: &Event) -> bool {
     if let Event::MembershipAdded { key, .. } | Event::MembershipRemoved { key } = event {
-        return is_nesting(key);
+        return key.is_nesting();
     }
     matches!(event, Event::RoleRemoved { .. })
 }

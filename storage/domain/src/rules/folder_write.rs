@@ -11,7 +11,7 @@ use crate::model::feature_level::FOLDERS;
 pub use crate::model::kv::FolderWrite;
 use crate::model::kv::KvPath;
 use crate::model::outcome::{Rejection, reason};
-use crate::model::records::{NewValue, Revision};
+use crate::model::records::NewValue;
 use crate::rules::context::{Decision, DecisionContext, done};
 use crate::rules::kv::place::{Place, is_valid_key, set_value, shown};
 use crate::rules::kv::{self, KEY_BYTES_MAX, KEYS_MAX, convention};
@@ -71,7 +71,7 @@ pub fn decide(
             state.next_secret_version(&variable(&write.folder, name)?, *fingerprint);
         if !is_unchanged {
             // Values have no revision. This rejection is not stored, so a retry can use the same request ID.
-            return Err(Rejection::Stale { planned: Revision(0), current: Revision(0) });
+            return Err(Rejection::STALE);
         }
     }
     Ok(events)

@@ -50,8 +50,7 @@ pub fn sync_profiles<'a>(
     state: &'a State,
     account: &AccountName,
 ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
-    let ids = state.ids_from(account, ResourceKind::Webservice, SYNC_PROFILES);
-    ids.take_while(|id| id.identifier().starts_with(SYNC_PROFILES))
+    state.ids_with_prefix(account, ResourceKind::Webservice, SYNC_PROFILES)
 }
 
 /// The roles that were admitted to a delegated authenticator in a policy that does not govern them.

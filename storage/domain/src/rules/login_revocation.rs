@@ -220,7 +220,11 @@ impl<'a> Entry<'a> {
         let Some(held) = role.map(|role| self.before.closure_of(role)) else {
             return BTreeSet::new();
         };
-        held.iter().filter_map(|role| permitted.get(&role)).flatten().copied().collect()
+        held.among(permitted.keys().copied(), |role| permitted.contains_key(role))
+            .filter_map(|role| permitted.get(&role))
+            .flatten()
+            .copied()
+            .collect()
     }
 
     fn suspect(&mut self, role: &RoleId, webservice: &ResourceId) {
@@ -234,8 +238,13 @@ impl<'a> Entry<'a> {
         for (webservice, roles) in std::mem::take(&mut self.suspects) {
             // A webservice can have thousands of permits, which a permission check would read for each role.
             let grantees: HashSet<Handle> = grantees(after, &webservice).collect();
-            let is_admitted =
-                |role| after.closure_of(role).iter().any(|one| grantees.contains(&one));
+            let is_admitted = |role| {
+                after
+                    .closure_of(role)
+                    .among(grantees.iter().copied(), |one| grantees.contains(one))
+                    .next()
+                    .is_some()
+            };
             let (mut has_lost_group, was_enabled) = (false, is_enabled(before, &webservice));
             for role in members_of(before, roles.into_iter().collect()) {
                 let is_kept = after.find(role).is_some_and(is_admitted);
@@ -261,9 +270,7 @@ impl<'a> Entry<'a> {
     /// Whether a role has lost its grant, and keeps only an ownership that does not admit it.
     fn is_left_as_owner(&self, role: &RoleId, webservice: &ResourceId) -> bool {
         let is_admitted = |state| admission::is_admitted(state, role.into(), webservice);
-        self.after.find(role).is_some_and(|role| owns_anything(self.after, role))
-            && !is_admitted(self.after)
-            && is_admitted(self.before)
+        owns_anything(self.after, role) && !is_admitted(self.after) && is_admitted(self.before)
     }
 
     /// Only their credentials say which mapped group has admitted them.
@@ -289,14 +296,11 @@ fn authenticators(state: &State) -> impl Iterator<Item = &ResourceId> {
 /// The owner of a webservice, and the roles with a permit to authenticate.
 fn grantees<'a>(state: &'a State, id: &ResourceId) -> impl Iterator<Item = Handle> + use<'a> {
     admission::permitted(state, id)
-        .chain(state.find(id).and_then(|handle| state.slot(handle).owner))
+        .chain(state.find(id).and_then(|handle| state.slot(handle).owner()))
 }
 
-fn owns_anything(state: &State, role: Handle) -> bool {
-    let owns = |one| {
-        state.slot(one).role_data.as_ref().is_some_and(|data| !data.owned_resources.is_empty())
-    };
-    state.closure_of(role).iter().any(owns)
+fn owns_anything(state: &State, role: &RoleId) -> bool {
+    admission::granted_roles(state, role).into_iter().any(|one| state.slot(one).owns_anything())
 }
 
 pub(super) fn is_enabled(state: &State, webservice: &ResourceId) -> bool {

@@ -48,8 +48,7 @@ fn groups(state: &State, webservice: &ResourceId) -> Vec<RoleId> {
         return Vec::new();
     }
     let prefix = format!("{}/groups/", webservice.identifier());
-    let ids = state.ids_from(webservice.account(), ResourceKind::Group, &prefix);
-    ids.take_while(|id| id.identifier().starts_with(&prefix)).cloned().collect()
+    state.ids_with_prefix(webservice.account(), ResourceKind::Group, &prefix).cloned().collect()
 }
 
 /// Holds back each unbound role at each authenticator, if either is from before the restore.

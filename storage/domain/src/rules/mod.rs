@@ -113,7 +113,7 @@ impl DecisionContext<'_> {
                 self.create_account(account, signing_key, admin_key)
             }
             Command::LoadPolicy { policy, mode, text, text_sha256, changes, based_on } => {
-                self.load_policy(policy, *mode, text, text_sha256, changes, *based_on)
+                self.load_policy(policy, *mode, text, text_sha256, changes, based_on)
             }
             Command::SetSecret { resource, value, fingerprint } => {
                 self.set_secret(resource, None, value, *fingerprint)
@@ -162,7 +162,7 @@ impl DecisionContext<'_> {
                 self.toggle_authenticator(webservice, *enabled)
             }
             Command::ChangeAccount { account, required_privileges: needs, changes, based_on } => {
-                self.validate_account_changes(account, needs, changes, *based_on).map(done)
+                self.validate_account_changes(account, needs, changes, based_on).map(done)
             }
             Command::RotateSecret {
                 resource: id,

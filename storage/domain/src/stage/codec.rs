@@ -122,7 +122,7 @@ fn without_changes(command: &Command) -> Command {
                 text: text.clone(),
                 text_sha256: text_sha256.clone(),
                 changes: Vec::new(),
-                based_on: *based_on,
+                based_on: based_on.clone(),
             }
         }
         Command::ChangeAccount { account, required_privileges, based_on, .. } => {
@@ -130,7 +130,7 @@ fn without_changes(command: &Command) -> Command {
                 account: account.clone(),
                 required_privileges: required_privileges.clone(),
                 changes: Vec::new(),
-                based_on: *based_on,
+                based_on: based_on.clone(),
             }
         }
         other => other.clone(),

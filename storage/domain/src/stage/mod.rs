@@ -6,15 +6,15 @@
 //!
 //! That execution is split into [`prepare`] and [`Prepared::commit`], of which only the first is slow. A member can
 //! run it ahead of the commit, on an earlier state, and then let the result [follow](Prepared::follow) the entries
-//! in between. This is a local optimization: a member that has not prepared the change reaches the same state.
+//! in between, unless they write what it has [read](crate::state::ReadSet). This is a local optimization: a member that has not
+//! prepared the change reaches the same state.
 
 mod codec;
-mod footprint;
 mod prepared;
+mod recorded_archive;
 
 pub use self::codec::{CHANGE_BYTES_MAX, PART_BYTES, Stage, Staged, TooLarge, assemble, split};
-pub use self::footprint::without_payload;
-pub use self::prepared::{Bulk, Prepared, prepare, refuse, replay};
+pub use self::prepared::{Bulk, Prepared, prepare, refuse, replay, without_payload};
 use crate::access::rbac::{admin_role, root_policy};
 use crate::model::command::{Command, Envelope};
 use crate::model::event::Event;
@@ -40,5 +40,9 @@ pub fn writes_more_than(state: &State, command: &Command, limit: usize) -> bool 
         };
         Some(id)
     });
-    changes.len() > limit || state.removal_exceeds(removed, limit - changes.len())
+    // Repeating a query takes about a tenth of the time for a write.
+    let queries = command.precondition().map_or(0, |one| one.queries().len());
+    queries / 10 > limit
+        || changes.len() > limit
+        || state.removal_exceeds(removed, limit - changes.len())
 }

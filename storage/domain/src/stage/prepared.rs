@@ -4,20 +4,22 @@
 use std::collections::BTreeMap;
 
 use super::codec::Staged;
-use super::footprint::Footprint;
+use super::recorded_archive::RecordedArchive;
 use crate::apply::{self, Execution};
 use crate::journal::{Archive, Summary, Write};
 use crate::model::command::{Actor, Command, Envelope};
+use crate::model::declare::rows::Memory;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
-use crate::model::records::{RequestId, Revision};
+use crate::model::precondition::Precondition;
+use crate::model::records::{Account, RequestId, Revision};
 use crate::model::stage::StageId;
 use crate::rules::audit::job_records;
 use crate::rules::replies::store_reply;
 use crate::rules::stages::discard_effects;
 use crate::rules::{evolve, lease};
-use crate::state::State;
+use crate::state::{ReadSet, State};
 use crate::types::id::AccountName;
 use crate::types::time::{LogIndex, Timestamp};
 
@@ -39,7 +41,8 @@ pub struct Prepared {
     stage_id: StageId,
     /// The state with the change, except for its reply.
     state: State,
-    footprint: Footprint,
+    /// What the change has read or written.
+    reads: ReadSet,
     outcome: Outcome,
     request_id: RequestId,
     is_of_role: bool,
@@ -61,18 +64,37 @@ pub fn prepare<A: Archive>(
     stage_id: StageId,
     Staged { envelope, index, .. }: &Staged,
 ) -> Result<Result<(Prepared, Bulk), Rejection>, A::Error> {
-    let mut next = state.clone();
-    let (execution, mut writes) = apply::apply(&mut next, archive, *index, envelope)?;
+    let (mut next, (_, command)) = (state.recording(), envelope.unwrapped());
+    // Each event would raise a revision that is ahead of the provisional index.
+    let needs_revision = matches!(command.precondition(), Some(Precondition::Revision(_)));
+    let ahead =
+        || state.accounts().filter(|(_, account)| !needs_revision && account.revision.0 > index.0);
+    for (name, account) in ahead() {
+        next.put(&Row::Account(name.clone(), Account { revision: Revision(0), ..account.clone() }));
+    }
+    // A revision that equals it is not raised, so the result depends on it.
+    for (name, _) in state.accounts().filter(|(_, account)| account.revision.0 == index.0) {
+        next.revision(name);
+    }
+    let archive = RecordedArchive { archive, recording: next.clone() };
+    let (execution, mut writes) = apply::apply(&mut next, &archive, *index, envelope)?;
     let Execution { reply, events, mut effects, replayed } = execution;
     let outcome = match reply {
         _ if replayed => return Ok(Err(Rejection::Invalid(reason::stage_lost()))),
         Ok(outcome) => outcome,
         Err(rejection) => return Ok(Err(rejection)),
     };
-    if let Err(rejection) = check_data_key(state, envelope.unwrapped().1) {
+    if let Err(rejection) = check_data_key(&next, command) {
         return Ok(Err(rejection));
     }
-    let footprint = Footprint::of([state, &next], archive, envelope.unwrapped().1, &effects)?;
+    let mut reads = next.take_reads();
+    for effect in &effects {
+        reads.add_key(effect.key());
+    }
+    // The commit repeats the change's own writes of these rows.
+    for (name, account) in ahead() {
+        next.put(&Row::Account(name.clone(), account.clone()));
+    }
     // Which reply the commit evicts depends on the entries until then.
     next.copy_replies_from(state);
     effects.retain(|effect| !is_reply(effect));
@@ -87,7 +109,7 @@ pub fn prepare<A: Archive>(
     let prepared = Prepared {
         stage_id,
         state: next,
-        footprint,
+        reads,
         outcome,
         request_id: envelope.request_id,
         is_of_role: envelope.actor != Actor::Node,
@@ -95,7 +117,7 @@ pub fn prepare<A: Archive>(
         provisional: *index,
         numbered,
         summaries: summaries.collect(),
-        deleted_account: match envelope.unwrapped().1 {
+        deleted_account: match command {
             Command::DeleteAccount { account } => Some(account.clone()),
             _ => None,
         },
@@ -106,10 +128,6 @@ pub fn prepare<A: Archive>(
 /// A rotation of the data key may have resealed all other values while the change was staged. The proposer then plans
 /// it again.
 fn check_data_key(state: &State, command: &Command) -> Result<(), Rejection> {
-    let (Command::LoadPolicy { based_on, .. } | Command::ChangeAccount { based_on, .. }) = command
-    else {
-        return Ok(());
-    };
     let mut generations = command.planned_changes().iter().filter_map(|change| match change {
         Event::CredentialCreated { key, .. } => key.sealed.generation(),
         Event::SecretVersionAdded { value, .. } | Event::IssuerSet { data: value, .. } => {
@@ -118,7 +136,12 @@ fn check_data_key(state: &State, command: &Command) -> Result<(), Rejection> {
         _ => None,
     });
     if state.keyring().is_some_and(|keyring| generations.any(|used| used < keyring.generation)) {
-        return Err(Rejection::Stale { planned: *based_on, current: *based_on });
+        return Err(match command.precondition() {
+            Some(&Precondition::Revision(planned)) => {
+                Rejection::Stale { planned, current: planned }
+            }
+            _ => Rejection::STALE,
+        });
     }
     Ok(())
 }
@@ -127,16 +150,29 @@ impl Prepared {
     /// Adds a write of a later entry. Returns `false` if the change must be prepared again.
     #[must_use]
     pub fn follow(&mut self, effect: &Effect) -> bool {
-        let is_own_part = match effect {
-            Effect::Put(row) => {
-                matches!(**row, Row::StagedPart(stage_id, ..) if stage_id == self.stage_id)
-            }
-            Effect::Delete(key) => {
-                matches!(key, RowKey::StagedPart(stage_id, _) if *stage_id == self.stage_id)
-            }
-        };
+        let is_valid = !self.conflicts_with(effect);
         self.state.apply(effect);
-        !is_own_part && self.footprint.commutes_with(effect)
+        is_valid
+    }
+
+    fn conflicts_with(&self, effect: &Effect) -> bool {
+        let new = if let Effect::Put(row) = effect { Some(&**row) } else { None };
+        match (effect.key(), new) {
+            (RowKey::StagedPart(stage_id, _), _) => stage_id == self.stage_id,
+            // The commit stores the reply, and computes the revisions.
+            (RowKey::StoredReply(..), _) => false,
+            (_, Some(Row::Account(name, new))) => {
+                let old = self
+                    .state
+                    .account(name)
+                    .map(|old| Account { revision: new.revision, ..old.clone() });
+                self.reads.has_revision(name) || old.as_ref() != Some(new)
+            }
+            (key, _) => {
+                new.map_or_else(|| self.reads.contains_key(&key), |row| self.reads.contains(row))
+                    || self.state.row(&key).is_some_and(|old| self.reads.contains(&old))
+            }
+        }
     }
 
     /// The account that the change deletes.
@@ -249,6 +285,12 @@ fn finish(
         state.apply_all(store_reply(state, index, commit.request_id, bytes), &mut effects);
     }
     Execution { reply, events: Vec::new(), effects, replayed: false }
+}
+
+/// An effect that a prepared change follows in the same way, but that lacks the bytes that are stored only on disk.
+pub fn without_payload(effect: &Effect) -> Effect {
+    let Effect::Put(row) = effect else { return effect.clone() };
+    if row.memory() == Memory::No { Effect::Delete(row.key()) } else { effect.clone() }
 }
 
 fn is_reply(effect: &Effect) -> bool {

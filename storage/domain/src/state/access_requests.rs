@@ -24,10 +24,6 @@ pub struct AccessRequests {
 }
 
 impl AccessRequests {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
     /// One request.
     pub fn get(&self, key: &RequestKey) -> Option<&AccessRequest> {
         self.records.get(key)

@@ -16,14 +16,18 @@ const GRAPH_CHANGES_KEPT: usize = 1024;
 /// Most handles in all cached closures together: 32 MiB.
 const CACHED_HANDLES_MAX: usize = 8 << 20;
 
-/// A role and every role it holds. Cheap to clone.
+/// Most roles of a closure that are computed before they are needed.
+pub(super) const NEAR_ROLES_MAX: usize = 128;
+
+/// A role and the roles that it holds, or the nearest of them. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct RoleClosure {
+pub(crate) struct Closure {
     /// Sorted, for binary search.
     roles: Arc<[Handle]>,
+    pub(super) is_whole: bool,
 }
 
-impl RoleClosure {
+impl Closure {
     /// Whether the role is among them.
     pub(crate) fn contains(&self, role: Handle) -> bool {
         self.roles.binary_search(&role).is_ok()
@@ -39,19 +43,15 @@ impl RoleClosure {
         self.roles.iter().copied()
     }
 
-    fn compute(slots: &Slots, role: Handle) -> Self {
-        let mut seen = HashSet::from([role]);
-        let mut pending = vec![role];
-        while let Some(next) = pending.pop() {
-            for held in slots[next].memberships() {
-                if seen.insert(held) {
-                    pending.push(held);
-                }
-            }
+    fn compute(slots: &Slots, role: Handle, len_max: usize) -> Self {
+        let (mut seen, mut roles, mut next) = (HashSet::from([role]), vec![role], 0);
+        while next < roles.len() && roles.len() < len_max {
+            let new = slots[roles[next]].memberships().filter(|held| seen.insert(*held));
+            roles.extend(new.take(len_max - roles.len()));
+            next += 1;
         }
-        let mut roles: Vec<Handle> = seen.into_iter().collect();
         roles.sort_unstable();
-        Self { roles: roles.into() }
+        Self { is_whole: roles.len() < len_max, roles: roles.into() }
     }
 }
 
@@ -59,7 +59,7 @@ impl RoleClosure {
 struct CachedClosure {
     /// The change count at which this closure was last known to be valid.
     as_of: u64,
-    closure: RoleClosure,
+    closure: Closure,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +67,8 @@ struct CacheEntries {
     by_role: HashMap<Handle, CachedClosure>,
     /// Total number of handles, to limit memory.
     handles: usize,
+    /// In a recording, whether one role held another at a change count. The rows that show it have been recorded.
+    proofs: HashMap<(Handle, Handle, u64), bool>,
 }
 
 /// The cached closures and the recent membership changes.
@@ -103,27 +105,45 @@ impl ClosureCache {
         recent_changes.push_back(member);
     }
 
-    /// The closure of a role.
-    pub(crate) fn closure_of(&self, slots: &Slots, role: Handle) -> RoleClosure {
+    pub(super) fn proof(
+        &self,
+        (holder, role): (Handle, Handle),
+        prove: impl FnOnce() -> bool,
+    ) -> bool {
+        let key = (holder, role, self.change_count);
+        let known =
+            self.entries.read().unwrap_or_else(PoisonError::into_inner).proofs.get(&key).copied();
+        known.unwrap_or_else(|| {
+            let holds = prove();
+            self.entries.write().unwrap_or_else(PoisonError::into_inner).proofs.insert(key, holds);
+            holds
+        })
+    }
+
+    /// The whole closure of a role, or at least `len` roles of it.
+    pub(super) fn closure_of(&self, slots: &Slots, role: Handle, len: usize) -> Closure {
         let remembered = {
             let memo = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-            memo.by_role.get(&role).map(|known| (known.as_of, known.closure.clone()))
+            memo.by_role
+                .get(&role)
+                .filter(|known| known.closure.is_whole || known.closure.len() >= len)
+                .map(|known| (known.as_of, known.closure.clone()))
         };
         let closure = match remembered {
             Some((as_of, closure)) if as_of == self.change_count => return closure,
             // A newer snapshot has stored it.
             Some((as_of, _)) if as_of > self.change_count => {
-                return RoleClosure::compute(slots, role);
+                return Closure::compute(slots, role, len);
             }
             Some((as_of, closure)) if self.is_unchanged_since(as_of, &closure) => closure,
-            _ => RoleClosure::compute(slots, role),
+            _ => Closure::compute(slots, role, len),
         };
         self.store(role, &closure);
         closure
     }
 
     /// Whether no change since `as_of` concerns a member inside the closure.
-    fn is_unchanged_since(&self, as_of: u64, closure: &RoleClosure) -> bool {
+    fn is_unchanged_since(&self, as_of: u64, closure: &Closure) -> bool {
         usize::try_from(self.change_count - as_of).is_ok_and(|moves| {
             moves <= self.recent_changes.len()
                 && !self
@@ -135,7 +155,7 @@ impl ClosureCache {
         })
     }
 
-    fn store(&self, role: Handle, closure: &RoleClosure) {
+    fn store(&self, role: Handle, closure: &Closure) {
         let mut memo = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         if memo.handles + closure.roles.len() > CACHED_HANDLES_MAX {
             *memo = CacheEntries::default();

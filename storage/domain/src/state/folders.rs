@@ -3,8 +3,10 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::{Folders, Handle, Slot, State, sorted};
+use super::{Folders, Handle, State};
 use crate::model::records::{Permission, PermissionKey, Resource};
+use crate::model::tables::rows::Table;
+use crate::state::slot_view::SlotView;
 use crate::types::folder_scope::Scope;
 use crate::types::id::{AccountName, ResourceId, ResourceKind};
 use crate::types::persistent::InlineMap;
@@ -14,10 +16,7 @@ type ByPath = InlineMap<Arc<str>, Handle>;
 impl State {
     /// The permission rows on [`Self::folders_over`]. The variable need not exist.
     pub fn inherited_permissions(&self, id: &ResourceId) -> Vec<(PermissionKey, Permission)> {
-        let rows = self.folders_above(id).flat_map(|slot| {
-            sorted(slot.permissions.iter().map(|grant| self.permission_row(slot, grant)))
-        });
-        rows.collect()
+        self.folders_over(id).flat_map(|folder| self.permissions(folder)).collect()
     }
 
     /// The variables that a folder covers, sorted.
@@ -25,6 +24,14 @@ impl State {
         &'a self,
         folder: &ResourceId,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> + use<'a> {
+        self.note(|reads| {
+            reads.add_prefix(
+                Table::Resource,
+                folder.account(),
+                ResourceKind::Variable,
+                &[folder.path(), "/"].concat(),
+            );
+        });
         let kinds = self.resources.get(folder.account());
         let variables = kinds.map(|kinds| &kinds[ResourceKind::Variable as usize]);
         below(variables, folder.path(), folder.scope())
@@ -36,6 +43,14 @@ impl State {
         &'a self,
         folder: &ResourceId,
     ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+        self.note(|reads| {
+            reads.add_prefix(
+                Table::Permission,
+                folder.account(),
+                ResourceKind::Folder,
+                &[folder.path(), "/"].concat(),
+            );
+        });
         let by_path = self.folders.get(folder.account()).map(|folders| &folders.by_path);
         let (scope, length) = (folder.scope(), folder.path().len());
         let all = below(by_path.filter(|_| scope != Scope::Keys), folder.path(), Scope::Whole);
@@ -48,18 +63,33 @@ impl State {
         &'a self,
         account: &AccountName,
     ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+        self.note(|reads| reads.add_prefix(Table::Permission, account, ResourceKind::Folder, ""));
         let folders = self.folders.get(account).into_iter();
         let entries = folders.flat_map(|folders| folders.by_path.iter());
         entries.map(|(_, handle)| &self.slots[*handle].id)
     }
 
+    pub(super) fn folders_with_prefix(
+        &self,
+        account: &AccountName,
+        prefix: &str,
+    ) -> Vec<&Arc<str>> {
+        self.note(|reads| {
+            reads.add_prefix(Table::Permission, account, ResourceKind::Folder, prefix);
+        });
+        let Some(folders) = self.folders.get(account) else { return Vec::new() };
+        let later = folders.by_path.range::<Arc<str>>(Arc::from(prefix)..).map(|(path, _)| path);
+        later.take_while(|path| path.starts_with(prefix)).collect()
+    }
+
     /// The other folders whose permits apply to a variable or folder, nearest first. Only those that have permits.
     pub fn folders_over(&self, id: &ResourceId) -> impl Iterator<Item = &ResourceId> {
-        self.folders_above(id).map(|slot| &slot.id)
+        self.folders_above(id).map(SlotView::id)
     }
 
     /// The slots of [`Self::folders_over`]. Does not allocate.
-    pub(crate) fn folders_above(&self, id: &ResourceId) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn folders_above(&self, id: &ResourceId) -> impl Iterator<Item = SlotView<'_>> {
+        self.note(|reads| reads.inheritors.extend(id.inherits_from().next().map(|_| id.clone())));
         let folders = self.folders.get(id.account()).into_iter();
         let handles = folders.flat_map(move |folders| {
             let parts =
@@ -74,7 +104,7 @@ impl State {
                 Scope::Subfolders => folders.subfolders.get(path).copied(),
             })
         });
-        handles.map(move |handle| &self.slots[handle])
+        handles.map(move |handle| self.slot(handle))
     }
 
     pub(super) fn index_folder(&mut self, folder: Handle) {

@@ -1,13 +1,15 @@
 //! The queries about bindings and the issuers of credentials.
 
 use super::State;
-use crate::model::identity::Binding;
+use crate::model::facet::Facet;
+use crate::model::identity::{Binding, CredentialIssuers};
+use crate::model::tables::rows::Table;
 use crate::types::id::{ResourceId, RoleId};
 
 impl State {
     /// The binding of a role at an authenticator.
     pub fn binding(&self, role: &RoleId, webservice: &ResourceId) -> Option<&Binding> {
-        self.plain().bindings.by_role.get(role)?.get(webservice)
+        self.plain(Facet::Settings, role).bindings.by_role.get(role)?.get(webservice)
     }
 
     /// The bindings of a role, by webservice.
@@ -15,7 +17,7 @@ impl State {
         &'a self,
         role: &RoleId,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Binding)> + use<'a> {
-        self.plain().bindings.by_role.get(role).into_iter().flatten()
+        self.plain(Facet::Settings, role).bindings.by_role.get(role).into_iter().flatten()
     }
 
     /// The bindings at an authenticator, by role. It reads those of all authenticators.
@@ -23,7 +25,7 @@ impl State {
         &'a self,
         webservice: &'a ResourceId,
     ) -> impl Iterator<Item = (&'a RoleId, &'a Binding)> {
-        self.plain()
+        self.table(Table::Bindings)
             .bindings
             .by_role
             .iter()
@@ -32,7 +34,7 @@ impl State {
 
     /// The roles that have a stable ID at any authenticator.
     pub fn roles_with_id<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a RoleId> + use<'a> {
-        self.plain().bindings.by_id.get(&id.to_owned()).into_iter().flatten()
+        self.table(Table::Bindings).bindings.by_id.get(&id.to_owned()).into_iter().flatten()
     }
 
     /// The roles that have a stable ID at one authenticator.
@@ -48,7 +50,7 @@ impl State {
 
     /// The authenticators that hold back a role's first login.
     pub fn holds<'a>(&'a self, role: &RoleId) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
-        self.plain().holds.get(role).into_iter().flatten()
+        self.plain(Facet::Settings, role).holds.get(role).into_iter().flatten()
     }
 
     /// The roles that an authenticator holds back.
@@ -56,7 +58,17 @@ impl State {
         &'a self,
         webservice: &'a ResourceId,
     ) -> impl Iterator<Item = &'a RoleId> {
-        self.plain().holds.iter().filter(|(_, all)| all.contains(webservice)).map(|(role, _)| role)
+        self.table(Table::Holds)
+            .holds
+            .iter()
+            .filter(|(_, all)| all.contains(webservice))
+            .map(|(role, _)| role)
+    }
+
+    pub(crate) fn all_credential_issuers(
+        &self,
+    ) -> impl Iterator<Item = (&RoleId, &CredentialIssuers)> {
+        self.table(Table::CredentialIssuers).credential_issuers.iter()
     }
 
     /// The roles other than `admin` that have issued or reset a role's current credentials.
@@ -64,6 +76,6 @@ impl State {
         &'a self,
         role: &RoleId,
     ) -> impl Iterator<Item = &'a RoleId> + use<'a> {
-        self.plain().credential_issuers.get(role).into_iter().flatten()
+        self.plain(Facet::Settings, role).credential_issuers.get(role).into_iter().flatten()
     }
 }

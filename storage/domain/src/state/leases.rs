@@ -120,6 +120,10 @@ impl Leases {
         self.periodic.get(&token).is_some()
     }
 
+    pub(super) fn periodic_role(&self, token: TokenId) -> Option<&RoleId> {
+        self.periodic.get(&token)
+    }
+
     /// The tokens of a role that were extended because of its period. Some may have expired.
     pub(crate) fn periodic_tokens(&self, role: &RoleId) -> Option<&Set<TokenId>> {
         self.periodic_by_role.get(role)

@@ -6,26 +6,33 @@
 //!
 //! The cost of a query depends on the size of its result, not of the state: memberships are indexed
 //! by role and by member, permissions by resource and by role, resources by owner, and all rows by
-//! the policy that declared them.
+//! the policy that declared them. Every query [records what it reads](State::recording).
 
 mod access_requests;
 mod closure;
 mod folders;
 mod handle;
+pub(crate) mod held_roles;
 mod identities;
+mod issued;
 mod kv;
 mod leases;
 mod logins;
+mod lookup;
 pub mod pki;
+mod preconditions;
+mod read_set;
+mod recording;
 mod replies;
 mod secret_ids;
+pub(crate) mod slot_view;
 mod slots;
 mod stages;
 mod write;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::model::access_request::{TemporaryKey, TemporaryMembership};
@@ -33,7 +40,8 @@ use crate::model::annotation;
 use crate::model::audit::AuditHead;
 use crate::model::cluster::ClusterSettings;
 use crate::model::cluster_ca::{CertificateKey, CertificateRecord};
-use crate::model::effect::Row;
+use crate::model::effect::{Row, RowKey};
+use crate::model::facet::Facet;
 use crate::model::journal::Retention;
 use crate::model::keys::{Compromise, RetiredRootKey, RootKeys};
 use crate::model::records::{
@@ -45,20 +53,19 @@ use crate::model::records::{
 use crate::model::recovery_set::{RecoveryRecord, RecoverySet};
 use crate::model::retention_time::RetentionTime;
 use crate::model::site::Sites;
-use crate::model::tables::rows::PlainRows;
+use crate::model::tables::rows::{CaRow, PlainRows, Table};
 use crate::state::pki::CaState;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::persistent::{InlineMap, Map, Set};
 use crate::types::time::{LogIndex, Timestamp};
 pub use access_requests::AccessRequests;
 use closure::ClosureCache;
-pub(crate) use closure::RoleClosure;
-pub(crate) use handle::Handle;
+pub(crate) use handle::{Handle, HandleSet};
 pub use leases::Leases;
+pub use read_set::ReadSet;
 use replies::StoredReplies;
 pub use secret_ids::SecretIds;
-pub(crate) use slots::Slot;
-use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
+use slots::{MembershipEntry, PermissionEntry, Privilege, Slot, Slots};
 
 /// The annotation that names the rotator of a variable.
 pub const ROTATOR_ANNOTATION: &str = annotation::ROTATION_ROTATOR;
@@ -97,6 +104,7 @@ pub struct State {
     /// Interned privilege names, with the number of permissions that use each.
     privileges: InlineMap<Privilege, usize>,
     closure_cache: ClosureCache,
+    subgroups: InlineMap<RoleId, Set<RoleId>>,
     folders: InlineMap<AccountName, Folders>,
     /// Resources with a [`ROTATOR_ANNOTATION`].
     with_rotator: Set<ResourceId>,
@@ -118,6 +126,8 @@ pub struct State {
     access_requests: Arc<AccessRequests>,
     /// By subject and webservice.
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
+    /// See [`Self::recording`].
+    reads: Option<Arc<Mutex<ReadSet>>>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -160,39 +170,37 @@ impl State {
         snapshot
     }
 
-    /// The rows that need no index.
-    pub(crate) fn plain(&self) -> &PlainRows {
-        &self.plain
-    }
-
     /// An account.
     pub fn account(&self, name: &AccountName) -> Option<&Account> {
+        self.note_tables(&[Table::Account]);
         self.accounts.get(name)
     }
 
     /// All accounts, by name.
     pub fn accounts(&self) -> impl Iterator<Item = (&AccountName, &Account)> {
+        self.note_tables(&[Table::Account]);
         self.accounts.iter()
     }
 
     /// The account whose tokens carry this key id.
     pub fn account_by_key_id(&self, kid: &str) -> Option<(&AccountName, &Account)> {
+        self.note_tables(&[Table::Account]);
         self.accounts.get_key_value(self.accounts_by_key_id.get(kid)?)
     }
 
     /// A role.
     pub fn role(&self, id: &RoleId) -> Option<&Role> {
-        self.slots.slot(id)?.role.as_deref()
+        self.slot_for(Facet::Record, id)?.role.as_deref()
     }
 
     /// A resource.
     pub fn resource(&self, id: &ResourceId) -> Option<&Resource> {
-        self.slots.slot(id)?.resource.as_deref()
+        self.slot_for(Facet::Record, id)?.resource.as_deref()
     }
 
     /// The credentials of a user or host.
     pub fn credential(&self, role: &RoleId) -> Option<&Credential> {
-        self.slots.slot(role)?.role_data.as_ref()?.credential.as_ref()
+        self.slot_for(Facet::Credential, role)?.role_data.as_ref()?.credential.as_ref()
     }
 
     /// The current set of recovery shares.
@@ -202,22 +210,23 @@ impl State {
 
     /// The same, with the key that authenticates backups.
     pub fn recovery_record(&self) -> Option<&RecoveryRecord> {
-        self.plain.recovery_set.as_deref()
+        self.table(Table::RecoverySet).recovery_set.as_deref()
     }
 
     /// The secret IDs of all hosts.
     pub fn secret_ids(&self) -> &SecretIds {
+        self.note_tables(&[Table::SecretId, Table::SecretIdRevocation]);
         &self.secret_ids
     }
 
     /// The rejected attempt to rotate the current version of a variable, unless another has been requested since.
     pub fn rejected_rotation(&self, variable: &ResourceId) -> Option<&RejectedRotation> {
-        self.plain.rejected_rotations.get(variable)
+        self.plain(Facet::Settings, variable).rejected_rotations.get(variable)
     }
 
     /// The versions of a secret; `None` if it has never had a value.
     pub fn secret(&self, resource: &ResourceId) -> Option<&Secret> {
-        self.slots.secret(self.slots.find(resource)?)
+        self.slots.secret(self.find_for(Facet::Secret, resource)?)
     }
 
     /// The version number for a value with this fingerprint, and whether it equals the current value.
@@ -240,20 +249,20 @@ impl State {
 
     /// Annotations, by name.
     pub fn annotations(&self, resource: &ResourceId) -> impl Iterator<Item = (&str, &Annotation)> {
-        self.slots
-            .slot(resource)
+        self.slot_for(Facet::Annotations, resource)
             .into_iter()
             .flat_map(|slot| slot.annotations.iter().map(|(name, record)| (&**name, record)))
     }
 
     /// One annotation.
     pub fn annotation(&self, resource: &ResourceId, name: &str) -> Option<&Annotation> {
-        let annotations = &self.slots.slot(resource)?.annotations;
+        let annotations = &self.slot_for(Facet::Annotations, resource)?.annotations;
         annotation_position(annotations, name).ok().map(|at| &annotations[at].1)
     }
 
     /// Resources with the annotation [`ROTATOR_ANNOTATION`], sorted by id.
     pub fn resources_with_rotator(&self) -> impl Iterator<Item = &ResourceId> {
+        self.note_annotations(ROTATOR_ANNOTATION);
         self.with_rotator.iter()
     }
 
@@ -262,17 +271,19 @@ impl State {
         &'a self,
         name: &str,
     ) -> impl Iterator<Item = &'a RoleId> + use<'a> {
+        self.note_annotations(annotation::SYNC_UPSTREAM_NAME);
         self.renamed_users.get(name).into_iter().flat_map(Set::iter)
     }
 
     /// Policies that declare a certificate, sorted by id.
     pub fn policies_with_certificate(&self) -> impl Iterator<Item = &ResourceId> {
+        self.note_annotations(CERTIFICATE_ANNOTATION);
         self.with_certificate.iter()
     }
 
     /// Permission rows on a resource, by role and privilege.
     pub fn permissions(&self, resource: &ResourceId) -> Vec<(PermissionKey, Permission)> {
-        let Some(slot) = self.slots.slot(resource) else { return Vec::new() };
+        let Some(slot) = self.slot_for(Facet::Permissions, resource) else { return Vec::new() };
         sorted(slot.permissions.iter().map(|grant| self.permission_row(slot, grant)))
     }
 
@@ -287,7 +298,7 @@ impl State {
         role: &RoleId,
         kind: Option<ResourceKind>,
     ) -> Vec<(PermissionKey, Permission)> {
-        let Some(handle) = self.slots.find(role) else { return Vec::new() };
+        let Some(handle) = self.find_for(Facet::Permitted, role) else { return Vec::new() };
         let resources =
             self.slots[handle].role_data.iter().flat_map(|side| side.permitted_resources.iter());
         let slots = resources.map(|resource| &self.slots[resource]);
@@ -301,13 +312,16 @@ impl State {
 
     /// One permission row.
     pub fn permission(&self, key: &PermissionKey) -> Option<Permission> {
+        self.note_key(|| RowKey::Permission(key.clone()));
         let (slot, at) = self.permission_entry(key)?;
         Some(self.permission_row(slot, &slot.permissions[at]).1)
     }
 
     /// Membership rows whose role is this one, by member.
     pub fn members(&self, role: &RoleId) -> Vec<(MembershipKey, Membership)> {
-        let Some(side) = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref()) else {
+        let Some(side) =
+            self.slot_for(Facet::Members, role).and_then(|slot| slot.role_data.as_ref())
+        else {
             return Vec::new();
         };
         sorted(side.members.iter().map(|((member, ownership), link)| {
@@ -320,24 +334,47 @@ impl State {
         }))
     }
 
+    /// The groups and layers that a group or layer is granted to, sorted. Its other members are not read.
+    pub(crate) fn subgroups(&self, role: &RoleId) -> Vec<RoleId> {
+        self.note_facet(Facet::Subgroups, role);
+        self.subgroups.get(role).into_iter().flat_map(Set::iter).cloned().collect()
+    }
+
     /// Membership rows whose member is this one, by role.
     pub fn memberships(&self, member: &RoleId) -> Vec<(MembershipKey, Membership)> {
-        let Some(handle) = self.slots.find(member) else { return Vec::new() };
+        self.note_facet(Facet::Owned, member);
+        self.membership_rows(member, true)
+    }
+
+    /// The same, except for those of an owner. The cost does not depend on what the member owns.
+    pub fn grants_to(&self, member: &RoleId) -> Vec<(MembershipKey, Membership)> {
+        self.membership_rows(member, false)
+    }
+
+    fn membership_rows(
+        &self,
+        member: &RoleId,
+        with_ownership: bool,
+    ) -> Vec<(MembershipKey, Membership)> {
+        let Some(handle) = self.find_for(Facet::Memberships, member) else { return Vec::new() };
         let rows = self.slots[handle].role_data.iter().flat_map(|side| side.memberships.iter());
-        sorted(rows.filter_map(|(role, ownership)| {
-            let slot = &self.slots[*role];
-            let link = slot.role_data.as_ref()?.members.get(&(handle, *ownership))?;
-            let key = MembershipKey {
-                role: slot.id.clone(),
-                member: member.clone(),
-                ownership: *ownership,
-            };
-            Some((key, self.membership_record(*link)))
-        }))
+        sorted(rows.take_while(|(ownership, _)| with_ownership || !ownership).filter_map(
+            |(ownership, role)| {
+                let slot = &self.slots[*role];
+                let link = slot.role_data.as_ref()?.members.get(&(handle, *ownership))?;
+                let key = MembershipKey {
+                    role: slot.id.clone(),
+                    member: member.clone(),
+                    ownership: *ownership,
+                };
+                Some((key, self.membership_record(*link)))
+            },
+        ))
     }
 
     /// The requests for temporary access, and their memberships.
     pub fn access_requests(&self) -> &AccessRequests {
+        self.note_tables(&[Table::AccessRequest, Table::TemporaryMembership]);
         &self.access_requests
     }
 
@@ -346,7 +383,10 @@ impl State {
         &self,
         role: &RoleId,
     ) -> Vec<(TemporaryKey, &TemporaryMembership)> {
-        let Some(side) = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref()) else {
+        self.note_facet(Facet::Memberships, role);
+        let Some(side) =
+            self.slot_for(Facet::Members, role).and_then(|slot| slot.role_data.as_ref())
+        else {
             return Vec::new();
         };
         let id = |other: &Handle| self.slots[*other].id.clone();
@@ -366,6 +406,7 @@ impl State {
 
     /// One membership row.
     pub fn membership(&self, key: &MembershipKey) -> Option<Membership> {
+        self.note_key(|| RowKey::Membership(key.clone()));
         let member = self.slots.find(&key.member)?;
         let side = self.slots.slot(&key.role)?.role_data.as_ref()?;
         side.members.get(&(member, key.ownership)).map(|link| self.membership_record(*link))
@@ -373,13 +414,13 @@ impl State {
 
     /// Resources that a role owns directly, sorted.
     pub fn owned_resources(&self, role: &RoleId) -> Vec<ResourceId> {
-        let side = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref());
+        let side = self.slot_for(Facet::Owned, role).and_then(|slot| slot.role_data.as_ref());
         self.ids(side.iter().flat_map(|side| side.owned_resources.iter()))
     }
 
     /// Existing rows that a policy declared.
     pub fn declared_by(&self, policy: &ResourceId) -> DeclaredRows {
-        let handle = self.slots.find(policy);
+        let handle = self.find_for(Facet::Declared, policy);
         let Some(side) = handle.and_then(|handle| self.slots[handle].policy_data.as_ref()) else {
             return DeclaredRows::default();
         };
@@ -416,12 +457,12 @@ impl State {
         &self,
         policy: &ResourceId,
     ) -> Option<&BTreeMap<u32, Arc<PolicyVersion>>> {
-        self.slots.slot(policy)?.policy_data.as_ref().map(|side| &side.versions)
+        self.slot_for(Facet::Texts, policy)?.policy_data.as_ref().map(|side| &side.versions)
     }
 
     /// The policy versions that a role loaded, by policy and number.
     pub fn policy_versions_loaded_by(&self, role: &RoleId) -> Vec<(ResourceId, u32)> {
-        let side = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref());
+        let side = self.slot_for(Facet::Texts, role).and_then(|slot| slot.role_data.as_ref());
         let loaded = side.iter().flat_map(|side| side.loaded_versions.iter());
         let mut keys: Vec<_> =
             loaded.map(|(policy, version)| (self.slots[*policy].id.clone(), *version)).collect();
@@ -443,6 +484,10 @@ impl State {
         account: Option<&AccountName>,
         kind: Option<ResourceKind>,
     ) -> impl Iterator<Item = Handle> {
+        match account {
+            Some(account) => self.note_prefix(account, kind, ""),
+            None => self.note_tables(&[Table::Resource]),
+        }
         let range = match account {
             Some(name) => (Bound::Included(name.clone()), Bound::Included(name.clone())),
             None => (Bound::Unbounded, Bound::Unbounded),
@@ -464,6 +509,7 @@ impl State {
         &'a self,
         after: Option<&'a ResourceId>,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> {
+        self.note_tables(&[Table::Resource]);
         let first =
             after.map_or(Bound::Unbounded, |after| Bound::Included(after.account().clone()));
         self.resources
@@ -488,6 +534,7 @@ impl State {
         account: &AccountName,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> {
+        self.note_prefix(account, None, prefix);
         let kinds = self.resources.get(account).into_iter().flatten();
         kinds
             .flat_map(move |by_identifier| {
@@ -500,12 +547,12 @@ impl State {
 
     /// The current keyring.
     pub fn keyring(&self) -> Option<&WrappedKeyring> {
-        self.plain.keyring.as_deref()
+        self.table(Table::Keyring).keyring.as_deref()
     }
 
     /// `None` while the cluster has its first root key.
     pub fn root_keys(&self) -> Option<&RootKeys> {
-        self.plain.root_keys.as_deref()
+        self.table(Table::RootKeys).root_keys.as_deref()
     }
 
     /// All root keys that have been replaced, oldest first.
@@ -520,36 +567,40 @@ impl State {
 
     /// The current members of the cluster, by node id.
     pub fn cluster_members(&self) -> &BTreeMap<u64, ClusterMember> {
-        &self.plain.cluster_members
+        &self.table(Table::Member).cluster_members
     }
 
     /// A join token that has not been used.
     pub fn join_token(&self, digest: &Digest) -> Option<&JoinToken> {
-        self.plain.join_tokens.get(digest)
+        self.table(Table::JoinToken).join_tokens.get(digest)
     }
 
     /// All join tokens that have not been used.
     pub fn join_tokens(&self) -> impl Iterator<Item = (&Digest, &JoinToken)> {
-        self.plain.join_tokens.iter()
+        self.table(Table::JoinToken).join_tokens.iter()
     }
 
     /// The stored reply to a request.
     pub fn stored_reply(&self, request: &RequestId) -> Option<&StoredReply> {
+        self.note_tables(&[Table::Answered]);
         self.stored_replies.get(request)
     }
 
     /// Number of stored replies.
     pub fn stored_reply_count(&self) -> usize {
+        self.note_tables(&[Table::Answered]);
         self.stored_replies.len()
     }
 
     /// Log index and request id of the stored replies, oldest first.
     pub fn stored_replies_oldest_first(&self) -> impl Iterator<Item = (LogIndex, RequestId)> {
+        self.note_tables(&[Table::Answered]);
         self.stored_replies.iter().map(|(request, reply)| (reply.index, request))
     }
 
     /// A host factory token, expired or not.
     pub fn host_factory_token(&self, digest: &Digest) -> Option<&HostFactoryToken> {
+        self.note_key(|| RowKey::HostFactoryToken(*digest));
         self.host_factory_tokens.get(digest)
     }
 
@@ -558,17 +609,20 @@ impl State {
         &'a self,
         factory: &ResourceId,
     ) -> impl Iterator<Item = (&'a Digest, &'a HostFactoryToken)> {
+        self.note_facet(Facet::Issued, factory);
         let digests = self.tokens_by_factory.get(factory).into_iter().flat_map(Set::iter);
         digests.filter_map(|digest| self.host_factory_tokens.get_key_value(digest))
     }
 
     /// All host factory tokens, by digest.
     pub fn all_host_factory_tokens(&self) -> impl Iterator<Item = (&Digest, &HostFactoryToken)> {
+        self.note_tables(&[Table::HostFactoryToken]);
         self.host_factory_tokens.iter()
     }
 
     /// Host factory tokens that have expired at this time, ordered by expiry.
     pub fn expired_host_factory_tokens(&self, at: Timestamp) -> impl Iterator<Item = Digest> {
+        self.note_tables(&[Table::HostFactoryToken]);
         self.tokens_by_expiry
             .iter()
             .take_while(move |(expires_at, _)| *expires_at <= at)
@@ -577,18 +631,22 @@ impl State {
 
     /// The settings of an authenticator's webservice.
     pub fn authenticator_config(&self, webservice: &ResourceId) -> Option<AuthenticatorConfig> {
-        self.plain.authenticator_configs.get(webservice).copied()
+        self.plain(Facet::Settings, webservice).authenticator_configs.get(webservice).copied()
     }
 
     /// The settings of all authenticators' webservices, by id.
     pub fn authenticator_configs(
         &self,
     ) -> impl Iterator<Item = (&ResourceId, AuthenticatorConfig)> {
-        self.plain.authenticator_configs.iter().map(|(id, config)| (id, *config))
+        self.table(Table::AuthenticatorConfig)
+            .authenticator_configs
+            .iter()
+            .map(|(id, config)| (id, *config))
     }
 
     /// An issuer.
     pub fn issuer(&self, key: &IssuerKey) -> Option<&Issuer> {
+        self.note_key(|| RowKey::Issuer(key.clone()));
         self.plain.issuers.get(key)
     }
 
@@ -598,73 +656,78 @@ impl State {
         account: &'a AccountName,
     ) -> impl Iterator<Item = (&'a IssuerKey, &'a Issuer)> {
         let first = IssuerKey { account: account.clone(), issuer: String::new() };
-        self.plain.issuers.range(first..).take_while(move |(key, _)| key.account == *account)
+        self.table(Table::Issuer)
+            .issuers
+            .range(first..)
+            .take_while(move |(key, _)| key.account == *account)
     }
 
     /// The first and last record of the audit chain.
     pub fn audit_head(&self) -> AuditHead {
-        self.plain.audit_head.as_deref().copied().unwrap_or_default()
+        self.table(Table::AuditHead).audit_head.as_deref().copied().unwrap_or_default()
     }
 
     /// Sequence of the last record of a node in the audit chain; 0 if there is none.
     pub fn last_audit_sequence(&self, node: u64) -> u64 {
-        self.plain.last_audit_sequences.get(&node).copied().unwrap_or(0)
+        self.table(Table::AuditSource).last_audit_sequences.get(&node).copied().unwrap_or(0)
     }
 
     /// Sequence of the last record in the audit chain, by node.
     pub fn last_audit_sequences(&self) -> &BTreeMap<u64, u64> {
-        &self.plain.last_audit_sequences
+        &self.table(Table::AuditSource).last_audit_sequences
     }
 
     /// The cluster's feature level; see [`crate::model::feature_level`].
     pub fn feature_level(&self) -> u32 {
-        self.plain.feature_level.as_deref().copied().unwrap_or_default()
+        self.table(Table::Level).feature_level.as_deref().copied().unwrap_or_default()
     }
 
     /// The certificate authorities for services.
     pub fn service_cas(&self) -> &CaState {
+        self.note(|reads| reads.tables.extend(CaRow::TABLE_BYTES));
         &self.service_cas
     }
 
     /// The leases of database users, and the tokens that they keep valid.
     pub fn leases(&self) -> &Leases {
+        self.note_tables(&[Table::Lease, Table::TokenExtension, Table::PeriodicToken]);
         &self.leases
     }
 
     /// The sites; `None` until the first one is named.
     pub fn sites(&self) -> Option<&Arc<Sites>> {
-        self.plain.sites.as_ref()
+        self.table(Table::Sites).sites.as_ref()
     }
 
     /// All certificates of the cluster, by name and generation.
     pub fn certificates(&self) -> impl Iterator<Item = (&CertificateKey, &CertificateRecord)> {
-        self.plain.certificates.iter()
+        self.table(Table::Certificate).certificates.iter()
     }
 
     /// A certificate of the cluster by its key.
     pub fn certificate_by_key(&self, key: &CertificateKey) -> Option<&CertificateRecord> {
-        self.plain.certificates.get(key)
+        self.table(Table::Certificate).certificates.get(key)
     }
 
     /// The newest certificate with this name.
     pub fn newest_certificate(&self, name: &str) -> Option<(&CertificateKey, &CertificateRecord)> {
         let key = |generation| CertificateKey { name: name.to_owned(), generation };
-        self.plain.certificates.range(key(0)..=key(u32::MAX)).next_back()
+        self.table(Table::Certificate).certificates.range(key(0)..=key(u32::MAX)).next_back()
     }
 
     /// How far the journal reaches back; `None` until the cluster has one.
     pub fn retention(&self) -> Option<&Retention> {
-        self.plain.retention.as_deref()
+        self.table(Table::Retention).retention.as_deref()
     }
 
     /// The time by which data is deleted; `None` until a leader has first set it.
     pub fn retention_time(&self) -> Option<&Arc<RetentionTime>> {
-        self.plain.retention_time.as_ref()
+        self.table(Table::RetentionTime).retention_time.as_ref()
     }
 
     /// The settings that must agree between members; `None` until one is stored or a member's file is recorded.
     pub fn cluster_settings(&self) -> Option<&Arc<ClusterSettings>> {
-        self.plain.cluster_settings.as_ref()
+        self.table(Table::ClusterSettings).cluster_settings.as_ref()
     }
 
     /// The retention time at which a period ends that began at this timestamp.
@@ -674,6 +737,7 @@ impl State {
 
     /// All rows, sorted by key. Copies the whole state, so use it only to compare states.
     pub fn rows(&self) -> Vec<Row> {
+        self.note_tables(&Table::ROWS);
         let mut rows = Row::all_in(&self.plain);
         rows.extend(
             self.accounts.iter().map(|(name, one)| Row::Account(name.clone(), one.clone())),
@@ -735,6 +799,7 @@ impl State {
     /// A resource by its handle.
     pub(crate) fn resource_row(&self, handle: Handle) -> Option<(&ResourceId, &Resource)> {
         let slot = &self.slots[handle];
+        self.note_facet(Facet::Record, &slot.id);
         slot.resource.as_deref().map(|resource| (&slot.id, resource))
     }
 
@@ -753,24 +818,6 @@ impl State {
             handles.into_iter().map(|handle| self.slots[handle].id.clone()).collect();
         ids.sort_unstable();
         ids
-    }
-}
-
-/// Access for [`crate::access::rbac`].
-impl State {
-    /// The handle of an id that some row refers to.
-    pub(crate) fn find(&self, id: &ResourceId) -> Option<Handle> {
-        self.slots.find(id)
-    }
-
-    /// The slot of a handle.
-    pub(crate) fn slot(&self, handle: Handle) -> &Slot {
-        &self.slots[handle]
-    }
-
-    /// The role and all the roles it holds.
-    pub(crate) fn closure_of(&self, role: Handle) -> RoleClosure {
-        self.closure_cache.closure_of(&self.slots, role)
     }
 }
 

@@ -20,7 +20,7 @@ const _: () = assert!(size_of::<(usize, [Slot; PAGE_SLOTS])>() <= 1024);
 
 /// All data about one id. The boxes keep slots of simple variables small.
 #[derive(Debug, Clone)]
-pub(crate) struct Slot {
+pub(super) struct Slot {
     /// The id. Records that contain it share its strings.
     pub(crate) id: Id,
     /// How many rows refer to this slot.
@@ -80,8 +80,8 @@ pub(crate) struct MembershipEntry {
 pub(crate) struct RoleData {
     /// Membership rows whose role this is, by member and ownership.
     pub(crate) members: InlineMap<(Handle, bool), MembershipEntry>,
-    /// Membership rows whose member this is, by role and ownership.
-    pub(crate) memberships: Set<(Handle, bool)>,
+    /// Membership rows whose member this is, by ownership and role.
+    pub(crate) memberships: Set<(bool, Handle)>,
     /// The temporary members of this group.
     pub(crate) temporary_members: Set<Handle>,
     /// The groups of which this is a temporary member.
@@ -153,7 +153,7 @@ impl Slot {
         self.role_data.iter().flat_map(|side| {
             side.memberships
                 .iter()
-                .map(|(role, _)| role)
+                .map(|(_, role)| role)
                 .chain(side.temporary_groups.iter())
                 .copied()
         })
@@ -168,6 +168,12 @@ impl Slot {
                 .chain(side.temporary_members.iter())
                 .copied()
         })
+    }
+
+    /// If a role is a permanent member of this one, whether it is as the owner.
+    pub(crate) fn membership_of(&self, member: Handle) -> Option<bool> {
+        let members = &self.role_data.as_ref()?.members;
+        [true, false].into_iter().find(|ownership| members.get(&(member, *ownership)).is_some())
     }
 
     /// Its data as a role, created if missing.
@@ -189,7 +195,7 @@ impl Slot {
 
 /// All slots, with a hash table from id to handle.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Slots {
+pub(super) struct Slots {
     pages: Vector<triomphe::Arc<[Slot; PAGE_SLOTS]>>,
     /// The secret of each slot. It changes far more often than the rest, which is then not copied.
     secrets: Vector<triomphe::Arc<[Option<Secret>; PAGE_SLOTS]>>,

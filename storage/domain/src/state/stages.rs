@@ -4,17 +4,19 @@ use std::collections::HashSet;
 
 use super::{Handle, State};
 use crate::model::stage::{StageId, StagedPart};
+use crate::model::tables::rows::Table;
 use crate::types::id::Id;
 
 impl State {
     /// The parts of all stages, sorted by stage and number.
     pub fn staged_parts(&self) -> impl Iterator<Item = (&(StageId, u32), &StagedPart)> {
-        self.plain.staged_parts.iter()
+        self.table(Table::StagedPart).staged_parts.iter()
     }
 
     /// The parts of one stage, sorted by number.
     pub fn parts_of(&self, stage: StageId) -> impl Iterator<Item = (u32, &StagedPart)> {
-        let parts = self.plain.staged_parts.range((stage, 0)..=(stage, u32::MAX));
+        let parts =
+            self.table(Table::StagedPart).staged_parts.range((stage, 0)..=(stage, u32::MAX));
         parts.map(|((_, number), part)| (*number, part))
     }
 
@@ -29,6 +31,7 @@ impl State {
         ids: impl Iterator<Item = &'a Id>,
         limit: usize,
     ) -> bool {
+        self.note_tables(&Table::ROWS);
         let mut pending: Vec<Handle> = ids.filter_map(|id| self.slots.find(id)).collect();
         let (mut seen, mut rows) = (pending.iter().copied().collect::<HashSet<_>>(), 0);
         while let Some(handle) = pending.pop() {

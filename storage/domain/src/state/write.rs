@@ -209,9 +209,12 @@ impl State {
         self.delete_membership(key);
         let policy = self.acquire_policy(membership.policy.as_ref());
         let (role, member) = (self.slots.acquire(&key.role), self.slots.acquire(&key.member));
+        if key.is_nesting() {
+            self.subgroups.get_or_default(key.role.clone()).insert(key.member.clone());
+        }
         let link = MembershipEntry { admin_option: membership.admin_option, policy };
         self.slots[role].role_data_mut().members.insert((member, key.ownership), link);
-        self.slots[member].role_data_mut().memberships.insert((role, key.ownership));
+        self.slots[member].role_data_mut().memberships.insert((key.ownership, role));
         if let Some(policy) = policy {
             let declared = &mut self.slots[policy].policy_data_mut().memberships;
             declared.insert((role, member, key.ownership));
@@ -229,7 +232,15 @@ impl State {
         else {
             return;
         };
-        self.slots[member].role_data_mut().memberships.remove(&(role, key.ownership));
+        self.slots[member].role_data_mut().memberships.remove(&(key.ownership, role));
+        if key.is_nesting()
+            && let Some(members) = self.subgroups.get_mut(&key.role)
+        {
+            members.remove(&key.member);
+            if members.is_empty() {
+                self.subgroups.remove(&key.role);
+            }
+        }
         if let Some(policy) = link.policy {
             let declared = &mut self.slots[policy].policy_data_mut().memberships;
             declared.remove(&(role, member, key.ownership));
@@ -262,6 +273,7 @@ impl State {
 
     /// A copy without the temporary memberships that have expired by a time; `None` if there are none.
     pub fn without_expired_memberships(&self, now: Timestamp) -> Option<Self> {
+        self.note(|reads| reads.expiries_through = reads.expiries_through.max(Some(now)));
         self.access_requests
             .has_expired_membership(now)
             .then(|| self.without_memberships_until(now))
@@ -273,7 +285,7 @@ impl State {
 
     fn without_memberships_until(&self, time: Timestamp) -> Self {
         let mut copy = self.clone();
-        for key in self.access_requests.expired_memberships(time) {
+        for key in self.access_requests().expired_memberships(time) {
             copy.set_temporary_membership(key, None);
         }
         copy

@@ -47,7 +47,7 @@ impl Log {
 
     fn change(&mut self, request: u8, change: Event) {
         let (account, required_privileges, changes) = (account("demo"), Vec::new(), vec![change]);
-        let based_on = self.state.account(&account).unwrap().revision;
+        let based_on = self.state.account(&account).unwrap().revision.into();
         self.accept(
             request,
             Command::ChangeAccount { account, required_privileges, changes, based_on },

@@ -398,7 +398,7 @@ fn binding_and_nonce_register_one_account_once() {
         text: String::new(),
         text_sha256: String::new(),
         changes: vec![Event::RoleRemoved { role: host.clone() }],
-        based_on: cluster.state.account(&account("demo")).unwrap().revision,
+        based_on: cluster.state.account(&account("demo")).unwrap().revision.into(),
     };
     cluster.run(Actor::Role(id("user:admin")), load).unwrap();
     let acme = cluster.state.service_cas().acme();

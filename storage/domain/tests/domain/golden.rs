@@ -41,6 +41,8 @@ const BOUND_EVENT: &str = "BoundJoinTokenIssued";
 const LIMITED_COMMAND: &str = "CreateLimitedHostFactoryTokens";
 const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
 const INCARNATION_COMMAND: &str = "AsIncarnation";
+const LOAD_WITH_READS: &str = "LoadPolicyWithReads";
+const CHANGE_WITH_READS: &str = "ChangeAccountWithReads";
 const CA_RESEAL: &str = "ResealServiceCa";
 const TOTP_RESEAL: &str = "ResealTotpSeed";
 const ACCESS_EVENT: &str = "AccessChanged";
@@ -127,6 +129,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         LIMITED_COMMAND
     } else if matches!(body, Command::AsMember { incarnation: Some(_), .. }) {
         INCARNATION_COMMAND
+    } else if body.precondition().is_some_and(|one| !one.queries().is_empty()) {
+        if matches!(body, Command::LoadPolicy { .. }) { LOAD_WITH_READS } else { CHANGE_WITH_READS }
     } else if let Command::ServiceCa(CaCommand::Certificate(command)) = body {
         certificate_command_name(command)
     } else if let Command::ServiceCa(CaCommand::Acme(command)) = body {
@@ -221,7 +225,14 @@ fn command_format() -> GoldenFormat<command::Envelope> {
         names: names(
             Command::NUMBERS,
             &nested_commands(),
-            &[BOUND_COMMAND, LIMITED_COMMAND, INCARNATION_COMMAND, CA_RESEAL],
+            &[
+                BOUND_COMMAND,
+                LIMITED_COMMAND,
+                INCARNATION_COMMAND,
+                CA_RESEAL,
+                LOAD_WITH_READS,
+                CHANGE_WITH_READS,
+            ],
         ),
         samples: envelopes().into_iter().map(|one| (golden_command_name(&one.body), one)).collect(),
         encode: command::codec::encode,

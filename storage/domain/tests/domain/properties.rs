@@ -118,7 +118,7 @@ proptest! {
         envelope.client_ip.clone_from(&text);
         if let Command::LoadPolicy { text: policy_text, based_on, changes, .. } = &mut envelope.body {
             policy_text.clone_from(&text);
-            *based_on = Revision(number);
+            *based_on = Revision(number).into();
             *changes = events();
         }
         if let Command::SetSecret { value, .. } = &mut envelope.body {
@@ -169,7 +169,7 @@ fn retried_request_gets_the_first_reply_and_changes_nothing() {
     let mut history = CommandLog::new();
     let role = id("group:ops");
     let policy = Some(id("policy:root"));
-    let load = |based_on| Command::LoadPolicy {
+    let load = |based_on: Revision| Command::LoadPolicy {
         policy: id("policy:root"),
         mode: LoadMode::Append,
         text: "- !group ops".to_owned(),
@@ -182,7 +182,7 @@ fn retried_request_gets_the_first_reply_and_changes_nothing() {
                 policy: policy.clone(),
             },
         ],
-        based_on,
+        based_on: based_on.into(),
     };
     let admin = Actor::Role(id("user:admin"));
     let stale = history.execute(admin.clone(), load(Revision(7)));
@@ -229,13 +229,13 @@ fn secret_versions_increase_and_the_oldest_are_evicted() {
         owner: id("user:admin"),
         policy: Some(id("policy:root")),
     }];
-    let load = |changes: Vec<Event>, based_on| Command::LoadPolicy {
+    let load = |changes: Vec<Event>, based_on: Revision| Command::LoadPolicy {
         policy: id("policy:root"),
         mode: LoadMode::Update,
         text: String::new(),
         text_sha256: String::new(),
         changes,
-        based_on,
+        based_on: based_on.into(),
     };
     history.execute(Actor::Node, load(changes.clone(), Revision(1))).reply.unwrap();
     let revision = history.state.account(&account("demo")).unwrap().revision;
@@ -282,7 +282,7 @@ fn account_changes_require_a_privilege_and_stay_within_the_account() {
                actor: &str,
                needs: Vec<RequiredPrivilege>,
                changes: Vec<Event>| {
-        let based_on = history.state.account(&account("demo")).unwrap().revision;
+        let based_on = history.state.account(&account("demo")).unwrap().revision.into();
         let account = account("demo");
         let body =
             Command::ChangeAccount { account, required_privileges: needs, changes, based_on };
@@ -305,7 +305,7 @@ fn account_changes_require_a_privilege_and_stay_within_the_account() {
         account: account("demo"),
         required_privileges: root(),
         changes: branch("policy:b"),
-        based_on: Revision(1),
+        based_on: Revision(1).into(),
     };
     let stale = history.execute(Actor::Role(id("user:admin")), stale).reply;
     assert!(matches!(stale, Err(Rejection::Stale { .. })), "{stale:?}");
@@ -498,7 +498,7 @@ fn role_can_issue_follower_join_tokens_from_feature_level_1_and_levels_only_rise
         text: String::new(),
         text_sha256: String::new(),
         changes,
-        based_on: Revision(at),
+        based_on: Revision(at).into(),
     };
     let service = id("webservice:conjur/seed-generation");
     let owner = id("user:admin");

@@ -46,6 +46,7 @@ mod delivery;
 mod identities;
 mod journal;
 mod keys;
+mod preconditions;
 pub(crate) mod service_ca;
 mod sites;
 
@@ -295,7 +296,7 @@ pub(crate) fn policy_load_with(change: Event) -> Envelope {
         text: String::new(),
         text_sha256: String::new(),
         changes: vec![change],
-        based_on: Revision(1),
+        based_on: Revision(1).into(),
     })
 }
 
@@ -315,7 +316,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             text: "- !variable pw\n".to_owned(),
             text_sha256: "ab".repeat(32),
             changes: vec![Event::RoleRemoved { role: id("host:app/web") }],
-            based_on: Revision(300),
+            based_on: Revision(300).into(),
         },
         Command::SetSecret {
             resource: id("variable:app/pw"),
@@ -362,7 +363,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
                 resource: id("policy:app"),
             }],
             changes: vec![Event::IssuerRemoved { key: issuer_key() }],
-            based_on: Revision(300),
+            based_on: Revision(300).into(),
         },
         Command::RotateSecret {
             resource: id("variable:app/pw"),
@@ -450,6 +451,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         ))
         .chain(identities::commands())
         .chain([access::confirmed_approval(), identities::confirmation()])
+        .chain(preconditions::commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

@@ -26,8 +26,7 @@ use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
 use conclave_domain::model::records::{
-    Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
-    allows_no_address,
+    Annotation, Membership, MembershipKey, PermissionKey, Resource, Role, allows_no_address,
 };
 use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
@@ -48,12 +47,14 @@ use super::{annotation_warnings, dynamic, parse, permit_warnings};
 /// # Errors
 /// [`PolicyError`] if the text cannot be loaded.
 pub fn plan(state: &State, request: &LoadRequest<'_>) -> Result<Plan, PolicyError> {
-    let prepared = prepare(request, &owner_of_target(state, request.policy)?)?;
-    let mut comparison = Comparison::new(state, &prepared);
+    let mut recording = state.recording();
+    let prepared = prepare(request, &owner_of_target(&recording, request.policy)?)?;
+    let mut comparison = Comparison::new(&recording, &prepared);
     loop {
-        match comparison.advance(usize::MAX)? {
-            ComparisonStep::Done(plan) => return Ok(*plan),
-            ComparisonStep::Incomplete => {}
+        if let ComparisonStep::Done(plan) = comparison.advance(usize::MAX)? {
+            let based_on =
+                state.precondition(request.policy.account(), &recording.take_reads(), None);
+            return Ok(Plan { based_on, ..*plan });
         }
     }
 }
@@ -181,8 +182,6 @@ impl<'p> Comparison<'p> {
     /// [`PolicyError`] if the text cannot be loaded.
     pub fn advance(&mut self, rows: usize) -> Result<ComparisonStep, PolicyError> {
         let (state, prepared) = (self.state, self.prepared);
-        let account = state.account(prepared.target.account());
-        let revision = account.map_or(Revision(0), |account| account.revision);
         let mut planner = Planner::new(state, prepared, std::mem::take(&mut self.progress));
         let mut left = rows.max(1);
         loop {
@@ -223,11 +222,14 @@ impl<'p> Comparison<'p> {
                     Review::new(state, planner.actor, &plan.changes)
                         .of_load(desired, prepared.rules.dynamic_secrets)
                         .check()?;
-                    plan.based_on = revision;
                     plan.warnings.extend_from_slice(prepared.warnings());
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
-                    let of_permits =
-                        permit_warnings::of_load(state, planner.actor, &plan.changes, desired);
+                    let of_permits = permit_warnings::of_load(
+                        &state.unrecorded(),
+                        planner.actor,
+                        &plan.changes,
+                        desired,
+                    );
                     plan.warnings.extend(of_permits);
                     return Ok(ComparisonStep::Done(Box::new(plan)));
                 };

@@ -38,6 +38,17 @@ impl PlannedRemoval {
 }
 
 impl<'a> Planner<'a> {
+    /// What a role owns. The log removes the hosts that a factory enrolls later, so they cannot hold up its deletion.
+    fn owned_by(&self, role: &RoleId) -> Vec<ResourceId> {
+        if role.kind() != ResourceKind::HostFactory {
+            return self.state.owned_resources(role);
+        }
+        let mut owned = self.state.unrecorded().owned_resources(role);
+        // This records the owner of each.
+        owned.retain(|id| self.state.resource(id).is_some());
+        owned
+    }
+
     /// The new owner that this load gives to an existing resource of this policy.
     fn new_owner(&self, id: &ResourceId) -> Option<&'a RoleId> {
         let record = self.desired.record(id)?;
@@ -92,11 +103,8 @@ impl<'a> Planner<'a> {
             while let Some(id) = removal.ids.get(next).cloned() {
                 next += 1;
                 if id.kind().is_role() {
-                    for owned in self
-                        .state
-                        .owned_resources(&id)
-                        .into_iter()
-                        .filter(|id| self.is_same_account(id))
+                    for owned in
+                        self.owned_by(&id).into_iter().filter(|id| self.is_same_account(id))
                     {
                         if self.new_owner(&owned).is_some() {
                             handovers.push(owned);
@@ -344,7 +352,7 @@ impl<'a> Planner<'a> {
             for owned_id in owned.get(&id).into_iter().flatten() {
                 take(owned_id, &mut removal);
             }
-            for owned_id in self.state.owned_resources(&id) {
+            for owned_id in self.owned_by(&id) {
                 // Skip what is already removed, and what this load gives to another owner.
                 let is_skipped =
                     self.progress.removed.ids.contains(&owned_id) || owners.contains_key(&owned_id);

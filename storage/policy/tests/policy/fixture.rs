@@ -46,6 +46,7 @@ pub(crate) fn parse_mode(word: &str) -> LoadMode {
 }
 
 /// A state, with the settings for the next load.
+#[derive(Clone)]
 pub(crate) struct PolicyFixture {
     pub(crate) state: State,
     archive: MemoryArchive,
@@ -122,7 +123,7 @@ impl PolicyFixture {
             account: account.clone(),
             required_privileges: Vec::new(),
             changes: vec![Event::IssuerSet { key, kind: "aws".to_owned(), max_ttl, data }],
-            based_on: self.state.account(&account).unwrap().revision,
+            based_on: self.state.account(&account).unwrap().revision.into(),
         };
         self.execute(Actor::Node, command).unwrap();
     }
@@ -150,7 +151,7 @@ impl PolicyFixture {
             text: text.to_owned(),
             text_sha256: "0".repeat(64),
             changes,
-            based_on: plan.based_on,
+            based_on: plan.based_on.clone(),
         };
         let (mut events, _) =
             self.execute(Actor::Node, command).expect("the plan is based on the current state");

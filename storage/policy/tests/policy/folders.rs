@@ -41,7 +41,7 @@ fn permit(folder: &str) -> Event {
 fn load_into_shop(fixture: &PolicyFixture, change: Event) -> Command {
     let policy = id("policy:shop");
     Command::LoadPolicy {
-        based_on: fixture.state.account(policy.account()).unwrap().revision,
+        based_on: fixture.state.account(policy.account()).unwrap().revision.into(),
         policy,
         mode: LoadMode::Update,
         text: String::new(),

@@ -2,6 +2,7 @@
 
 mod annotation_reference;
 mod annotations;
+mod concurrency;
 mod enrollment;
 mod fixture;
 mod folders;

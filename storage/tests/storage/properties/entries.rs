@@ -166,7 +166,7 @@ fn staged_change_has_the_result_of_one_entry_whether_or_not_it_is_prepared() {
                 );
             }
             run.replicas[1].store.prepare_stage(id.0).unwrap();
-            for _ in 0..run.client.random.one_of([0, 0, 1, 3]) {
+            for _ in 0..run.client.random.one_of([0, 1, 3, 6]) {
                 on_all(&run.replicas, run.client.next(&run.replicas[0]));
             }
             let commit = change.with_body(Command::Stage(StageCommand::Commit(id)));
@@ -174,7 +174,11 @@ fn staged_change_has_the_result_of_one_entry_whether_or_not_it_is_prepared() {
             let reply = prepared.apply(&commit);
             assert_eq!(unprepared.apply(&commit), reply);
             // Only a staged change must be planned again if its values have an outdated data key.
-            let has_outdated_key = matches!(outcome::codec::decode(&reply).unwrap(), Err(Rejection::Stale { planned, current }) if planned == current);
+            let has_outdated_key = matches!(outcome::codec::decode(&reply).unwrap(), Err(Rejection::Stale { planned, current }) if planned == current)
+                && plain.store.read(|view| {
+                    conclave_domain::rules::decide(view.state, view.applied, &change)
+                        != Err(Rejection::STALE)
+                });
             assert_eq!(plain.apply(if has_outdated_key { &commit } else { &change }), reply);
             on_all(&run.replicas, run.client.by_node(Command::Stage(StageCommand::Discard(id))));
             let [mut plain, prepared, mut unprepared] =

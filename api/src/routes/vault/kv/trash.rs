@@ -87,24 +87,19 @@ fn deleted_keys(
     budget: Budget<'_>,
 ) -> Result<BTreeMap<ResourceId, Vec<LogIndex>>, ApiError> {
     let (journal, mut keys) = (view.journal(), BTreeMap::<_, Vec<_>>::new());
-    let scan =
-        journal.summaries(require_journal(view.state)?.trash_after, view.applied, |summary| {
-            if summary.trashed_secrets > 0 {
-                for row in journal.trashed_versions_below(summary.index, &path.0)? {
-                    if let Row::SecretVersion(id, _, version) = row
-                        && version.is_stored()
-                        && KvPath::of(&id).is_some_and(|(parent, _)| parent == *path)
-                    {
-                        keys.entry(id).or_default().push(summary.index);
-                    }
+    let scan = journal.summaries_with_trash(require_journal(view.state)?.trash_after, |summary| {
+        if summary.trashed_secrets > 0 {
+            for row in journal.trashed_versions_below(summary.index, &path.0)? {
+                if let Row::SecretVersion(id, _, version) = row
+                    && version.is_stored()
+                    && KvPath::of(&id).is_some_and(|(parent, _)| parent == *path)
+                {
+                    keys.entry(id).or_default().push(summary.index);
                 }
             }
-            Ok(if budget.check().is_ok() {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
-        });
+        }
+        Ok(if budget.check().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    });
     scan.map_err(unreadable)?;
     budget.check()?;
     keys.values_mut().for_each(Vec::dedup);

@@ -8,6 +8,7 @@ pub mod codec;
 
 pub use crate::model::arguments::{Actor, LoadMode, Proof, RequiredPrivilege};
 use crate::model::event::Event;
+use crate::model::precondition::Precondition;
 use crate::model::records::RequestId;
 use crate::model::subject::Subject;
 pub use crate::model::tables::log::Command;
@@ -37,6 +38,15 @@ impl Command {
             return self;
         }
         Self::AsMember { incarnation, groups, command: Box::new(self) }
+    }
+
+    /// What its planned changes depend on.
+    pub fn precondition(&self) -> Option<&Precondition> {
+        let (Self::LoadPolicy { based_on, .. } | Self::ChangeAccount { based_on, .. }) = self
+        else {
+            return None;
+        };
+        Some(based_on)
     }
 
     /// The changes that were planned before the proposal.

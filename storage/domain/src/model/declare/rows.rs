@@ -1,6 +1,6 @@
 //! Expands the [table of rows](crate::model::tables::rows).
 
-use crate::model::kv::KvPath;
+use crate::model::facet::Facet;
 use crate::types::id::{AccountName, ResourceId};
 use crate::types::time::LogIndex;
 
@@ -34,32 +34,16 @@ pub enum Journaled {
     WithPath,
 }
 
-/// Which staged changes must be prepared again if another entry writes the row. Anything but `All` is a promise about
-/// what a load, deletion or undo reads. If it is wrong, members can reach different states.
-#[derive(Debug, Clone, Copy)]
-pub enum Conflicts<'a> {
-    /// Every staged change.
-    All,
-    /// None, because they do not read the row.
-    Never,
-    /// Those that use the values of this variable, or its KV path.
-    Value(&'a ResourceId),
-    /// Those that use this KV path.
-    Path(&'a KvPath),
-    /// Those that write the same row.
-    SameRow,
-    /// The deletion of an account.
-    AccountDeletion,
-}
-
 /// Finds the places in a value where a staged change may have put the index of its entry.
 pub(crate) type LogIndexes<V> = Option<fn(&mut V) -> Vec<&mut LogIndex>>;
 
 pub(crate) type Accounts<'a> = [Option<&'a AccountName>; 2];
 
-pub(crate) fn accounts<const N: usize>(names: [&AccountName; N]) -> Accounts<'_> {
-    const { assert!(N <= 2, "a row belongs to at most two accounts") };
-    [names.first().copied(), names.get(1).copied()]
+pub(crate) type FacetsOfKey<'a> = [Option<(Facet, &'a ResourceId)>; 2];
+
+pub(crate) fn at_most_two<T: Copy, const N: usize>(items: [T; N]) -> [Option<T>; 2] {
+    const { assert!(N <= 2, "a key has at most two IDs") };
+    [items.first().copied(), items.get(1).copied()]
 }
 
 macro_rules! rows {
@@ -70,7 +54,7 @@ macro_rules! rows {
             $byte:literal $name:ident $(($($key:ident: $Part:ty),+ $(; $prefix:ident: $Prefix:ty)?))?
             -> $Value:ty $(as $table:ident)? {
                 format: $format:ident, memory: $memory:ident $(($field:ident: $Store:ty))?,
-                revision: $revision:expr, journal: $journal:ident, conflicts: $conflicts:expr,
+                revision: $revision:expr, journal: $journal:ident, facets: $facets:expr,
                 log_index: $log_index:expr,
             }
             $(include $group:ident($GroupRow:ident, $GroupKey:ident);)?
@@ -112,6 +96,8 @@ macro_rules! rows {
 
             #[expect(unused, reason = "all rows expand to the same code")]
             impl $Row {
+                pub(crate) const TABLE_BYTES: &[u8] = &[$($byte),*];
+
                 /// The key of this row.
                 pub fn key(&self) -> $Key {
                     match self {$(
@@ -153,7 +139,7 @@ macro_rules! rows {
 
                 pub(crate) fn revised_accounts(&self) -> Accounts<'_> {
                     match self {$(
-                        Self::$name($($($key,)+)? _) => accounts($revision),
+                        Self::$name($($($key,)+)? _) => at_most_two($revision),
                         $(Self::$group(row) => row.revised_accounts(),)?
                     )*}
                 }
@@ -211,16 +197,23 @@ macro_rules! rows {
 
                 pub(crate) fn revised_accounts(&self) -> Accounts<'_> {
                     match self {$(
-                        Self::$name $(($($key,)+ ..))? => accounts($revision),
+                        Self::$name $(($($key,)+ ..))? => at_most_two($revision),
                         $(Self::$group(key) => key.revised_accounts(),)?
                     )*}
                 }
 
-                pub(crate) fn conflicts(&self) -> Conflicts<'_> {
-                    use Conflicts::*;
+                pub(crate) fn table_byte(&self) -> u8 {
                     match self {$(
-                        Self::$name $(($($key,)+ ..))? => $conflicts,
-                        $(Self::$group(key) => key.conflicts(),)?
+                        Self::$name { .. } => $byte,
+                        $(Self::$group(key) => key.table_byte(),)?
+                    )*}
+                }
+
+                pub(crate) fn facets(&self) -> FacetsOfKey<'_> {
+                    use Facet::*;
+                    match self {$(
+                        Self::$name $(($($key,)+ ..))? => at_most_two($facets),
+                        $(Self::$group(key) => key.facets(),)?
                     )*}
                 }
 

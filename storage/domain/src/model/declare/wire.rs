@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::redact::Redact;
 use crate::model::audit::AuditTexts;
+use crate::model::precondition::Precondition;
 use crate::model::records::JoinToken;
 use crate::types::codec::{self, Bytes, ranges};
 
@@ -99,6 +100,30 @@ impl<T: Serialize + DeserializeOwned> Format<Option<T>> for Extension {
         is_extended: bool,
     ) -> Result<Option<T>, A::Error> {
         is_extended.then(|| next(from)).transpose()
+    }
+}
+
+impl Format<Precondition> for Extension {
+    fn is_extended(value: &Precondition) -> bool {
+        matches!(value, Precondition::Reads(_))
+    }
+
+    fn put<S: SerializeTuple>(value: &Precondition, out: &mut S, _: bool) -> Result<(), S::Error> {
+        match value {
+            Precondition::Revision(revision) => out.serialize_element(revision),
+            Precondition::Reads(reads) => out.serialize_element(reads),
+        }
+    }
+
+    fn take<'de, A: SeqAccess<'de>>(
+        from: &mut A,
+        is_extended: bool,
+    ) -> Result<Precondition, A::Error> {
+        if is_extended {
+            next(from).map(Precondition::Reads)
+        } else {
+            next(from).map(Precondition::Revision)
+        }
     }
 }
 

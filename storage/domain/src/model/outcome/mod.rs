@@ -119,6 +119,11 @@ pub enum Rejection {
     },
 }
 
+impl Rejection {
+    /// A plan is stale for another reason than its revision.
+    pub const STALE: Self = Self::Stale { planned: Revision(0), current: Revision(0) };
+}
+
 /// The reply to a command, sent to the proposer and stored with the request id.
 pub type Reply = Result<Outcome, Rejection>;
 

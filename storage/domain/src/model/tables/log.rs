@@ -46,10 +46,11 @@ use crate::model::lease::{LeaseCommand, LeaseEvent};
 use crate::model::pki::acme::command::{AcmeCommand, AcmeEvent, Nonce};
 use crate::model::pki::certificate_command::{CertificateCommand, CertificateEvent};
 use crate::model::pki::command::{CaCommand, CaEvent};
+use crate::model::precondition::Precondition;
 use crate::model::records::{
     Annotation, Availability, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken,
-    MembershipKey, NewApiKey, PermissionKey, RejectedRotation, ResealedValue, Revision,
-    RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
+    MembershipKey, NewApiKey, PermissionKey, RejectedRotation, ResealedValue, RotatedValue, Sealed,
+    SigningKey, Version, WrappedKeyring,
 };
 use crate::model::retention_time::{Cause as TimeCause, RetentionTimeCommand};
 use crate::model::secret_id::{NewSecretIds, SecretIdKey};
@@ -83,7 +84,7 @@ variants! {
             site_lease: true, staging: false, reauthentication: Always,
         },
         /// Loads a policy according to a plan made by the HTTP API.
-        2: LoadPolicy {
+        2 or 55: LoadPolicy {
             /// The policy to load into.
             policy: ResourceId,
             /// How to apply it.
@@ -94,10 +95,10 @@ variants! {
             text_sha256: String,
             /// The planned changes, in order, without [`Event::PolicyLoaded`], which `decide` adds.
             changes: Vec<Event>,
-            /// The account's revision that the plan was made from.
-            based_on: Revision,
+            /// What the plan depends on.
+            based_on: Precondition as Extension,
         } => {
-            level: level_of_plan(changes),
+            level: level_of_plan(changes).max(based_on.level()),
             journal: Some(Load(policy.clone())), ends_logins: true, stores_reply: true,
             site_lease: true, staging: true, reauthentication: ForPlan,
         },
@@ -263,17 +264,17 @@ variants! {
             site_lease: true, staging: false, reauthentication: if *enabled { Always } else { Never },
         },
         /// Applies changes that the HTTP API planned outside a policy load.
-        18: ChangeAccount {
+        18 or 56: ChangeAccount {
             /// The account.
             account: AccountName,
             /// The privileges that the actor must have; at least one if it is a role.
             required_privileges: Vec<RequiredPrivilege>,
-            /// The changes, in order, as planned at `based_on`.
+            /// The changes, in order.
             changes: Vec<Event>,
-            /// The account's revision that the plan was made from.
-            based_on: Revision,
+            /// What the plan depends on.
+            based_on: Precondition as Extension,
         } => {
-            level: level_of_plan(changes), journal: Some(Api), ends_logins: true, stores_reply: true,
+            level: level_of_plan(changes).max(based_on.level()), journal: Some(Api), ends_logins: true, stores_reply: true,
             site_lease: true, staging: true, reauthentication: Always,
         },
         /// Adds the secret version that a rotation has set in the target system. Rejected if the secret

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `format` | `derived` from the value's type by serde, or `custom`, in `storage/src/keys/` |
 //! | `memory` | See [`Memory`] |
-//! | `revision` | The accounts whose revision a write changes, which makes their planned loads stale |
+//! | `revision` | The accounts whose revision a write changes |
 //! | `journal` | See [`Journaled`] |
-//! | `conflicts` | See [`Conflicts`] |
+//! | `facets` | The [facets](Facet) that contain the row, by the IDs in its key. A write conflicts with the changes that have read one of them, the row, or its table |
 //! | `log_index` | Where a load, deletion or undo stores the index of its entry, which a staged change learns only at its commit |
 //!
 //! `as` gives the table another name than the row. A key part after a semicolon is a field of the value, and is stored
@@ -20,9 +20,10 @@ use crate::model::cluster::ClusterSettings;
 use crate::model::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::model::declare::key::{self, KeyPart, KeyWriter, key_parts};
 use crate::model::declare::rows::{
-    Accounts, Conflicts, Journaled, LogIndexes, Memory, accounts, rows,
+    Accounts, FacetsOfKey, Journaled, LogIndexes, Memory, at_most_two, rows,
 };
 use crate::model::declare::store::{Single, SmallMap, Store as _};
+use crate::model::facet::Facet;
 use crate::model::identity::{BindingTable, Bindings, CredentialIssuers, Holds};
 use crate::model::journal::Retention;
 use crate::model::keys::RootKeys;
@@ -77,233 +78,236 @@ rows! {
         /// An account. The commit of a staged change computes its revision again.
         0x10 Account(name: AccountName) -> Account {
             format: custom, memory: Indexed,
-            revision: [], journal: No, conflicts: All,
+            revision: [], journal: No, facets: [],
             log_index: Some(|_| Vec::new()),
         }
         /// A role.
         0x11 Role(id: RoleId) -> Role {
             format: custom, memory: Indexed,
-            revision: [id.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [id.account()], journal: Policy, facets: [(Record, id)], log_index: None,
         }
         /// A resource.
         0x12 Resource(id: ResourceId) -> Resource {
             format: custom, memory: Indexed,
-            revision: [id.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [id.account()], journal: Policy, facets: [(Record, id)], log_index: None,
         }
         /// A role that is granted to a member.
         0x13 Membership(key: MembershipKey) -> Membership {
             format: custom, memory: Indexed,
-            revision: [key.role.account(), key.member.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [key.role.account(), key.member.account()], journal: Policy,
+            facets: [(Members, &key.role), (if key.ownership { Owned } else { Memberships }, &key.member)], log_index: None,
         }
         /// A privilege of a role on a resource.
         0x14 Permission(key: PermissionKey) -> Permission {
             format: custom, memory: Indexed,
-            revision: [key.resource.account(), key.role.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [key.resource.account(), key.role.account()], journal: Policy,
+            facets: [(Permissions, &key.resource), (Permitted, &key.role)], log_index: None,
         }
         /// An annotation of a resource.
         0x15 Annotation(id: ResourceId, name: String) -> Annotation {
             format: custom, memory: Indexed,
-            revision: [id.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [id.account()], journal: Policy, facets: [(Annotations, id)], log_index: None,
         }
         /// The credentials of a user or host.
         0x16 Credential(id: RoleId) -> Credential {
             format: custom, memory: Indexed,
-            revision: [], journal: PolicyAndTrash, conflicts: All, log_index: None,
+            revision: [], journal: PolicyAndTrash, facets: [(Credential, id)], log_index: None,
         }
         /// A version of a secret. Since version 2 of its format, the stored key has a slot instead of the version.
         0x17 SecretVersion(id: ResourceId, version: Version) -> SecretVersion as Secret {
             format: custom, memory: Indexed,
-            revision: [], journal: Trash, conflicts: Value(id), log_index: None,
+            revision: [], journal: Trash, facets: [(Secret, id)], log_index: None,
         }
         /// The value of a version. Since version 2 of its format, it is stored next to that version, in table 0x17.
         0x18 SecretValue(id: ResourceId, version: Version) -> Sealed as SecretValueV1 {
             format: custom, memory: No,
-            revision: [], journal: Trash, conflicts: Value(id), log_index: None,
+            revision: [], journal: Trash, facets: [(Secret, id)], log_index: None,
         }
         /// A loaded text of a policy.
         0x19 PolicyVersion(id: ResourceId, version: u32) -> PolicyVersion {
             format: custom, memory: Indexed,
-            revision: [id.account()], journal: Trash, conflicts: All, log_index: None,
+            revision: [id.account()], journal: Trash, facets: [(Texts, id)], log_index: None,
         }
         /// The data keys.
         0x1a Keyring -> WrappedKeyring {
             format: custom, memory: Plain(keyring: Single<WrappedKeyring>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// An unused join token.
         0x1b JoinToken(digest: Digest) -> JoinToken {
             format: custom, memory: Plain(join_tokens: Map<Digest, JoinToken>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A member of the cluster.
         0x1c Member(node: u64) -> ClusterMember {
             format: custom, memory: Plain(cluster_members: SmallMap<u64, ClusterMember>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The reply to a request. Replies are evicted in the order of the log.
         0x1d StoredReply(request: RequestId; index: LogIndex) -> StoredReply as Answered {
             format: custom, memory: Indexed,
-            revision: [], journal: No, conflicts: Never, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A token that enrolls hosts.
         0x1e HostFactoryToken(digest: Digest) -> HostFactoryToken {
             format: custom, memory: Indexed,
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [], log_index: None,
         }
         /// Whether an authenticator is enabled.
         0x1f AuthenticatorConfig(webservice: ResourceId) -> AuthenticatorConfig {
             format: custom, memory: PerResource(authenticator_configs: Map<ResourceId, AuthenticatorConfig>),
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [(Settings, webservice)], log_index: None,
         }
         /// An issuer of dynamic secrets.
         0x20 Issuer(key: IssuerKey) -> Issuer {
             format: custom, memory: Plain(issuers: Map<IssuerKey, Issuer>),
-            revision: [&key.account], journal: Trash, conflicts: All, log_index: None,
+            revision: [&key.account], journal: Trash, facets: [], log_index: None,
         }
         /// Consecutive audit records, by the number of the last one.
         0x21 AuditBlock(last: u64) -> AuditBlock {
             format: custom, memory: No,
-            revision: [], journal: No, conflicts: Never, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The ends of the audit chain.
         0x22 AuditHead -> AuditHead {
             format: custom, memory: Plain(audit_head: Single<AuditHead>),
-            revision: [], journal: No, conflicts: Never, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The last sequence of a node in the audit chain.
         0x23 AuditSource(node: u64) -> u64 {
             format: derived, memory: Plain(last_audit_sequences: SmallMap<u64, u64>),
-            revision: [], journal: No, conflicts: Never, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A certificate of the cluster CA.
         0x30 Certificate(key: CertificateKey) -> CertificateRecord {
             format: custom, memory: Plain(certificates: Map<CertificateKey, CertificateRecord>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The cluster's feature level.
         0x40 Level -> u32 {
             format: derived, memory: Plain(feature_level: Single<u32>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         include ServiceCa(CaRow, CaRowKey);
         /// The root keys, once the first has been replaced.
         0x41 RootKeys -> RootKeys {
             format: derived, memory: Plain(root_keys: Single<RootKeys>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// How far the journal reaches back.
         0x42 Retention -> Box<Retention> {
             format: derived, memory: Plain(retention: Single<Retention>),
-            revision: [], journal: No, conflicts: All,
+            revision: [], journal: No, facets: [],
             log_index: Some(|row| row.deleted_accounts.values_mut().chain([&mut row.last_undo]).collect()),
         }
         /// The versions of a KV path.
         0x43 KvHistory(path: KvPath) -> KvHistory {
             format: derived, memory: Plain(kv_histories: Map<KvPath, KvHistory>),
-            revision: [], journal: WithPath, conflicts: Path(path), log_index: None,
+            revision: [], journal: WithPath, facets: [(Path, &path.0)], log_index: None,
         }
         /// The lease of a database user.
         0x44 Lease(id: LeaseId) -> Box<Lease> {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: SameRow, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The time until which a token was extended.
         0x45 TokenExtension(token: TokenId) -> Timestamp {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: SameRow, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The sites of the voters.
         0x46 Sites -> Box<Sites> {
             format: derived, memory: Plain(sites: Single<Sites>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The time by which data is deleted.
         0x47 RetentionTime -> Box<RetentionTime> {
             format: derived, memory: Plain(retention_time: Single<RetentionTime>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The settings that must agree between members.
         0x48 ClusterSettings -> Box<ClusterSettings> {
             format: derived, memory: Plain(cluster_settings: Single<ClusterSettings>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The settings of a KV path, and the states of its versions.
         0x4c KvLifecycle(path: KvPath) -> KvLifecycle {
             format: derived, memory: Plain(kv_lifecycles: Map<KvPath, KvLifecycle>),
-            revision: [], journal: WithPath, conflicts: Path(path), log_index: None,
+            revision: [], journal: WithPath, facets: [(Path, &path.0)], log_index: None,
         }
         /// The settings of a KV mount.
         0x4d KvConfig(policy: ResourceId) -> KvSettings {
             format: derived, memory: Plain(kv_configs: Map<ResourceId, KvSettings>),
-            revision: [], journal: WithPath, conflicts: All, log_index: None,
+            revision: [], journal: WithPath, facets: [(Settings, policy)], log_index: None,
         }
         /// The values of a KV path that are in the trash.
         0x4e KvTrash(path: KvPath) -> KvTrash {
             format: derived, memory: Plain(kv_trash: Map<KvPath, KvTrash>),
-            revision: [], journal: WithPath, conflicts: All,
+            revision: [], journal: WithPath, facets: [(Path, &path.0)],
             log_index: Some(|trash| trash.0.iter_mut().map(|value| &mut value.entry).collect()),
         }
         /// A secret ID of a host.
         0x50 SecretId(key: SecretIdKey) -> SecretId {
             format: derived, memory: Indexed,
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [(Issued, &key.host)], log_index: None,
         }
         /// The entry that last revoked a secret ID with this digest.
         0x51 SecretIdRevocation(digest: SecretIdDigest) -> LogIndex {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All,
+            revision: [], journal: No, facets: [],
             log_index: Some(|entry| vec![entry]),
         }
         /// The role against whose limit an extended periodic token counts.
         0x58 PeriodicToken(token: TokenId) -> RoleId {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: SameRow, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A number that increases with each revocation of these logins.
         0x59 LoginRevocation(key: LoginKey) -> i64 {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [(Settings, &key.subject)], log_index: None,
         }
         /// A rotation whose passwords the database has rejected.
         0x5a RejectedRotation(variable: ResourceId) -> RejectedRotation {
             format: derived, memory: PerResource(rejected_rotations: Map<ResourceId, RejectedRotation>),
-            revision: [], journal: Disposable, conflicts: All, log_index: None,
+            revision: [], journal: Disposable, facets: [(Settings, variable)], log_index: None,
         }
         /// The current set of recovery shares.
         0x5b RecoverySet -> RecoveryRecord {
             format: derived, memory: Plain(recovery_set: Single<RecoveryRecord>),
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A request for temporary access.
         0x5c AccessRequest(key: RequestKey) -> Box<AccessRequest> {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All,
+            revision: [], journal: No, facets: [],
             log_index: Some(|request| vec![&mut request.changed_in]),
         }
         /// A membership that expires.
         0x5d TemporaryMembership(key: TemporaryKey) -> Box<TemporaryMembership> {
             format: derived, memory: Indexed,
-            revision: [key.group.account()], journal: Policy, conflicts: All, log_index: None,
+            revision: [key.group.account()], journal: Policy,
+            facets: [(Members, &key.group), (Memberships, &key.member)], log_index: None,
         }
         /// A part of a staged change.
         0x5e StagedPart(stage: StageId, number: u32) -> StagedPart {
             format: derived, memory: Plain(staged_parts: Map<(StageId, u32), StagedPart>),
-            revision: [], journal: No, conflicts: Never, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The entries of a user or mapped group in directories and identity providers.
         0x5f Bindings(role: RoleId) -> Bindings {
             format: derived, memory: PerResource(bindings: BindingTable),
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [(Settings, role)], log_index: None,
         }
         /// Who has issued the credentials of a user or host, or has stored a setting of an authenticator.
         0x60 CredentialIssuers(role: RoleId) -> CredentialIssuers {
             format: derived, memory: PerResource(credential_issuers: Map<RoleId, CredentialIssuers>),
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [(Settings, role)], log_index: None,
         }
         /// The authenticators that hold back the first login of a user or mapped group.
         0x61 Holds(role: RoleId) -> Holds {
             format: derived, memory: PerResource(holds: Map<RoleId, Holds>),
-            revision: [], journal: Trash, conflicts: All, log_index: None,
+            revision: [], journal: Trash, facets: [(Settings, role)], log_index: None,
         }
     }
 
@@ -312,77 +316,77 @@ rows! {
         /// A CA for services.
         0x31 Ca(id: CaId) -> ServiceCa as ServiceCa {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A generation of a CA's key.
         0x32 Generation(id: GenerationId) -> CaGeneration as CaGeneration {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// An issued certificate.
         0x33 Certificate(id: CertificateId) -> IssuedCertificate as CaCertificate {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The DER of a certificate.
         0x34 CertificateDer(id: CertificateId) -> Vec<u8> as CaCertificateDer {
             format: custom, memory: No,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A certificate whose key the cluster keeps.
         0x35 Leaf(id: LeafId) -> Leaf as CaLeaf {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// The CRL of a generation.
         0x36 RevocationList(id: GenerationId) -> RevocationList as CaRevocationList {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// Whether one service may call another.
         0x37 Intention(id: IntentionId) -> Intention {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// How a certificate was issued.
         0x38 Issuance(id: CertificateId) -> Issuance as CaIssuance {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A certificate that a policy declares.
         0x39 Declaration(policy: ResourceId) -> Declaration {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A key that signs the tokens of workloads.
         0x3a JwtKey(id: JwtKeyId) -> JwtKey as CaJwtKey {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A CSR to an external CA.
         0x3b SigningRequest(id: CaId) -> SigningRequest as CaSigningRequest {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// An external account binding of ACME.
         0x3c AcmeBinding(id: AcmeId) -> AcmeBinding {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// An ACME account.
         0x3d AcmeAccount(id: AcmeId) -> AcmeAccount {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// An ACME order.
         0x3e AcmeOrder(id: AcmeId) -> AcmeOrder {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: All, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
         /// A used nonce or a revoked token, until it expires.
         0x3f Spent(id: SpentId) -> Timestamp {
             format: derived, memory: Indexed,
-            revision: [], journal: No, conflicts: AccountDeletion, log_index: None,
+            revision: [], journal: No, facets: [], log_index: None,
         }
     }
 }

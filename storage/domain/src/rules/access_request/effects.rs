@@ -68,16 +68,15 @@ pub(crate) fn consequences(
     (index, at): (LogIndex, Timestamp),
     effects: &[Effect],
 ) -> (Vec<Event>, Vec<Effect>) {
-    let (requests, mut events, mut deleted) =
-        (state.access_requests(), Vec::new(), BTreeMap::new());
-    for effect in effects.iter().filter(|_| !requests.is_empty()) {
+    let (mut events, mut deleted) = (Vec::new(), BTreeMap::new());
+    for effect in effects {
         if let Effect::Delete(RowKey::Role(role)) = effect {
-            deleted.extend(requests.of_role(role));
+            deleted.extend(state.access_requests_of(role));
         } else if let Effect::Put(row) = effect
             && let Row::Credential(role, credential) = &**row
             && credential.is_disabled()
         {
-            let open = requests.of_role(role).filter(|(_, one)| one.closure.is_none());
+            let open = state.access_requests_of(role).filter(|(_, one)| one.closure.is_none());
             events.extend(open.map(|(key, request)| {
                 let closure = Some(Closure { cause: Cause::Ended, by: None, at });
                 let request = AccessRequest { closure, changed_in: index, ..request.clone() };
@@ -88,7 +87,11 @@ pub(crate) fn consequences(
     let mut removals = Vec::new();
     for (key, request) in deleted {
         removals.push(Effect::Delete(RowKey::AccessRequest(key.clone())));
-        if requests.membership(&request.terms.key).is_some_and(|row| row.request == key.number) {
+        if state
+            .access_requests()
+            .membership(&request.terms.key)
+            .is_some_and(|row| row.request == key.number)
+        {
             removals.push(Effect::Delete(RowKey::TemporaryMembership(request.terms.key.clone())));
         }
     }

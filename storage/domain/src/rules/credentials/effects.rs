@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 
 use crate::model::derived::Source;
-use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::effect::{Effect, Row};
 use crate::model::feature_level;
 use crate::model::records::{Credential, NewApiKey};
 use crate::rules::writer::EffectWriter;
@@ -30,12 +30,11 @@ impl EffectWriter<'_> {
             factors: before.and_then(|before| before.factors.clone()),
         };
         self.put(Row::Credential(role.clone(), record));
-        let secret_ids = self.state.secret_ids().of_host(role);
+        let secret_ids = self.state.secret_ids_of(role);
         self.extend(secret_id::revocation_effects(self.state, self.index, &secret_ids));
         self.extend(lease::effects_of_new_api_key(self.state, role));
         if self.state.feature_level() >= feature_level::REVOCATION {
-            let ended = self.state.service_cas().acme().keys_ending_with(role, Source::ApiKey);
-            self.extend(ended.into_iter().map(RowKey::ServiceCa).map(Effect::Delete));
+            self.extend(self.state.acme_keys(role, Source::ApiKey).into_iter().map(Effect::Delete));
         }
     }
 

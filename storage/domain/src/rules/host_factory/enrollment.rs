@@ -159,8 +159,8 @@ fn is_owned_by_root(state: &State, factory: &RoleId) -> bool {
 
 /// The layers that a factory's hosts join, sorted: those that the factory itself is a member of.
 pub fn layers(state: &State, factory: &ResourceId) -> Vec<RoleId> {
-    let rows = state.memberships(factory).into_iter();
-    rows.filter(|(key, _)| key.role.kind() == ResourceKind::Layer && !key.ownership)
+    let rows = state.grants_to(factory).into_iter();
+    rows.filter(|(key, _)| key.role.kind() == ResourceKind::Layer)
         .map(|(key, _)| key.role)
         .collect()
 }

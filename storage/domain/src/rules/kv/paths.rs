@@ -115,15 +115,17 @@ pub fn variables<'a>(
     state: &'a State,
     path: &'a KvPath,
 ) -> impl Iterator<Item = (&'a str, &'a ResourceId)> {
-    let mut candidates = state.variables_from(path.account(), &[path.as_str(), "/"].concat());
+    let prefix = [path.as_str(), "/"].concat();
+    let from =
+        move |first: &str| state.ids_from(path.account(), ResourceKind::Variable, &prefix, first);
+    let mut candidates = from("");
     std::iter::from_fn(move || {
         loop {
             let id = candidates.next()?;
             let key = id.identifier().strip_prefix(path.as_str())?.strip_prefix('/')?;
             let Some((directory, _)) = key.split_once('/') else { return Some((key, id)) };
             // `0` is the character after `/`.
-            candidates = state
-                .variables_from(path.account(), &[path.as_str(), "/", directory, "0"].concat());
+            candidates = from(&[directory, "0"].concat());
         }
     })
 }

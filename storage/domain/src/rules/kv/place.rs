@@ -245,8 +245,7 @@ impl<'a> Place<'a> {
 /// Whether a CA that the subject may not change takes its key or chain from a variable, which can be in any path.
 fn controls_foreign_ca(state: &State, subject: Subject<'_>, variable: &ResourceId) -> bool {
     state
-        .ids_from(variable.account(), ResourceKind::Webservice, SETTINGS_PREFIX)
-        .take_while(|id| id.identifier().starts_with(SETTINGS_PREFIX))
+        .ids_with_prefix(variable.account(), ResourceKind::Webservice, SETTINGS_PREFIX)
         .filter(|id| CaId::of_webservice(id).is_some())
         .any(|ca| {
             let annotations = Annotations::of(state, ca);

@@ -10,7 +10,6 @@ use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason};
 use crate::model::outcome::Rejection;
 use crate::state::State;
 use crate::types::id::RoleId;
-use crate::types::persistent::Set;
 use crate::types::time::Timestamp;
 
 pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect> {
@@ -25,7 +24,7 @@ pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect>
 
 /// A new API key invalidates the role's tokens, so they no longer count against its limit.
 pub(crate) fn effects_of_new_api_key(state: &State, role: &RoleId) -> Vec<Effect> {
-    let tokens = state.leases().periodic_tokens(role).into_iter().flat_map(Set::iter);
+    let tokens = state.periodic_tokens_of(role);
     let keys =
         tokens.flat_map(|token| [RowKey::TokenExtension(*token), RowKey::PeriodicToken(*token)]);
     keys.map(Effect::Delete).collect()
@@ -48,13 +47,9 @@ pub(crate) fn effects_of_entry(
     events: &[Event],
     effects: &[Effect],
 ) -> Vec<Effect> {
-    let leases = state.leases();
-    if leases.is_empty() {
-        return Vec::new();
-    }
     // A new timeline has lost the latest renewals, so it assumes that every lease was renewed.
     if events.first().is_some_and(Event::starts_timeline) {
-        let active = leases.all().filter(|(_, lease)| lease.state == LeaseState::Active);
+        let active = state.leases().all().filter(|(_, lease)| lease.state == LeaseState::Active);
         let renewed =
             |lease: &Lease| Box::new(Lease { expires_at: lease.max_expires_at, ..lease.clone() });
         return active.map(|(id, lease)| Effect::put(Row::Lease(id, renewed(lease)))).collect();
@@ -70,8 +65,7 @@ pub(crate) fn effects_of_entry(
     });
     ended
         .flat_map(|(id, reason)| {
-            let affected = leases.of_variable(id).chain(leases.of_holder(id));
-            affected.filter_map(move |(id, lease)| revoke(id, lease, at, reason))
+            state.leases_of(id).filter_map(move |(id, lease)| revoke(id, lease, at, reason))
         })
         .map(effect_of)
         .collect()

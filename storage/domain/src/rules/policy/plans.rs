@@ -9,7 +9,8 @@ use crate::model::event::Event;
 use crate::model::outcome::reason::{self, Reason};
 use crate::model::outcome::{Outcome, Rejection};
 use crate::model::policy_change::PolicyChange;
-use crate::model::records::{Revision, Version};
+use crate::model::precondition::Precondition;
+use crate::model::records::Version;
 use crate::rules::context::{Decision, DecisionContext, forbidden, not_found, single_event};
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
@@ -22,20 +23,19 @@ impl DecisionContext<'_> {
         text: &str,
         text_sha256: &str,
         changes: &[Event],
-        based_on: Revision,
+        based_on: &Precondition,
     ) -> Decision {
         let changes = self.validate_policy_changes(policy, mode, changes, based_on)?;
         Ok(self.policy_loaded(policy, changes, text, text_sha256))
     }
 
-    /// Checks the permission to load, that the plan was made from the current revision, and each
-    /// change.
+    /// Checks the permission to load, the precondition of the plan, and each change.
     fn validate_policy_changes(
         &self,
         policy: &ResourceId,
         mode: LoadMode,
         changes: &[Event],
-        based_on: Revision,
+        based_on: &Precondition,
     ) -> Result<Vec<Event>, Rejection> {
         if policy.kind() != ResourceKind::Policy {
             return Err(Rejection::Invalid(reason::not_a_policy(policy)));
@@ -48,11 +48,8 @@ impl DecisionContext<'_> {
         if mode == LoadMode::Replace {
             self.authorize_update_below(policy)?;
         }
-        let account = self.state.account(policy.account());
-        let current = account.ok_or_else(|| not_found(policy))?.revision;
-        if current != based_on {
-            return Err(Rejection::Stale { planned: based_on, current });
-        }
+        self.state.account(policy.account()).ok_or_else(|| not_found(policy))?;
+        self.state.check_precondition(policy.account(), based_on)?;
         let mut roles_with_new_credentials: BTreeSet<&RoleId> = BTreeSet::new();
         // Built only if needed: few loads set secrets or passwords.
         let sets_secrets =
@@ -99,8 +96,8 @@ impl DecisionContext<'_> {
     }
 
     /// Returns the change, with the next version number for the value of a public key. `None` if
-    /// the key already has this value. The plan cannot know this, because new values do not change
-    /// the revision. Keys that the load adds, or removes and adds again, start at version 1.
+    /// the key already has this value. The plan cannot know this, because its precondition
+    /// ignores values. Keys that the load adds, or removes and adds again, start at version 1.
     fn with_next_version(
         &self,
         change: &Event,
@@ -159,14 +156,13 @@ impl DecisionContext<'_> {
         single_event(Event::AuthenticatorToggled { webservice: webservice.clone(), enabled })
     }
 
-    /// Checks the actor's privileges, that the plan was made from the current revision, and each
-    /// change.
+    /// Checks the actor's privileges, the precondition of the plan, and each change.
     pub(crate) fn validate_account_changes(
         &self,
         account: &AccountName,
         required_privileges: &[RequiredPrivilege],
         changes: &[Event],
-        based_on: Revision,
+        based_on: &Precondition,
     ) -> Result<Vec<Event>, Rejection> {
         if required_privileges.is_empty() && matches!(self.actor, Actor::Role(_)) {
             return Err(Rejection::Invalid(reason::plan_without_privilege()));
@@ -174,13 +170,10 @@ impl DecisionContext<'_> {
         for need in required_privileges {
             self.authorize(&need.privilege, &need.resource)?;
         }
-        let record = self
-            .state
+        self.state
             .account(account)
             .ok_or_else(|| not_found(&crate::access::rbac::root_policy(account)))?;
-        if record.revision != based_on {
-            return Err(Rejection::Stale { planned: based_on, current: record.revision });
-        }
+        self.state.check_precondition(account, based_on)?;
         let brought = resources_added_by(changes);
         let checked = changes.iter().filter_map(|change| {
             match check_api_change(self.state, account, change) {

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::access::rbac::admin_role;
+use crate::model::derived::Source;
 use crate::model::effect::RowKey;
 use crate::model::feature_level;
 use crate::model::issuer::issuer_key;
@@ -85,8 +86,7 @@ impl<'a> CascadingRemoval<'a> {
         }
         // An undo has already deleted the credential.
         if has_credential || state.feature_level() >= feature_level::SECRET_IDS_END_WITH_HOST {
-            let secret_ids = state.secret_ids().of_host(id).into_iter();
-            self.keys.extend(secret_ids.map(|(key, _)| RowKey::SecretId(key.clone())));
+            self.keys.extend(state.secret_id_keys(id));
         }
         let memberships = state.members(id).into_iter().chain(state.memberships(id));
         self.keys.extend(memberships.map(|(key, _)| RowKey::Membership(key)));
@@ -94,8 +94,7 @@ impl<'a> CascadingRemoval<'a> {
         self.keys.extend(permissions.map(|(key, _)| RowKey::Permission(key)));
         let loaded = state.policy_versions_loaded_by(id).into_iter();
         self.keys.extend(loaded.map(|(policy, version)| RowKey::PolicyVersion(policy, version)));
-        let of_clients = state.service_cas().acme().keys_of_host(id).into_iter();
-        self.keys.extend(of_clients.map(RowKey::ServiceCa));
+        self.keys.extend(state.acme_keys(id, Source::Role));
         for owned in state.owned_resources(id) {
             let is_elsewhere =
                 owned.account() != id.account() && Some(owned.account()) != self.account;
@@ -127,7 +126,7 @@ impl<'a> CascadingRemoval<'a> {
         }
         let tokens = state.host_factory_tokens(id);
         self.keys.extend(tokens.map(|(digest, _)| RowKey::HostFactoryToken(*digest)));
-        self.keys.extend(state.plain().keys_of(id));
+        self.keys.extend(state.setting_keys(id));
         // When a whole account is deleted, its issuers are removed separately.
         if state.feature_level() >= feature_level::ISSUERS_DELETED_WITH_POLICIES
             && self.account.is_none()

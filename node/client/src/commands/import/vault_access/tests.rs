@@ -88,7 +88,7 @@ impl Imported {
             mode,
             text: text.to_owned(),
             text_sha256: "0".repeat(64),
-            based_on: planned.based_on,
+            based_on: planned.based_on.clone(),
             changes: planned.into_changes(|_| key()),
         });
     }

@@ -1,0 +1,54 @@
+//! The queries for what has been issued to one role. Unlike the tables behind them, they record only that role's rows.
+
+use super::State;
+use crate::model::access_request::{AccessRequest, RequestKey};
+use crate::model::derived::Source;
+use crate::model::effect::RowKey;
+use crate::model::facet::Facet;
+use crate::model::lease::{Lease, LeaseId, TokenId};
+use crate::model::secret_id::{SecretId, SecretIdKey};
+use crate::types::id::{ResourceId, RoleId};
+use crate::types::persistent::Set;
+
+impl State {
+    pub(crate) fn secret_ids_of(&self, host: &RoleId) -> Vec<(&SecretIdKey, &SecretId)> {
+        self.note_facet(Facet::Issued, host);
+        self.secret_ids.of_host(host)
+    }
+
+    pub(crate) fn secret_id_keys(&self, host: &RoleId) -> Vec<RowKey> {
+        self.secret_ids_of(host).into_iter().map(|(key, _)| RowKey::SecretId(key.clone())).collect()
+    }
+
+    /// The keys of the ACME rows that end with a role, or with one of its credentials.
+    pub(crate) fn acme_keys(&self, role: &RoleId, source: Source) -> Vec<RowKey> {
+        self.note_facet(Facet::Issued, role);
+        let acme = self.service_cas.acme();
+        let keys = if matches!(source, Source::Role) {
+            acme.keys_of_host(role)
+        } else {
+            acme.keys_ending_with(role, source)
+        };
+        keys.into_iter().map(RowKey::ServiceCa).collect()
+    }
+
+    /// The leases of a variable, or of their holder.
+    pub(crate) fn leases_of(&self, id: &ResourceId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        self.note_facet(Facet::Issued, id);
+        self.leases.of_variable(id).chain(self.leases.of_holder(id))
+    }
+
+    pub(crate) fn periodic_tokens_of(&self, role: &RoleId) -> impl Iterator<Item = &TokenId> {
+        self.note_facet(Facet::Issued, role);
+        self.leases.periodic_tokens(role).into_iter().flat_map(Set::iter)
+    }
+
+    /// The requests for a group, or of a member.
+    pub(crate) fn access_requests_of(
+        &self,
+        role: &RoleId,
+    ) -> impl Iterator<Item = (&RequestKey, &AccessRequest)> {
+        self.note_facet(Facet::Issued, role);
+        self.access_requests.of_role(role)
+    }
+}
