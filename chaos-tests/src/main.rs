@@ -34,7 +34,8 @@ struct Cli {
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
-    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed.
+    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed,
+    /// company, growth.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
     Sim(SimArgs),
@@ -52,14 +53,18 @@ struct DrillArgs {
     /// Random seed: the same seed plans the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Duration of the drills calm and all-routes, and of the faults of mixed, in seconds. Default: 600 for
+    /// Duration of the drills calm, company and all-routes, and of the faults of mixed, in seconds. Default: 600 for
     /// all-routes, otherwise 60.
     #[arg(long)]
     seconds: Option<u64>,
+    /// Number of secrets, for company and growth. Their other sizes are proportional to it.
+    #[arg(long, default_value_t = 100_000)]
+    secrets: usize,
     /// Writes per second, for failover and hand-over; for upgrade and jobs at most 100.
     #[arg(long, default_value_t = 500)]
     rate: u32,
-    /// Comma-separated faults of the drill failover, with `--trials` trials each. Default: all.
+    /// Comma-separated faults of the drill failover, with `--trials` trials each. Default: all. The drill company
+    /// supports kill, and has no faults by default.
     #[arg(long, value_delimiter = ',', value_parser =
         clap::builder::PossibleValuesParser::new(drill::failover::LEADER_FAULTS))]
     faults: Vec<String>,
@@ -83,7 +88,8 @@ struct DrillArgs {
     /// so that the nodes are only restarted.
     #[arg(long, value_name = "PATH")]
     old_binary: Option<PathBuf>,
-    /// Path of the `conclave` that the drill mixed tests, such as a release build. Default: this version.
+    /// Path of the `conclave` that the drills mixed, company and growth test, such as a release build.
+    /// Default: this version.
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,
     /// Keep all cores busy, for the drill calm.
@@ -156,6 +162,7 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
         seed: args.seed,
         seconds: args.seconds.unwrap_or(if args.name == "all-routes" { 600 } else { 60 }),
         rate: args.rate,
+        secrets: args.secrets,
         faults: args.faults.clone(),
         scenarios: args.scenarios.clone(),
         slow_elections: args.slow_elections,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::{Method, Request, StatusCode};
@@ -27,6 +27,8 @@ use tokio_rustls::TlsConnector;
 
 /// Default connection timeout. On a LAN connecting takes a millisecond or two.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// A node has given up on any request by then.
+pub(crate) const LONG_REQUEST_TIMEOUT: Duration = Duration::from_mins(3);
 /// Largest response body that is read.
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// Idle connections kept per node.
@@ -66,6 +68,15 @@ impl ApiResponse {
     pub fn summary(&self) -> String {
         let reason = self.reason.as_deref().map(|reason| format!(" ({reason})"));
         format!("{}{} {}", self.status, reason.unwrap_or_default(), self.text()).trim().to_owned()
+    }
+
+    /// A string in a JSON body.
+    pub(crate) fn text_at(&self, pointer: &str) -> Result<String, std::io::Error> {
+        let document: serde_json::Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let text = document.pointer(pointer).and_then(|value| value.as_str()).map(str::to_owned);
+        text.ok_or_else(|| {
+            std::io::Error::other(format!("{pointer} is missing in {}", self.summary()))
+        })
     }
 
     /// The body as text.
@@ -186,6 +197,15 @@ impl NodeClient {
     /// As [`Self::send`].
     pub async fn request(&self, request: Asked) -> Result<ApiResponse, RequestError> {
         self.send(request, Duration::from_secs(5), || {}).await
+    }
+
+    /// Sends one request that may take long, and must succeed.
+    pub(crate) async fn succeed(&self, request: Asked) -> Result<ApiResponse, std::io::Error> {
+        let path = request.path.clone();
+        match self.send(request, LONG_REQUEST_TIMEOUT, || {}).await {
+            Ok(response) if response.status.is_success() => Ok(response),
+            result => Err(std::io::Error::other(format!("{path}: {}", result_summary(&result)))),
+        }
     }
 
     /// Sends raw bytes on a new TLS connection. Returns what the node sends until it closes the
@@ -381,6 +401,40 @@ impl Identity {
         }
     }
 
+    /// Adds the name and a password, or the API key, to a request.
+    pub(crate) fn with_password(&self, request: Asked, password: &str) -> Asked {
+        request.with_authorization(format!(
+            "Basic {}",
+            STANDARD.encode(format!("{}:{password}", self.name))
+        ))
+    }
+
+    /// Adds the API key to a request in the Vault API.
+    pub(crate) fn with_vault_key(&self, request: Asked) -> Asked {
+        request.with_header(
+            "x-vault-token",
+            format!("key.{}", URL_SAFE_NO_PAD.encode(format!("{}:{}", self.name, self.api_key))),
+        )
+    }
+
+    /// The request that loads a policy. The method selects the mode.
+    pub(crate) fn load_request(&self, method: Method, branch: &str, text: String) -> Asked {
+        let path =
+            format!("/policies/{}/policy/{}", self.account, utf8_percent_encode(branch, SEGMENT));
+        self.authorize(Asked::new(method, path, text))
+    }
+
+    /// The request that writes keys to a folder.
+    pub(crate) fn folder_request(&self, folder: &str, keys: std::ops::Range<usize>) -> Asked {
+        let values: BTreeMap<_, _> = keys.map(|key| (format!("k{key}"), "value")).collect();
+        let (path, body) = (
+            format!("/folders/{}/{folder}", self.account),
+            serde_json::json!({ "values": values }),
+        );
+        self.authorize(Asked::new(Method::POST, path, body.to_string()))
+            .with_header("content-type", "application/json")
+    }
+
     /// The request that sets a secret.
     pub fn write_request(&self, variable: &str, value: impl Into<Bytes>) -> Asked {
         self.authorize(Asked::new(Method::POST, self.secret_path(variable), value))
@@ -398,8 +452,7 @@ impl Identity {
 
     /// The request that adds to the root policy.
     pub fn policy_request(&self, text: String) -> Asked {
-        let path = format!("/policies/{}/policy/root", self.account);
-        self.authorize(Asked::new(Method::POST, path, text))
+        self.load_request(Method::POST, "root", text)
     }
 
     fn secret_path(&self, variable: &str) -> String {

@@ -88,3 +88,37 @@ fn database_users_match_leases_after_kills_and_a_database_switchover() {
         assert!(report["leases"][count].as_u64() > Some(0), "{count}: {report:#}");
     }
 }
+
+#[test]
+fn no_team_of_a_company_fails_because_of_another_or_a_failover() {
+    let report = drill(
+        "company",
+        &["--secrets", "2000", "--seconds", "8", "--faults", "kill", "--slow-elections"],
+    );
+    let results = report["company"].as_array().expect("the results of each kind of work");
+    for work in [
+        "policy load",
+        "enrollment",
+        "KV write",
+        "LDAP Sync",
+        "revocation holds on n4",
+        "load of 1000 users",
+    ] {
+        assert!(
+            results.iter().any(|one| one["work"] == work && one["failures"] == 0),
+            "{work}: {report:#}"
+        );
+    }
+}
+
+#[test]
+fn growth_is_measured_for_every_route() {
+    let report = drill("growth", &["--secrets", "1000", "--trials", "1"]);
+    let results = report["growth"].as_array().expect("the results of each route");
+    for route in ["secrets.get", "policies.update", "host_factories.enrol", "undo.list"] {
+        assert!(
+            results.iter().any(|one| one["name"] == route && one["status"].as_u64() < Some(300)),
+            "{route}: {report:#}"
+        );
+    }
+}

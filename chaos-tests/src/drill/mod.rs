@@ -14,6 +14,7 @@ mod background;
 mod calm;
 pub mod canary;
 pub mod certificates;
+mod company;
 pub mod converge;
 pub mod cpu_times;
 mod credentials;
@@ -50,7 +51,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 24] = [
+pub const DRILL_NAMES: [&str; 26] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -75,6 +76,8 @@ pub const DRILL_NAMES: [&str; 24] = [
     "passive-site",
     "witness",
     "mixed",
+    "company",
+    "growth",
 ];
 
 /// Runs a drill. Errors of the harness make the verdict unknown.
@@ -97,8 +100,10 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
     if !options.scenarios.is_empty() && name != "sites" {
         return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
     }
-    if options.server.is_some() && name != "mixed" {
-        return Err(HarnessError(format!("{name} does not support --server; only mixed does")));
+    if options.server.is_some() && !matches!(name, "mixed" | "company" | "growth") {
+        return Err(HarnessError(format!(
+            "{name} does not support --server; only mixed, company and growth do"
+        )));
     }
     let is_mixed = options.mixed_logins;
     let start = Instant::now();
@@ -129,6 +134,8 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         "passive-site" => Box::pin(sites::passive::run(&options, &mut report)).await,
         "witness" => Box::pin(sites::witness::run(&options, &mut report)).await,
         "mixed" => Box::pin(mixed::run(&options, &mut report)).await,
+        "company" => Box::pin(company::run(&options, &mut report)).await,
+        "growth" => Box::pin(all_routes::growth::run(&options, &mut report)).await,
         "jobs" => jobs::run(&options, &mut report).await,
         "upgrade" => upgrade::run(&options, &mut report).await,
         _ => {

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::policy_changes::PolicyChangeResult;
 use super::results::{
-    AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, JobResult, LoginStats,
-    Percentiles, RoutesResult, UpgradeResult,
+    AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, Growth, JobResult,
+    LoginStats, Percentiles, RoutesResult, UpgradeResult, WorkResult,
 };
 use super::site_results::SiteResults;
 use crate::checker::{CheckResult, Violation};
@@ -141,9 +141,15 @@ pub struct DrillReport {
     pub stalls: u64,
     /// Operations skipped because too many were in flight.
     pub skipped: u64,
-    /// Share of time in which the processors were busy, 0 to 1; drill `calm`.
+    /// Share of time in which the processors were busy, 0 to 1; drills `calm` and `company`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processors_busy: Option<f64>,
+    /// The results of the drill `company`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub company: Vec<WorkResult>,
+    /// The results of the drill `growth`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub growth: Vec<Growth>,
     /// Duration in seconds.
     pub seconds: u64,
     /// The tested commit.
@@ -200,6 +206,8 @@ impl DrillReport {
             stalls: 0,
             skipped: 0,
             processors_busy: None,
+            company: Vec::new(),
+            growth: Vec::new(),
             seconds: 0,
             commit: commit(),
             verdict: Verdict::Valid,
@@ -265,6 +273,8 @@ impl DrillReport {
             self.lost,
             self.nonlinearizable,
         );
+        text.extend(self.company.iter().map(|one| format!("{one}\n")));
+        text.extend(self.growth.iter().map(|one| format!("{one}\n")));
         if let Some(recovery) = self.recovery_ms {
             text += &format!(
                 "recovery    p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms\n",

@@ -1,6 +1,7 @@
 //! The results of single drills, as the report has them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -28,6 +29,63 @@ impl Percentiles {
             })
         };
         Some(Self { p50: rank(50)?, p99: rank(99)?, max: rank(100)? })
+    }
+}
+
+/// One kind of work in one phase of the drill `company`.
+#[derive(Debug, Clone, Serialize)]
+pub struct WorkResult {
+    /// The phase in which it began.
+    pub phase: &'static str,
+    /// The kind of work.
+    pub work: String,
+    /// The number of requests.
+    pub requests: usize,
+    /// Those that failed.
+    pub failures: usize,
+    /// Their latency, including any retries.
+    pub ms: Percentiles,
+    /// The first error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_failure: Option<String>,
+}
+
+impl fmt::Display for WorkResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { phase, work, requests, failures, ms: Percentiles { p50, p99, .. }, .. } = self;
+        write!(
+            f,
+            "{phase:16} {work:26} {failures:4} of {requests:5} failed; p50 {p50:.0} ms, p99 {p99:.0} ms"
+        )
+    }
+}
+
+/// The cost of a request without and with unrelated data or work.
+#[derive(Debug, Clone, Serialize)]
+pub struct Growth {
+    /// The route or the work.
+    pub name: String,
+    /// The status of the last response.
+    pub status: u16,
+    /// Without it.
+    pub before_ms: f64,
+    /// With it.
+    pub after_ms: f64,
+    /// Whether the difference is above the limit.
+    pub has_grown: bool,
+    /// Why it may be.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exception: Option<&'static str>,
+}
+
+impl fmt::Display for Growth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} ({}): {:.1} ms, then {:.1} ms",
+            self.name, self.status, self.before_ms, self.after_ms
+        )?;
+        self.exception.map_or(Ok(()), |reason| write!(f, "; {reason}"))
     }
 }
 

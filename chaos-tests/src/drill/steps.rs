@@ -16,7 +16,7 @@ use crate::history::{FinalVersions, History, Value};
 use crate::node_client::NodeClient;
 use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
-use crate::process::node::DiskDelay;
+use crate::process::node::{DiskDelay, Program};
 use crate::workload::WRITES_PER_SECRET;
 
 /// I11: writes must succeed again within this time after a fault.
@@ -40,6 +40,8 @@ pub struct DrillOptions {
     pub seed: u64,
     /// Duration, for the drills `calm`, `all-routes` and `mixed`.
     pub seconds: u64,
+    /// The size of the state, for the drills `company` and `growth`.
+    pub secrets: usize,
     /// Writes a second, for drills behind a load balancer.
     pub rate: u32,
     /// Names of the faults, for the drill `failover`; all when empty.
@@ -52,7 +54,7 @@ pub struct DrillOptions {
     pub shared_machine: bool,
     /// The program to upgrade from; none for this one.
     pub old_binary: Option<PathBuf>,
-    /// The program that the drill `mixed` tests; none for this one.
+    /// The program that the drills `mixed`, `company` and `growth` test; none for this one.
     pub server: Option<PathBuf>,
     /// Whether to use all login methods.
     pub mixed_logins: bool,
@@ -69,6 +71,10 @@ pub struct DrillOptions {
 }
 
 impl DrillOptions {
+    pub(super) fn program(&self) -> std::io::Result<Program> {
+        self.server.clone().map_or_else(Program::this, |path| Ok(Program::conclave(path)))
+    }
+
     /// Adapts a cluster to the load, the disk delay and the machine.
     pub(super) fn adapt(&self, mut config: ClusterConfig) -> ClusterConfig {
         if self.load.is_some() {

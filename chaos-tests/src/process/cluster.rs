@@ -27,6 +27,7 @@ use super::disk::Disk;
 use super::ldap_server::LdapServer;
 use super::network::NodeNetwork;
 use super::node::{API_PORT, NodeProcess, NodeSpec, Program};
+use super::regions::Regions;
 pub use super::setup::{ClusterConfig, Environment, join_cluster, run_conclave};
 use super::setup::{TLS_NAME, configuration, write_durably};
 use crate::checker::convergence::NodeState;
@@ -68,6 +69,7 @@ pub struct Cluster {
     pub disks: Vec<Disk>,
     /// Their network, if they have their own.
     pub network: Option<NodeNetwork>,
+    pub(crate) regions: Regions,
     pub(crate) clocks: Clocks,
     /// The administrator of [`ACCOUNT`].
     pub admin: Arc<Identity>,
@@ -102,12 +104,13 @@ impl Cluster {
         let count = config.voters + config.followers;
         let network = match config.environment {
             Environment::Namespaces | Environment::Machines => Some(NodeNetwork::create(count)?),
-            Environment::Loopback | Environment::OwnDisks => None,
+            Environment::Loopback | Environment::Regions | Environment::OwnDisks => None,
         };
         let mut cluster = Self {
             nodes: Vec::new(),
             disks: Vec::new(),
             network,
+            regions: Regions::default(),
             clocks: Clocks::default(),
             admin: Arc::new(Identity::new(ACCOUNT, "admin", "")),
             poll_interval: if config.shared_machine {
@@ -130,6 +133,9 @@ impl Cluster {
             }
             write_durably(&spec.config(), &configuration(&spec, config))?;
             cluster.nodes.push(NodeProcess::new(spec, program.clone()));
+        }
+        if config.environment == Environment::Regions {
+            cluster.regions.connect(&cluster.nodes).await?;
         }
         cluster.init(&program).await?;
         for number in 1..cluster.nodes.len() {
@@ -434,6 +440,20 @@ impl Cluster {
             voters: &voters,
         })?;
         balancer.wait_up(self.voters().len(), HEALTH_TIMEOUT).await?;
+        Ok(balancer)
+    }
+
+    /// Starts HAProxy with the output of `conclave cluster haproxy`.
+    pub(crate) async fn start_generated_balancer(
+        &mut self,
+        program: &Program,
+    ) -> Result<Balancer, HarnessError> {
+        let (host, spec) = (self.add_balancer_host()?, &self.nodes[0].spec);
+        let (config, bind) = (spec.config(), host.listen.to_string());
+        let args = ["cluster", "haproxy", "--config", &config.to_string_lossy(), "--bind", &bind];
+        let balancer =
+            Balancer::start_with(&host, &run_conclave(spec, program, &args).await?, Vec::new())?;
+        balancer.wait_checked(HEALTH_TIMEOUT).await?;
         Ok(balancer)
     }
 

@@ -173,6 +173,16 @@ impl NodeProcess {
         self.child.as_ref().and_then(Child::id)
     }
 
+    /// The processor time that it has used, in steps of 10 ms.
+    pub(crate) fn cpu_time(&self) -> Result<Duration, HarnessError> {
+        let stat =
+            std::fs::read_to_string(format!("/proc/{}/stat", self.pid().unwrap_or_default()))?;
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        let ticks: u64 =
+            fields.skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
+        Ok(Duration::from_millis(10 * ticks))
+    }
+
     /// Starts the server without waiting until it is ready.
     ///
     /// # Errors

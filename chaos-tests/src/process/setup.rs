@@ -10,6 +10,7 @@ use conclave_server::membership::seed::SeedRole;
 
 use super::command::HarnessError;
 use super::node::{API_PORT, DiskDelay, NodeSpec, PEER_PORT, Program};
+use super::regions::RELAY_PORT;
 
 /// The name in the cluster certificate.
 pub(super) const TLS_NAME: &str = "conclave.test";
@@ -20,6 +21,8 @@ const SLOW_ELECTIONS: &str = "heartbeat_ms = 250\nelection_min_ms = 1000\nelecti
 pub enum Environment {
     /// On loopback addresses, with data in plain directories.
     Loopback,
+    /// The same, with a relay between any two of them.
+    Regions,
     /// Each in its own network namespace; see [`super::network`].
     Namespaces,
     /// On loopback addresses, each with its own file system; see [`super::disk`].
@@ -80,9 +83,14 @@ pub(super) fn configuration(spec: &NodeSpec, config: ClusterConfig) -> String {
     let NodeSpec { name, address, folder, .. } = spec;
     let folder = folder.display();
     let timings = if config.slow_elections { SLOW_ELECTIONS } else { "" };
+    let advertise = if config.environment == Environment::Regions {
+        format!("advertise = \"{address}:{RELAY_PORT}\"\n")
+    } else {
+        String::new()
+    };
     format!(
         "[node]\nname = \"{name}\"\ndata = \"{folder}/data\"\nmaster_key_file = \"{folder}/master.key\"\n\n\
-         [peer]\nlisten = \"{address}:{PEER_PORT}\"\n\n\
+         [peer]\nlisten = \"{address}:{PEER_PORT}\"\n{advertise}\n\
          [api]\nlisten = \"{address}:{API_PORT}\"\n{}\n\
          [tls]\nnames = [\"{TLS_NAME}\"]\n\n\
          [raft]\nsnapshot_every = {}\n{timings}{}",

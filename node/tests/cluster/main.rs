@@ -34,8 +34,6 @@ mod secret_folders;
 mod secret_input;
 mod settings;
 mod site_operations;
-#[path = "../../../raft/tests/cluster/slow_link.rs"]
-mod slow_link;
 mod status;
 mod temporary_access;
 mod undo;

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_toolbox::relay::{Link, Relay};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for, wait_until};
-use crate::slow_link::{Link, Relay};
 
 const CHECK: [&str; 5] = ["cluster", "status", "--check", "--output", "json"];
 
@@ -73,7 +73,9 @@ async fn follower_behind_a_congested_link_is_reported_as_stale() {
     let config = std::fs::read_to_string(follower.path("conclave.toml")).unwrap();
     let address = config.split_once("[peer]").unwrap().1.split('"').nth(1).unwrap();
     let link = Link { rate: 100_000, ..Link::distant(20, 0) };
-    let relay = Relay::to(address.parse().unwrap(), link).await;
+    let relay = Relay::start(([127, 0, 0, 1], 0).into(), address.parse().unwrap(), move |_| link)
+        .await
+        .unwrap();
     follower.restart_with("[peer]\n", &format!("advertise = '{}'", relay.address)).await;
     wait_until("the leader uses the link", async || relay.sent.load(Ordering::Relaxed) > 0).await;
     admin.load_policy("- !variable large").await;

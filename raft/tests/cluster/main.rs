@@ -12,7 +12,6 @@ mod lifecycle;
 mod log;
 mod refusals;
 mod slow_disks;
-mod slow_link;
 mod slow_links;
 mod support;
 mod versions;

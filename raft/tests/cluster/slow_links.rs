@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_raft::{KnownMember, Lane, NodeInfo, NodeRole, Peer, Transport};
+use conclave_toolbox::relay::Link;
 use tokio::time::{Instant, sleep};
 
-use crate::slow_link::Link;
 use crate::support::{TestCluster, TestNode, command, large_command, next_tag};
 
 async fn wait_until(what: &str, condition: impl Fn() -> bool) {

@@ -19,12 +19,11 @@ use conclave_raft::{
 };
 use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use conclave_toolbox::relay::{Link, Relay};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-
-use crate::slow_link::{Link, Relay};
 
 /// The name on every certificate of a test cluster.
 pub(crate) const CLUSTER_DNS_NAME: &str = "cluster.test";
@@ -287,7 +286,11 @@ impl TestCluster {
     async fn next_node(&self, role: NodeRole) -> TestNode {
         let mut node = TestNode::new(self.nodes.len() as u64 + 1, role);
         if let Some(line) = self.link {
-            node.relay = Some(Relay::to(node.address, line).await);
+            node.relay = Some(
+                Relay::start(([127, 0, 0, 1], 0).into(), node.address, move |_| line)
+                    .await
+                    .unwrap(),
+            );
         }
         node
     }

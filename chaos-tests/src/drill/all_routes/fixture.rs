@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::request::RouteRequest;
-use crate::node_client::{ApiResponse, Asked, Identity, NodeClient};
+use crate::node_client::{Asked, Identity, NodeClient};
 use crate::process::cluster::{ACCOUNT, Cluster};
 use crate::process::command::HarnessError;
 
@@ -102,19 +100,19 @@ impl Fixture {
             Ok::<_, HarnessError>(Login(name, Arc::new(identity)))
         };
         let path = "/host_factory_tokens?host_factory=chaos:host_factory:hf&expiration=2050-12-31";
-        let factory_token = text_at(&send(Method::POST, path, String::new()).await?, "/0/token")?;
+        let factory_token = send(Method::POST, path, String::new()).await?.text_at("/0/token")?;
         let host = login("host/app/web", "host:app/web").await?;
         // Both are retried until the cluster has created the CA.
         send(Method::GET, "/v1/connect/ca/roots", String::new()).await?;
         let body = json!({ "common_name": "web.corp.example" }).to_string();
-        let issue = host.with_key_token(Asked::new(Method::POST, "/v1/internal/issue/web", body));
+        let issue = host.1.with_vault_key(Asked::new(Method::POST, "/v1/internal/issue/web", body));
         let issued = cluster.request_leader("certificate", || issue.clone()).await?;
         Ok(Self {
             admin: Login("admin", Arc::clone(&cluster.admin)),
             host,
             user: login("eve", "user:eve").await?,
             factory_token,
-            serial: text_at(&issued, "/data/serial_number")?,
+            serial: issued.text_at("/data/serial_number")?,
         })
     }
 
@@ -155,35 +153,20 @@ impl Fixture {
             "vault.renew_token" | "vault.revoke_token" => asked
                 .with_header("x-vault-token", login.vault_token(node).await.unwrap_or_default()),
             "authn.login" | "authn.login_service" | "authn.password" => {
-                asked.with_authorization(format!("Basic {}", STANDARD.encode(login.name_and_key())))
+                login.1.with_password(asked, login.1.expose_api_key())
             }
-            _ if request.route.protocol_name() == "vault" => login.with_key_token(asked),
+            _ if request.route.protocol_name() == "vault" => login.1.with_vault_key(asked),
             _ => login.1.authorize(asked),
         }
     }
 }
 
 impl Login {
-    fn name_and_key(&self) -> String {
-        format!("{}:{}", self.0, self.1.expose_api_key())
-    }
-
-    fn with_key_token(&self, asked: Asked) -> Asked {
-        let token = format!("key.{}", URL_SAFE_NO_PAD.encode(self.name_and_key()));
-        asked.with_header("x-vault-token", token)
-    }
-
     async fn vault_token(&self, node: &NodeClient) -> Option<String> {
         let body = json!({ "role_id": self.0, "secret_id": self.1.expose_api_key() });
         let login = Asked::new(Method::POST, "/v1/auth/approle/login", body.to_string());
-        text_at(&node.request(login).await.ok()?, "/auth/client_token").ok()
+        node.request(login).await.ok()?.text_at("/auth/client_token").ok()
     }
-}
-
-fn text_at(response: &ApiResponse, pointer: &str) -> Result<String, HarnessError> {
-    let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let text = document.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
-    text.ok_or_else(|| HarnessError(format!("{pointer} is missing in {}", response.summary())))
 }
 
 /// Many variables that `readers` may fetch, many members of `staff`, and a long annotation.

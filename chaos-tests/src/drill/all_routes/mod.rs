@@ -8,8 +8,10 @@
 
 mod clients;
 mod fixture;
+pub(super) mod growth;
 mod maximal;
 mod nodes;
+mod partner;
 mod request;
 mod table;
 mod tally;
@@ -22,12 +24,13 @@ use tokio::time::Instant;
 
 use self::clients::Clients;
 use self::fixture::Fixture;
+use self::partner::{close_connections, cluster_config};
 use super::probe::TermMonitor;
 use super::report::DrillReport;
 use super::results::RoutesResult;
 use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify};
 use crate::checker::Violation;
-use crate::process::cluster::{Cluster, ClusterConfig};
+use crate::process::cluster::Cluster;
 use crate::process::command::HarnessError;
 use crate::rng::Rng;
 use crate::workload::{Load, Rates, RunClock, secrets_needed};
@@ -35,7 +38,6 @@ use crate::workload::{Load, Rates, RunClock, secrets_needed};
 const RATES: Rates = Rates { writes: 10, reads: 10, deadline: RECOVERY_TIMEOUT };
 /// Clients finish their first pass however long it takes, so the load needs secrets for more time.
 const OVERTIME_SECONDS: u64 = 600;
-const SNAPSHOT_EVERY: u64 = 5_000;
 
 /// Runs the drill.
 pub(super) async fn run(
@@ -52,29 +54,6 @@ pub(super) async fn run(
     report.add_violations(nodes::faults(&mut cluster));
     finish(cluster, options, report);
     outcome
-}
-
-/// Enables every route, and confines outbound calls to `partner`.
-fn cluster_config(partner: &str) -> ClusterConfig {
-    let api_settings = format!(
-        "dynamic_secrets_enabled = true\nseed_accounts = [\"chaos\"]\ncluster_accounts = [\"chaos\"]\n\
-         outbound_networks = [\"127.0.0.1/32\"]\nsts_uri = \"{partner}\"\ngoogle_uri = \"{partner}\"\n"
-    );
-    ClusterConfig {
-        snapshot_every: SNAPSHOT_EVERY,
-        api_settings: api_settings.leak(),
-        settings: "\n[connect]\naccount = \"chaos\"\n",
-        ..ClusterConfig::default()
-    }
-}
-
-/// Stands in for the servers that authenticators call.
-async fn close_connections(listener: &TcpListener) -> std::io::Error {
-    loop {
-        if let Err(error) = listener.accept().await {
-            return error;
-        }
-    }
 }
 
 async fn exercise(

@@ -41,8 +41,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let program =
-        options.server.clone().map_or_else(Program::this, |path| Ok(Program::conclave(path)))?;
+    let program = options.program()?;
     while report.fault_seconds < options.seconds && report.reasons.is_empty() {
         let config = ClusterConfig {
             environment: Environment::Machines,

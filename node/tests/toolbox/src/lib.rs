@@ -3,6 +3,7 @@
 
 pub mod outages;
 pub mod postgres;
+pub mod relay;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

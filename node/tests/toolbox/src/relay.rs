@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,17 +14,18 @@ use tokio::time::{Instant, sleep_until};
 
 /// The properties of a link, the same in both directions.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Link {
+pub struct Link {
     /// The round-trip time.
-    pub(crate) round_trip: Duration,
+    pub round_trip: Duration,
     /// Lost datagrams per thousand.
-    pub(crate) loss: u64,
+    pub loss: u64,
     /// Bytes per second.
-    pub(crate) rate: u64,
+    pub rate: u64,
 }
 
 impl Link {
-    pub(crate) const fn distant(round_trip_ms: u64, loss: u64) -> Self {
+    /// A link of 100 MB/s.
+    pub const fn distant(round_trip_ms: u64, loss: u64) -> Self {
         Self { round_trip: Duration::from_millis(round_trip_ms), loss, rate: 100_000_000 }
     }
 }
@@ -33,10 +34,11 @@ impl Link {
 const QUEUE_MAX: Duration = Duration::from_millis(200);
 
 /// The relay for a link; dropping it closes the link.
-pub(crate) struct Relay {
-    pub(crate) address: SocketAddr,
+pub struct Relay {
+    /// Where it listens.
+    pub address: SocketAddr,
     /// Bytes sent to the node.
-    pub(crate) sent: Arc<AtomicU64>,
+    pub sent: Arc<AtomicU64>,
     task: AbortHandle,
 }
 
@@ -47,10 +49,14 @@ impl Drop for Relay {
 }
 
 impl Relay {
-    /// Starts a link to the node with that address.
-    pub(crate) async fn to(node: SocketAddr, line: Link) -> Self {
-        let front = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
-        let address = front.local_addr().unwrap();
+    /// Relays from `listen` to a node. `link` gives the current link from a caller's address.
+    pub async fn start(
+        listen: SocketAddr,
+        node: SocketAddr,
+        link: impl Fn(IpAddr) -> Link + Clone + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let front = Arc::new(UdpSocket::bind(listen).await?);
+        let address = front.local_addr()?;
         let sent = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&sent);
         let task = tokio::spawn(async move {
@@ -62,9 +68,13 @@ impl Relay {
                 let Ok((length, from)) = front.recv_from(&mut datagram).await else { continue };
                 counted.fetch_add(length as u64, Ordering::Relaxed);
                 if let Entry::Vacant(caller) = callers.entry(from) {
-                    let back = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
-                    let there = carry(line, Arc::clone(&dice), Arc::clone(&back), node);
-                    let here = carry(line, Arc::clone(&dice), Arc::clone(&front), from);
+                    let Ok(back) = UdpSocket::bind((from.ip(), 0)).await.map(Arc::new) else {
+                        continue;
+                    };
+                    let link = link.clone();
+                    let current = move || link(from.ip());
+                    let there = carry(current.clone(), Arc::clone(&dice), Arc::clone(&back), node);
+                    let here = carry(current, Arc::clone(&dice), Arc::clone(&front), from);
                     tokio::spawn(async move {
                         let mut datagram = vec![0; 65_536];
                         while !here.is_closed() {
@@ -79,13 +89,13 @@ impl Relay {
                 drop(callers[&from].send(datagram[..length].to_vec()));
             }
         });
-        Self { address, sent, task: task.abort_handle() }
+        Ok(Self { address, sent, task: task.abort_handle() })
     }
 }
 
 /// One direction of a link: datagrams arrive at `to` in order.
 fn carry(
-    line: Link,
+    link: impl Fn() -> Link + Send + 'static,
     dice: Arc<AtomicU64>,
     socket: Arc<UdpSocket>,
     to: SocketAddr,
@@ -95,15 +105,15 @@ fn carry(
     tokio::spawn(async move {
         let mut free_at = Instant::now();
         while let Some(datagram) = entered.recv().await {
-            let now = Instant::now();
+            let (current, now) = (link(), Instant::now());
             let number = dice.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
             let chance = (number ^ (number >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
-            if chance % 1000 < line.loss || free_at > now + QUEUE_MAX {
+            if chance % 1000 < current.loss || free_at > now + QUEUE_MAX {
                 continue;
             }
-            let takes = Duration::from_nanos(datagram.len() as u64 * 1_000_000_000 / line.rate);
+            let takes = Duration::from_nanos(datagram.len() as u64 * 1_000_000_000 / current.rate);
             free_at = free_at.max(now) + takes;
-            drop(leave.send((free_at + line.round_trip / 2, datagram)));
+            drop(leave.send((free_at + current.round_trip / 2, datagram)));
         }
     });
     tokio::spawn(async move {

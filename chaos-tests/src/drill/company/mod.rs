@@ -1,0 +1,157 @@
+//! Many teams work at once in a cluster that spans regions. Nobody's work may fail because of somebody else's.
+//!
+//! The everyday work runs throughout. It is first measured alone, and then beside large loads and two floods.
+//!
+//! - `setup`: the teams and their data
+//! - `work`: what they do
+//! - `recorder`: sends the requests, and counts the results
+
+mod recorder;
+mod setup;
+mod work;
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use self::recorder::Recorder;
+use self::setup::Company;
+use super::cpu_times::CpuTimes;
+use super::report::DrillReport;
+use super::results::WorkResult;
+use super::steps::{DrillOptions, finish};
+use crate::checker::{Violation, convergence};
+use crate::process::cluster::{Cluster, ClusterConfig, Environment};
+use crate::process::command::HarnessError;
+
+const EVERYDAY: &str = "everyday work";
+const LARGE_LOADS: &str = "large loads";
+const LOGIN_FLOOD: &str = "flood of logins";
+const VALUE_FLOOD: &str = "flood of values";
+
+const REVOCATION_P99_MS_MAX: f64 = 1_000.0;
+const SLOWDOWN_MAX: f64 = 10.0;
+const FAULT_INTERVAL: Duration = Duration::from_secs(5);
+const API_SETTINGS: &str = "outbound_networks = [\"127.0.0.0/8\"]\n\
+                            proxy_protocol_from = [\"127.0.0.0/8\"]\n\
+                            proxy_protocol_optional = true\n";
+
+pub(super) async fn run(
+    options: &DrillOptions,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    if let Some(other) = options.faults.iter().find(|fault| *fault != "kill") {
+        return Err(HarnessError(format!(
+            "company does not support the fault {other}; specify --faults kill"
+        )));
+    }
+    let config = ClusterConfig {
+        environment: Environment::Regions,
+        snapshot_every: 50_000,
+        api_settings: API_SETTINGS,
+        ..ClusterConfig::default()
+    };
+    let mut cluster = Cluster::create_with(options.adapt(config), options.program()?).await?;
+    if let Err(error) = Box::pin(run_on(&mut cluster, options, report)).await {
+        report.add_inconclusive(error.0);
+    }
+    finish(cluster, options, report);
+    Ok(())
+}
+
+async fn run_on(
+    cluster: &mut Cluster,
+    options: &DrillOptions,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    let directory = cluster.start_ldap_server().await?;
+    let company = Company::found(cluster, &directory, options.secrets).await?;
+    cluster.wait_healthy().await?;
+    let balancer = cluster.start_generated_balancer(&options.program()?).await?;
+    let client = cluster
+        .client(0)?
+        .with_address(0, balancer.address())
+        .with_connect_timeout(Duration::from_secs(30));
+    let recorder = Recorder::new(client, EVERYDAY, options);
+    let names = cluster.nodes.iter().map(|node| node.spec.name.clone());
+    let members: Vec<_> = names.zip(cluster.targets()?).collect();
+    let watchers = members
+        .iter()
+        .map(|(name, target)| company.watch_revocations(&recorder, name, &target.client));
+    cluster.regions.set_distant(true);
+    let phases = async {
+        let result = run_phases(cluster, &company, &recorder, options, report).await;
+        recorder.end();
+        cluster.regions.set_distant(false);
+        result
+    };
+    let (result, (), _) =
+        tokio::join!(phases, Box::pin(company.work(&recorder)), join_all(watchers));
+    report.company = recorder.into_results();
+    report.add_violations(violations(&report.company, options));
+    result?;
+    report.trials = 1;
+    cluster.wait_healthy().await?;
+    report.add_violations(convergence::check(&cluster.node_states().await?));
+    Ok(())
+}
+
+async fn run_phases(
+    cluster: &mut Cluster,
+    company: &Company,
+    recorder: &Recorder,
+    options: &DrillOptions,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    let (time, start, cpu) =
+        (Duration::from_secs(options.seconds), Instant::now(), CpuTimes::now());
+    while start.elapsed() < time {
+        sleep(FAULT_INTERVAL).await;
+        if !options.faults.is_empty() {
+            let leader = cluster.wait_leader(None).await?;
+            cluster.nodes[leader].kill().await?;
+            cluster.wait_leader(Some(leader)).await?;
+            cluster.nodes[leader].start()?;
+            report.restarts += 1;
+            sleep(FAULT_INTERVAL).await;
+        }
+    }
+    report.processors_busy = CpuTimes::now().zip(cpu).map(|(now, earlier)| now.busy_since(earlier));
+    recorder.begin(LOGIN_FLOOD);
+    recorder.flood(time / 4, |_| company.flooding_login()).await;
+    recorder.begin(LARGE_LOADS);
+    company.load_large_policies(recorder, options.secrets).await;
+    recorder.begin(VALUE_FLOOD);
+    recorder.flood(time / 4, |number| company.flooding_write(number)).await;
+    Ok(())
+}
+
+fn violations(results: &[WorkResult], options: &DrillOptions) -> Vec<Violation> {
+    let is_timed = !options.shared_machine && options.faults.is_empty();
+    let details = results.iter().filter(|one| one.work != recorder::FLOOD).filter_map(|one| {
+        let WorkResult { phase, work, requests, failures, ms, first_failure } = one;
+        let usual = results.iter().find(|other| other.phase == EVERYDAY && other.work == *work);
+        let slowdown = usual.map_or(1.0, |usual| ms.p50 / usual.ms.p50);
+        let is_flood = [LOGIN_FLOOD, VALUE_FLOOD].contains(phase);
+        let problem = if let Some(first) = first_failure {
+            format!("{failures} of {requests} failed, the first with {first}")
+        } else if is_timed
+            && !is_flood
+            && work == work::REVOCATION
+            && ms.p99 > REVOCATION_P99_MS_MAX
+        {
+            format!("the 99th percentile is {:.0} ms", ms.p99)
+        } else if is_timed
+            && is_flood
+            && !work.starts_with(work::REVOKED_ON)
+            && slowdown > SLOWDOWN_MAX
+        {
+            format!("it takes {slowdown:.0} times as long as usual")
+        } else {
+            return None;
+        };
+        Some(format!("{work} during {phase}: {problem}"))
+    });
+    details.map(|detail| Violation { invariant: "teams are isolated", detail }).collect()
+}
