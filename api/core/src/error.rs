@@ -401,11 +401,11 @@ impl ApiError {
             | Self::Credential { .. }
             | Self::Text(..)
             | Self::Plain(..)
-            | Self::BodyTooLarge { .. }
             | Self::TooManyFailures { .. }
             | Self::Internal(_) => return None,
             Self::Unavailable { .. } | Self::CodeNeedsVoter { .. } => plain("unavailable"),
             Self::BadRequest(_) => plain("bad_request"),
+            Self::BodyTooLarge { .. } => plain("payload_too_large"),
             Self::ReauthenticationRequired => plain("reauthentication_required"),
             Self::MissingPrivilege(_) => plain("forbidden"),
             Self::IssuerMissing { id } => json!({"error": {

@@ -107,18 +107,19 @@ fn common_responses(route: &Route, has_body: bool) -> Vec<(u16, BodyType, &'stat
             .extend([401, 403].map(|status| (status, BodyType::Text, status_description(status))));
         answers.push((403, BodyType::Empty, status_description(403)));
     }
+    let refusal = if route.protocol_name() == "conjur-v2" {
+        v2_json::<Error2>()
+    } else {
+        BodyType::Json("Error")
+    };
     if route.access == Access::Write {
-        answers.push((413, BodyType::Empty, status_description(413)));
-        let refusal = if route.protocol_name() == "conjur-v2" {
-            v2_json::<Error2>()
-        } else {
-            BodyType::Json("Error")
-        };
-        answers.extend([405, 507].map(|status| (status, refusal, status_description(status))));
+        answers.extend([405, 413, 507].map(|status| (status, refusal, status_description(status))));
     }
     if has_body {
-        answers
-            .extend([408, 413].map(|status| (status, BodyType::Empty, status_description(status))));
+        answers.extend(
+            [(408, BodyType::Empty), (413, refusal)]
+                .map(|(status, body)| (status, body, status_description(status))),
+        );
     }
     answers
 }

@@ -58,6 +58,7 @@ async fn body_over_the_limit_gets_413() {
     let uri = "/secrets/demo/variable/x";
     let reply = server.send_as("demo/admin", &Method::POST, uri, "x".repeat(1001)).await;
     assert_eq!(reply.status, StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(reply.json()["error"]["code"], "payload_too_large");
     let reply = server.send_as("demo/admin", &Method::POST, uri, "x".repeat(1000)).await;
     assert_eq!(reply.status, StatusCode::CREATED);
 }

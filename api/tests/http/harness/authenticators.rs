@@ -106,6 +106,8 @@ impl TestServer {
         } else if reply.status == StatusCode::SERVICE_UNAVAILABLE {
             assert_eq!(reply.json()["error"]["code"], "unavailable", "{what}");
             assert!(!reply.text().contains(reason), "{what}: {}", reply.text());
+        } else if reply.status == StatusCode::PAYLOAD_TOO_LARGE {
+            assert_eq!(reply.json()["error"]["code"], "payload_too_large", "{what}");
         } else {
             assert_eq!(reply.text(), "", "{what}");
         }

@@ -1,11 +1,10 @@
 //! Changes in the account `demo` that must succeed.
 
 use conclave_domain::model::command::{Actor, Command};
-use conclave_domain::model::records::{ClusterMember, MemberRole};
 use http::Method;
 use serde_json::json;
 
-use super::{Reply, TestServer};
+use super::{Reply, TestServer, only_member};
 
 impl TestServer {
     pub(crate) async fn succeed_as(
@@ -26,14 +25,7 @@ impl TestServer {
 
     /// Applies the command with which a restore begins the new cluster.
     pub(crate) fn refound(&self, node: u64) {
-        let member = ClusterMember {
-            name: "n1".to_owned(),
-            role: MemberRole::Voter,
-            node_key: [1; 32],
-            peer_address: "127.0.0.1:1".to_owned(),
-            api_url: "https://localhost:1".to_owned(),
-        };
-        self.propose(Actor::Node, Command::RefoundCluster { node, member });
+        self.propose(Actor::Node, Command::RefoundCluster { node, member: only_member() });
     }
 
     /// `action` is `rebind`, `unbind` or `confirm`, and `role` has no account.

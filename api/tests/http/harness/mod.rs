@@ -213,14 +213,7 @@ impl TestServer {
 
     /// Puts records into the audit chain, as if this cluster's only node had shipped them.
     pub(crate) fn append_audit_records(&self, records: &[String]) {
-        let member = ClusterMember {
-            name: "n1".to_owned(),
-            role: MemberRole::Voter,
-            node_key: [1; 32],
-            peer_address: "127.0.0.1:1".to_owned(),
-            api_url: "https://localhost:1".to_owned(),
-        };
-        self.propose(Actor::Node, Command::AdmitMember { token: None, member });
+        self.propose(Actor::Node, Command::AdmitMember { token: None, member: only_member() });
         let mut first = 1;
         for records in records.chunks(1000) {
             let texts = AuditTexts::compressed(records);
@@ -393,4 +386,14 @@ pub(crate) fn basic_header(login: &str, password: &str) -> String {
 /// Turns fail points off, whether this build has them or not.
 fn no_fail_points<T: Default>() -> T {
     T::default()
+}
+
+fn only_member() -> ClusterMember {
+    ClusterMember {
+        name: "n1".to_owned(),
+        role: MemberRole::Voter,
+        node_key: [1; 32],
+        peer_address: "127.0.0.1:1".to_owned(),
+        api_url: "https://localhost:1".to_owned(),
+    }
 }

@@ -83,7 +83,7 @@ fn clients_table(status: &AdminStatus) -> Text {
     let mut rows = vec![["CLIENT", "ADDRESS", "REQUESTS", "REFUSED"].map(str::to_owned).to_vec()];
     rows.extend(status.clients.iter().map(|one| {
         vec![
-            one.role.as_deref().unwrap_or("-").to_owned(),
+            one.role.as_deref().unwrap_or("(not authenticated)").to_owned(),
             one.address.clone(),
             one.requests.to_string(),
             one.refused.to_string(),

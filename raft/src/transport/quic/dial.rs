@@ -103,7 +103,10 @@ impl QuicEndpoint {
             |reason: String| CallError::Unreachable { peer: peer.to_string(), reason };
         let settled = state.wait_for(|state| !matches!(state, SlotState::Dialling));
         let Ok(settled) = tokio::time::timeout(self.settings.dial_timeout, settled).await else {
-            return Err(unreachable("still connecting".to_owned()));
+            return Err(unreachable(
+                "no response; check that the node is running and that its UDP port is reachable"
+                    .to_owned(),
+            ));
         };
         match settled.as_deref() {
             Ok(SlotState::Ready(connection)) => Ok(connection.clone()),
