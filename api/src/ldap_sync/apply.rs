@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use conclave_api_core::audit::{AuditEvent, with_audit};
 use conclave_api_core::blocking::off_runtime;
-use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::metrics::SYNC_RUNS;
 use conclave_api_core::request::consistency::LEADERLESS_TIME_MAX;
@@ -27,8 +27,9 @@ use crate::ldap_sync::plan::{Remainder, SyncPlan, plan_sync};
 use crate::ldap_sync::profile::SyncProfile;
 use crate::ldap_sync::runs::{LOAD_TIME_MIN, SyncRequest, failure_reason};
 use crate::policy_load::attempts::attempts;
-use crate::policy_load::audit_events::events_for_changes;
+use crate::policy_load::audit_events::{events_for_changes, events_for_rows};
 use crate::policy_load::complete::complete_plan;
+use crate::policy_load::forecast::{Forecast, entry_events};
 use crate::policy_load::overtaken::{OwnLoads, check_overtaken_except};
 
 /// Most loads of one run.
@@ -182,6 +183,8 @@ impl Loader<'_> {
         let mut events = events_for_changes(&order.by, branch, &changes);
         set_version(&mut events, branch, next_version);
         let run_event = order.run_event.as_ref().filter(|_| self.run.policy_version.is_none());
+        let forecast = Forecast::of(&based_on, &changes);
+        let id = RequestId(unique_id().map_err(ApiError::from)?);
         let command = Command::LoadPolicy {
             policy: branch.clone(),
             mode: LoadMode::Update,
@@ -197,7 +200,8 @@ impl Loader<'_> {
             let records: Vec<_> = run_event.into_iter().chain(&events).map(record).collect();
             with_audit(&services.state, services.proposer.status().node_id, &records, command)
         });
-        let (index, reply) = propose(services, order, &found.profile, command, deadline).await?;
+        let (index, reply) =
+            propose(services, order, &found.profile, id, command, deadline).await?;
         let Some(version) = loaded_version(reply)? else { return Ok(None) };
         if !is_recorded {
             self.pending_events.extend(run_event.cloned());
@@ -208,6 +212,13 @@ impl Loader<'_> {
             self.pending_events.extend(events);
         }
         self.run.policy_version = Some(version);
+        if let Some(forecast) = forecast
+            && let Some(entry) = entry_events(services, index, &id).await
+        {
+            let mut events = events_for_rows(&order.by, &forecast.unforeseen(&entry));
+            set_version(&mut events, branch, version);
+            self.pending_events.extend(events);
+        }
         Ok(Some(LogIndex(index)))
     }
 }
@@ -249,13 +260,12 @@ async fn propose(
     services: &Services,
     order: &SyncRequest,
     profile: &SyncProfile,
+    request_id: RequestId,
     body: Command,
     deadline: Instant,
 ) -> Result<(u64, Reply), LdapSyncError> {
-    let mut id = [0_u8; 16];
-    fill_random(&mut id).map_err(ApiError::from)?;
     let envelope = Envelope {
-        request_id: RequestId(id),
+        request_id,
         actor: Actor::Role(profile.owner.clone()),
         at: order.at,
         client_ip: order.client_ip.clone(),

@@ -179,8 +179,11 @@ pub(super) async fn plan_sync(
                 // A change of any other imported record must not hold up a leaver's removal.
                 let mut reads = recording.take_reads();
                 reads.extend_known(&compared.reads, &profile.branch);
-                plan.based_on =
-                    view.state.precondition(profile.branch.account(), &reads, Some(view.applied));
+                plan.set_precondition(view.state.precondition(
+                    profile.branch.account(),
+                    &reads,
+                    Some(view.applied),
+                ));
                 return Ok(SyncPlan::new(changes, compared, Some((plan, text))));
             }
         }

@@ -6,6 +6,7 @@ mod admissions;
 pub(crate) mod attempts;
 pub(crate) mod audit_events;
 pub(crate) mod complete;
+pub(crate) mod forecast;
 pub(crate) mod overtaken;
 pub(crate) mod plan;
 mod secret_warnings;

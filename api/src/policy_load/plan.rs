@@ -12,7 +12,7 @@ use conclave_domain::model::event::{self, Event};
 use conclave_domain::model::feature_level;
 use conclave_domain::model::pki::records::CaId;
 use conclave_domain::preview::access_change::Preview;
-use conclave_domain::preview::nesting::deepest_new_membership;
+use conclave_domain::preview::nesting::nested_beyond;
 use conclave_domain::rules::consent;
 use conclave_domain::rules::pki::policy::review;
 use conclave_domain::stage::CHANGE_BYTES_MAX;
@@ -75,9 +75,10 @@ pub(crate) fn plan_load(
             check_level(state, &plan.changes).map_err(PlanError::Refused)?;
             check_size(state, &plan, request.text).map_err(PlanError::Refused)?;
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
-            let after = |before: &State| Ok(Preview::of(before, &plan.changes, budget)?.after);
-            let warnings =
-                review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
+            let warnings = plan.review(state, request.policy, |state, changes| {
+                let after = |before: &State| Ok(Preview::of(before, changes, budget)?.after);
+                review_certificates(state, request.policy.account(), changes, after, budget)
+            })?;
             plan.warnings.extend(warnings);
             let state = &state.unrecorded();
             plan.warnings.extend(review_admissions(state, request, &plan.changes, budget)?);
@@ -218,12 +219,12 @@ pub(crate) fn check_group_depth(
     changes: &[Event],
     depth_max: usize,
 ) -> Result<(), ApiError> {
-    match deepest_new_membership(state, changes) {
-        Some((key, depth)) if depth > depth_max => Err(ApiError::Unprocessable(format!(
+    match nested_beyond(state, changes, depth_max) {
+        Some((key, depth)) => Err(ApiError::Unprocessable(format!(
             "granting {} to {} would nest groups {depth} levels deep, and the limit is \
              {depth_max}; reduce the nesting or increase api.group_depth_max",
             key.role, key.member
         ))),
-        Some(_) | None => Ok(()),
+        None => Ok(()),
     }
 }

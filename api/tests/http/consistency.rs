@@ -5,7 +5,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::route_info::V2_MEDIA_TYPE;
 use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::event::Event;
+use conclave_domain::types::id::Id;
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;
@@ -45,6 +48,53 @@ async fn stale_policy_plan_is_retried_and_finally_gets_409() {
     assert_eq!(reply.json()["error"]["code"], "policy_conflict");
     let wait: u32 = reply.header("retry-after").parse().unwrap();
     assert!((1..=8).contains(&wait));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_in_a_branch_do_not_hold_up_its_removal_and_are_audited_and_undone_with_it() {
+    let (root, branch) = ("/policies/demo/policy/root", "/policies/demo/policy/team");
+    let id = |text: &str| format!("demo:{text}").parse::<Id>().unwrap();
+    for (method, uri, text) in [
+        (Method::PATCH, root, "- !delete {record: !user bob}"),
+        (Method::PUT, root, "- !variable x"),
+        (Method::PUT, branch, "- !variable x"),
+        (Method::DELETE, "/branches/demo/team", ""),
+    ] {
+        let server = TestServer::new();
+        server.load_policy("demo", "[!user bob, !policy {id: team, owner: !user bob}]").await;
+        server.succeed_as("bob", Method::POST, branch, "- !policy app").await;
+        server.succeed_as("bob", Method::POST, &format!("{branch}%2Fapp"), "- !variable old").await;
+        let (team, late, old) =
+            (id("policy:team"), id("variable:team/late"), id("variable:team/app/old"));
+        let account = team.account().clone();
+        let based_on = server.state.read(|view| view.state.revision(&account)).into();
+        let changes = vec![
+            Event::ResourceAdded {
+                resource: late.clone(),
+                owner: team.clone(),
+                policy: Some(team),
+            },
+            Event::ResourceRemoved { resource: old.clone() },
+        ];
+        let other =
+            Command::ChangeAccount { account, required_privileges: Vec::new(), changes, based_on };
+        server.consensus.commit_first.lock().unwrap().push(server.envelope(Actor::Node, other));
+
+        let token = server.auth_header("demo/admin").await;
+        let (entry, spooled) = (server.state.applied_index() + 2, server.spooled().len());
+        let headers = [("authorization", token.as_str()), ("accept", V2_MEDIA_TYPE)];
+        let reply = server.send(&method, uri, &headers, text).await;
+        assert!(reply.status.is_success(), "{method} {uri}: {}", reply.text());
+        assert_eq!(server.state.applied_index(), entry, "{method} {uri} needs one attempt");
+        let exists = |id: &Id| server.state.read(|view| view.state.resource(id).is_some());
+        assert!(!exists(&late), "{method} {uri}");
+        if method != Method::DELETE {
+            let records = format!("{:?}", server.audit_records_after(spooled));
+            assert_eq!([&late, &old].map(|id| records.contains(&id.to_text())), [true, false]);
+        }
+        server.succeed_as("admin", Method::POST, &format!("/undo/demo/{entry}"), "").await;
+        assert_eq!([&late, &old].map(exists), [true, false], "{method} {uri}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -21,6 +21,7 @@
 //!
 //! The order of the writes is part of the format of the log, so changing it requires a feature level.
 
+use crate::completion::Completion;
 use crate::journal::{
     self, Applied, Archive, Changes, MemoryArchive, Origin, Write, kv_trash, legacy,
 };
@@ -173,10 +174,14 @@ impl<'a> Entry<'a> {
 
     fn write_events(&mut self, decision: Result<(Vec<Event>, Outcome), Rejection>) {
         self.reply = decision.map(|(events, outcome)| {
-            for event in &events {
-                self.evolve(event);
-            }
-            self.events = events;
+            self.events = if let Some(plan) = Completion::of(self.envelope.unwrapped().1) {
+                plan.write(self.state, (self.index, self.envelope.at), events, &mut self.effects)
+            } else {
+                for event in &events {
+                    self.evolve(event);
+                }
+                events
+            };
             outcome
         });
         self.consequences_of_writes();

@@ -12,6 +12,7 @@
 //! | [`rules`] | For each feature, how commands become events, and events become writes |
 //! | [`preview`] | What a planned change would do |
 //! | [`journal`] | The record of policy changes, and their undo |
+//! | [`completion`] | What a planned deletion removes when it is applied |
 //! | [`apply`] | The phases of an entry |
 //! | [`stage`] | Large changes that span several entries |
 //!
@@ -23,6 +24,7 @@
 
 pub mod access;
 pub mod apply;
+pub mod completion;
 mod former_paths;
 pub mod journal;
 pub mod model;

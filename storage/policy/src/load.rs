@@ -6,8 +6,9 @@ use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation;
 use conclave_domain::model::command::LoadMode;
 use conclave_domain::model::event::Event;
-use conclave_domain::model::precondition::Precondition;
+use conclave_domain::model::precondition::{Precondition, Removals};
 use conclave_domain::model::records::{Fingerprint, NewApiKey, Sealed, Version};
+use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use ipnet::IpNet;
 
@@ -74,6 +75,8 @@ pub struct Plan {
     pub public_keys: Vec<(ResourceId, String)>,
     /// What the plan depends on. A [`crate::Comparison`] leaves this to its caller, who may read more.
     pub based_on: Precondition,
+    /// It becomes a part of the precondition.
+    pub(crate) removals: Option<Removals>,
     /// Warnings for the author of the text.
     pub warnings: Vec<String>,
     /// Differences between the text and the state that an append does not apply.
@@ -105,6 +108,38 @@ impl std::fmt::Display for IgnoredChange {
 }
 
 impl Plan {
+    /// Sets [`Plan::based_on`].
+    pub fn set_precondition(&mut self, precondition: Precondition) {
+        self.based_on = precondition.with_removals(self.removals.take());
+    }
+
+    /// Runs a check of the changes of a load into `target`. What it reads only because a deleted policy takes its
+    /// annotations along is not recorded, so that the authors of that policy cannot make the plan stale.
+    ///
+    /// # Errors
+    /// The error of `check`.
+    pub fn review<T, E>(
+        &self,
+        state: &State,
+        target: &ResourceId,
+        check: impl Fn(&State, &[Event]) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let unrecorded = state.unrecorded();
+        let is_foreign = |change: &Event| {
+            let Event::AnnotationRemoved { resource, name } = change else { return false };
+            unrecorded
+                .annotation(resource, name)
+                .is_some_and(|row| row.policy.as_ref() != Some(target))
+        };
+        if !self.changes.iter().any(is_foreign) {
+            return check(state, &self.changes);
+        }
+        let own: Vec<_> =
+            self.changes.iter().filter(|change| !is_foreign(change)).cloned().collect();
+        check(state, &own)?;
+        check(&unrecorded, &self.changes)
+    }
+
     /// Like [`Plan::into_changes`], with an [`Event::SecretVersionAdded`] for each public key at
     /// the end. `seal` is called once for each, in order. `decide` sets the version numbers and
     /// drops unchanged values.

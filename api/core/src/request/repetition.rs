@@ -15,27 +15,30 @@ use zeroize::Zeroizing;
 use crate::blocking::off_runtime;
 use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::error::ApiError;
-use crate::ports::Cipher;
+use crate::ports::{Cipher, View};
 use crate::request::context::RequestContext;
 
-impl RequestContext {
-    /// The events of the command with this ID; none if the history no longer has them.
-    pub fn events_of_command(&mut self, id: &RequestId) -> Result<Vec<Event>, ApiError> {
-        self.with_unauthenticated_view(|view| {
-            let mut events = Vec::new();
-            let Some(stored) = view.state.stored_reply(id) else { return Ok(events) };
-            let before = LogIndex(stored.index.0.saturating_sub(1));
-            let read = off_runtime(|| {
-                view.journal().history(before, |entry| {
-                    if entry.index == stored.index.0 && entry.request_id == *id {
-                        events = entry.events;
-                    }
-                    Ok(ControlFlow::Break(()))
-                })
-            });
-            read.map_err(|fault| ApiError::Internal(format!("cannot read the history: {fault}")))?;
-            Ok(events)
+/// The events of the command with this ID; none if the history no longer has them.
+pub fn events_of_command(view: &View<'_>, id: &RequestId) -> Result<Vec<Event>, ApiError> {
+    let mut events = Vec::new();
+    let Some(stored) = view.state.stored_reply(id) else { return Ok(events) };
+    let before = LogIndex(stored.index.0.saturating_sub(1));
+    let read = off_runtime(|| {
+        view.journal().history(before, |entry| {
+            if entry.index == stored.index.0 && entry.request_id == *id {
+                events = entry.events;
+            }
+            Ok(ControlFlow::Break(()))
         })
+    });
+    read.map_err(|fault| ApiError::Internal(format!("cannot read the history: {fault}")))?;
+    Ok(events)
+}
+
+impl RequestContext {
+    /// See [`events_of_command`].
+    pub fn events_of_command(&mut self, id: &RequestId) -> Result<Vec<Event>, ApiError> {
+        self.with_unauthenticated_view(|view| events_of_command(view, id))
     }
 
     /// The API keys that the command with this ID created, without those that are no longer valid.

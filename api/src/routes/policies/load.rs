@@ -18,6 +18,7 @@ use conclave_api_types::policies::{CreatedRole, PolicyLoaded};
 use conclave_domain::access::rbac;
 use conclave_domain::model::command::{Actor, Command, LoadMode};
 use conclave_domain::model::outcome::{Outcome, Rejection};
+use conclave_domain::model::removal::removed_row;
 use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::digest::{hex, sha256};
@@ -33,6 +34,7 @@ use super::{dry_run, undo_header};
 use crate::policy_load::attempts::attempts;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
+use crate::policy_load::forecast::{Forecast, entry_events};
 use crate::policy_load::overtaken::check_overtaken;
 use crate::policy_load::plan::{PlanError, plan_load};
 
@@ -148,11 +150,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
             let mut plan = plan(&recording, caller, budget)?;
             check_overtaken(view, began, &plan)?;
-            plan.based_on = view.state.precondition(
-                target.account(),
-                &recording.take_reads(),
-                Some(view.applied),
-            );
+            let (reads, since) = (recording.take_reads(), Some(view.applied));
+            plan.set_precondition(view.state.precondition(target.account(), &reads, since));
             Ok((plan, newest))
         };
         let lane = if text.len() <= SMALL_CHANGE_BYTES { Lane::SmallLoads } else { Lane::General };
@@ -170,7 +169,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let based_on = std::mem::take(&mut plan.based_on);
         let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
         let events = audit_events::events_for_changes(&user, &target, &changes);
-        let removes = changes.iter().any(undo_header::is_removal);
+        let forecast = Forecast::of(&based_on, &changes);
+        let removes = forecast.is_some() || changes.iter().any(|one| removed_row(one).is_some());
         let command = Command::LoadPolicy {
             policy: target.clone(),
             mode,
@@ -182,6 +182,13 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         match call.propose(command_id, actor.clone(), command).await? {
             Ok(Outcome::PolicyLoaded { version }) => {
                 call.audit_events = events;
+                if let Some(forecast) = forecast
+                    && let Some(entry) =
+                        entry_events(&call.services, call.log_index, &command_id).await
+                    && let Some(changes) = forecast.correction(&entry)
+                {
+                    call.audit_events = audit_events::events_for_changes(&user, &target, changes);
+                }
                 for event in &mut call.audit_events {
                     event.policy = Some((target.to_string(), version));
                 }

@@ -3,22 +3,10 @@
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::journal::{Archive, Summary};
-use conclave_domain::model::event::Event;
 use conclave_domain::model::records::RequestId;
 use http::HeaderName;
 
 const UNDO_HEADER: HeaderName = HeaderName::from_static("x-conclave-undo");
-
-pub(super) fn is_removal(change: &Event) -> bool {
-    matches!(
-        change,
-        Event::RoleRemoved { .. }
-            | Event::ResourceRemoved { .. }
-            | Event::MembershipRemoved { .. }
-            | Event::PermissionRemoved { .. }
-            | Event::AnnotationRemoved { .. }
-    )
-}
 
 /// The change has succeeded, so an error only omits the header.
 pub(crate) async fn add(

@@ -10,7 +10,6 @@ use conclave_api_core::wire::collation::collation_key;
 use conclave_domain::access::rbac::{self, Subject, root_policy};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::records::Annotation;
-use conclave_domain::rules::kv;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use http::StatusCode;
@@ -188,19 +187,14 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let account = policy.account().clone();
     let prefix = format!("{}/", policy.identifier());
     let deletion = plan_and_commit(call, &account, &[0; 32], |view, caller| {
-        let state = view.state;
+        // The log repeats the checks, and lists the contents again.
+        let state = &*view.state.unrecorded();
         let may = |id: &ResourceId| rbac::is_allowed(state, caller.as_subject(), "update", id);
         let mut below = state.resources_with_prefix(&account, &prefix);
         if !may(&policy) || below.any(|(id, _)| !may(id)) {
             return Err(branch_not_found(&policy));
         }
-        let removal = |resource: &ResourceId| Event::ResourceRemoved { resource: resource.clone() };
-        let below = state.resources_with_prefix(&account, &prefix).map(|(id, _)| id);
-        // The keys of a mount above the branch are not a part of it.
-        let is_above = |mount: ResourceId| mount.identifier().len() < policy.identifier().len();
-        let below = below.filter(|id| !kv::heir(state, id).is_some_and(is_above));
-        let changes = std::iter::once(&policy).chain(below).map(removal).collect();
-        Ok(PlannedChange::new("update", &policy, changes))
+        Ok(PlannedChange::delete_branch(state, &policy))
     });
     polled_off_runtime(deletion).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))

@@ -18,9 +18,11 @@ use conclave_api_core::request::route_info::V2_MEDIA_TYPE;
 use conclave_api_core::wire::json;
 use conclave_domain::access::folder;
 use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::completion::branch_contents;
 use conclave_domain::model::command::{Actor, Command, RequiredPrivilege};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::outcome::Rejection;
+use conclave_domain::model::precondition::Removals;
 use conclave_domain::model::records::PermissionKey;
 use conclave_domain::state::State;
 use conclave_domain::types::digest::sha256;
@@ -251,17 +253,28 @@ pub(super) fn is_role_visible(state: &State, caller: Subject<'_>, role: &RoleId)
 pub(crate) struct PlannedChange {
     needs: Vec<RequiredPrivilege>,
     changes: Vec<Event>,
+    removals: Option<Removals>,
 }
 
 impl PlannedChange {
     pub(crate) fn new(privilege: &str, resource: &Id, changes: Vec<Event>) -> Self {
         let need =
             RequiredPrivilege { privilege: privilege.to_owned(), resource: resource.clone() };
-        Self { needs: vec![need], changes }
+        Self { needs: vec![need], changes, removals: None }
+    }
+
+    fn delete_branch(state: &State, policy: &Id) -> Self {
+        let ids = std::iter::once(policy.clone()).chain(branch_contents(state, policy));
+        let changes = ids.map(|resource| Event::ResourceRemoved { resource }).collect();
+        let (records, branch) = ([policy.clone()].into(), Some(policy.clone()));
+        let removals = Some(Removals { records, branch, ..Removals::default() });
+        Self { removals, ..Self::new("update", policy, changes) }
     }
 
     /// Also removes the folder permits of the deleted policies, as a policy load does.
     fn with_folder_permits(mut self, state: &State) -> Self {
+        let unrecorded = self.removals.is_some().then(|| state.unrecorded());
+        let state = unrecorded.as_deref().unwrap_or(state);
         let mut deleted = BTreeSet::new();
         for change in &self.changes {
             if let Event::ResourceRemoved { resource } = change {
@@ -302,7 +315,8 @@ pub(crate) async fn plan_and_commit(
         if planned.changes.is_empty() {
             return Ok(());
         }
-        let PlannedChange { needs, changes } = planned;
+        let PlannedChange { needs, changes, removals } = planned;
+        let based_on = based_on.with_removals(removals);
         let account = account.clone();
         let command =
             Command::ChangeAccount { account, required_privileges: needs, changes, based_on };

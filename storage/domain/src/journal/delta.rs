@@ -12,6 +12,7 @@ use crate::model::event::Event;
 use crate::model::feature_level::REVOCATION;
 use crate::model::journal::Attachment;
 pub use crate::model::journal::Origin;
+use crate::model::removal::removal_event;
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::time::{LogIndex, Timestamp};
@@ -102,6 +103,11 @@ impl Summary {
             || (self.actor.as_ref() == Some(role) && state.feature_level() >= REVOCATION)
     }
 
+    /// Whether it has removed a row or a value.
+    pub fn has_removals(&self) -> bool {
+        self.removed + self.trashed_secrets > 0
+    }
+
     /// The folders from which a write has deleted secrets. An undo of that write has the same ones.
     pub fn folders(&self) -> impl Iterator<Item = &ResourceId> {
         self.policies.iter().filter(|id| id.kind() == ResourceKind::Folder)
@@ -155,13 +161,7 @@ impl RowChange {
             return None;
         }
         let Some(after) = self.after.as_deref() else {
-            return Some(match self.key.clone() {
-                RowKey::Resource(resource) => Event::ResourceRemoved { resource },
-                RowKey::Membership(key) => Event::MembershipRemoved { key },
-                RowKey::Permission(key) => Event::PermissionRemoved { key },
-                RowKey::Annotation(resource, name) => Event::AnnotationRemoved { resource, name },
-                _ => return None,
-            });
+            return removal_event(&self.key);
         };
         Some(match after.clone() {
             Row::Resource(resource, row) if self.before.is_some() => {

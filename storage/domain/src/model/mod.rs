@@ -26,6 +26,7 @@ pub mod policy_change;
 pub mod precondition;
 pub mod records;
 pub mod recovery_set;
+pub mod removal;
 pub mod retention_time;
 pub mod secret_id;
 pub mod site;

@@ -1,5 +1,7 @@
 //! What must still be true when the log applies changes that were planned earlier.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::facet::Facets;
@@ -27,6 +29,19 @@ pub struct PlanReads {
     pub queries: Vec<Query>,
     /// The digest of their results.
     pub digest: Digest,
+    /// If set, the log [completes](crate::completion) the removals of the plan.
+    pub removals: Option<Removals>,
+}
+
+/// What a request has said about removals, as opposed to what its planner has derived from the state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removals {
+    /// The records to delete.
+    pub records: BTreeSet<Id>,
+    /// A policy to delete with whatever is below its path.
+    pub branch: Option<Id>,
+    /// The folder permits that stay, even if the policy of their path is deleted.
+    pub kept_permits: BTreeSet<PermissionKey>,
 }
 
 /// A set of rows. It is stored as it is declared, so variants are only ever appended.
@@ -50,6 +65,20 @@ impl Precondition {
     /// Empty for a revision.
     pub fn queries(&self) -> &[Query] {
         if let Self::Reads(reads) = self { &reads.queries } else { &[] }
+    }
+
+    /// See [`PlanReads::removals`].
+    pub fn removals(&self) -> Option<&Removals> {
+        if let Self::Reads(reads) = self { reads.removals.as_ref() } else { None }
+    }
+
+    /// Sets them. A revision needs none, because it covers everything that the plan lists.
+    #[must_use]
+    pub fn with_removals(mut self, removals: Option<Removals>) -> Self {
+        if let Self::Reads(reads) = &mut self {
+            reads.removals = removals;
+        }
+        self
     }
 
     pub(crate) fn level(&self) -> u32 {

@@ -70,8 +70,16 @@ impl<'a> Preview<'a> {
     pub fn of(before: &'a State, events: &[Event], budget: Budget<'_>) -> Result<Self, Exhausted> {
         let mut preview = Self::of_effects(before, &[], budget)?;
         for event in events {
-            preview
-                .apply(&evolve(&preview.after, LogIndex(u64::MAX), Timestamp(0), event), budget)?;
+            let writes = |state: &State| evolve(state, LogIndex(u64::MAX), Timestamp(0), event);
+            // A plan must not depend on the contents of what it deletes.
+            let is_deletion =
+                matches!(event, Event::ResourceRemoved { .. } | Event::RoleRemoved { .. });
+            let effects = if is_deletion {
+                writes(&preview.after.unrecorded())
+            } else {
+                writes(&preview.after)
+            };
+            preview.apply(&effects, budget)?;
         }
         Ok(preview)
     }

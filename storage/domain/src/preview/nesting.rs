@@ -12,6 +12,22 @@ use crate::types::time::{LogIndex, Timestamp};
 /// The new membership of a group or layer in another that lies on the longest chain of such
 /// memberships, with the length of that chain. Chains that the events do not extend are not measured.
 pub fn deepest_new_membership(state: &State, events: &[Event]) -> Option<(MembershipKey, usize)> {
+    measure(state, events, true)
+}
+
+/// The same, if the chain is longer than a limit.
+pub fn nested_beyond(
+    state: &State,
+    events: &[Event],
+    limit: usize,
+) -> Option<(MembershipKey, usize)> {
+    // Deletions only shorten chains, and following them would make the plan depend on all that they remove.
+    let is_too_deep = |(_, depth): &(MembershipKey, usize)| *depth > limit;
+    measure(state, events, false).filter(is_too_deep)?;
+    deepest_new_membership(state, events).filter(is_too_deep)
+}
+
+fn measure(state: &State, events: &[Event], with_removals: bool) -> Option<(MembershipKey, usize)> {
     let added = events.iter().filter_map(|event| {
         let Event::MembershipAdded { key, .. } = event else { return None };
         (key.is_nesting() && state.membership(key).is_none()).then_some(key)
@@ -21,7 +37,9 @@ pub fn deepest_new_membership(state: &State, events: &[Event]) -> Option<(Member
         return None;
     }
     let mut after = state.clone();
-    for event in events.iter().filter(|event| affects_nesting(event)) {
+    for event in events.iter().filter(|event| {
+        affects_nesting(event) && (with_removals || matches!(event, Event::MembershipAdded { .. }))
+    }) {
         for effect in evolve(&after, LogIndex(u64::MAX), Timestamp(0), event) {
             after.apply(&effect);
         }

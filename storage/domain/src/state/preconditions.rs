@@ -29,7 +29,7 @@ impl State {
         match (self.feature_level() >= READ_SETS).then(|| reads.to_queries()).flatten() {
             Some(queries) => {
                 let digest = self.digest_of(&queries);
-                Precondition::Reads(Box::new(PlanReads { since, queries, digest }))
+                Precondition::Reads(Box::new(PlanReads { since, queries, digest, removals: None }))
             }
             None => self.revision(account).into(),
         }

@@ -37,6 +37,11 @@ impl State {
         }
     }
 
+    /// Adds an ID to the read set without any of its rows, for [`ReadSet::extend_known`].
+    pub fn mention(&self, id: &Id) {
+        self.note(|reads| reads.add_facets(id, Facets::default()));
+    }
+
     pub(super) fn is_recording(&self) -> bool {
         self.reads.is_some()
     }

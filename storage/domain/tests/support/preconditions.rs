@@ -4,6 +4,7 @@ use conclave_domain::access::rbac;
 use conclave_domain::model::command::{Command, LoadMode};
 use conclave_domain::model::effect::Row;
 use conclave_domain::model::feature_level::READ_SETS;
+use conclave_domain::model::precondition::Removals;
 use conclave_domain::model::records::{
     Annotation, IssuerKey, Membership, MembershipKey, Permission, PermissionKey, Resource, Role,
 };
@@ -47,6 +48,11 @@ pub(super) fn commands() -> [Command; 2] {
     recording.issuer(&IssuerKey { account: account.clone(), issuer: "i".into() });
     assert_eq!(recording.variables_in(&id("folder:a")).count(), 1);
     let based_on = state.precondition(&account, &recording.take_reads(), Some(LogIndex(7)));
+    let removals = Removals {
+        records: [bob.clone()].into(),
+        branch: Some(id("policy:a")),
+        kept_permits: [permit("folder:a")].into(),
+    };
     [
         Command::LoadPolicy {
             policy: root,
@@ -60,7 +66,7 @@ pub(super) fn commands() -> [Command; 2] {
             account,
             required_privileges: Vec::new(),
             changes: Vec::new(),
-            based_on,
+            based_on: based_on.with_removals(Some(removals)),
         },
     ]
 }

@@ -15,8 +15,10 @@
 //! Removals list every dependent record explicitly, owned records before their owners, so that the
 //! cascade of an event never removes what another event of the plan has added.
 
+mod dependencies;
 mod removal;
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
@@ -51,10 +53,13 @@ pub fn plan(state: &State, request: &LoadRequest<'_>) -> Result<Plan, PolicyErro
     let prepared = prepare(request, &owner_of_target(&recording, request.policy)?)?;
     let mut comparison = Comparison::new(&recording, &prepared);
     loop {
-        if let ComparisonStep::Done(plan) = comparison.advance(usize::MAX)? {
-            let based_on =
-                state.precondition(request.policy.account(), &recording.take_reads(), None);
-            return Ok(Plan { based_on, ..*plan });
+        if let ComparisonStep::Done(mut plan) = comparison.advance(usize::MAX)? {
+            plan.set_precondition(state.precondition(
+                request.policy.account(),
+                &recording.take_reads(),
+                None,
+            ));
+            return Ok(*plan);
         }
     }
 }
@@ -219,13 +224,24 @@ impl<'p> Comparison<'p> {
                 self.at = 0;
                 let Some(next) = self.stage.next() else {
                     let mut plan = planner.progress.plan;
-                    Review::new(state, planner.actor, &plan.changes)
-                        .of_load(desired, prepared.rules.dynamic_secrets)
-                        .check()?;
+                    let deletes_role = |change: &Event| matches!(change, Event::RoleRemoved { .. });
+                    if prepared.mode == LoadMode::Replace || plan.changes.iter().any(deletes_role) {
+                        plan.removals = Some(dependencies::read_named(
+                            state,
+                            &prepared.target,
+                            desired,
+                            &plan.changes,
+                        ));
+                    }
+                    plan.review(state, &prepared.target, |state, changes| {
+                        Review::new(state, planner.actor, changes)
+                            .of_load(desired, prepared.rules.dynamic_secrets)
+                            .check()
+                    })?;
                     plan.warnings.extend_from_slice(prepared.warnings());
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
                     let of_permits = permit_warnings::of_load(
-                        &state.unrecorded(),
+                        &planner.unrecorded,
                         planner.actor,
                         &plan.changes,
                         desired,
@@ -286,8 +302,23 @@ struct RemovedRows {
     annotations: HashSet<(ResourceId, String)>,
 }
 
+impl RemovedRows {
+    fn has_membership(&self, key: &MembershipKey) -> bool {
+        self.ids.contains(&key.role)
+            || self.ids.contains(&key.member)
+            || self.memberships.contains(key)
+    }
+
+    fn has_permission(&self, key: &PermissionKey) -> bool {
+        self.ids.contains(&key.resource)
+            || self.ids.contains(&key.role)
+            || self.permissions.contains(key)
+    }
+}
+
 struct Planner<'a> {
     state: &'a State,
+    unrecorded: Cow<'a, State>,
     target: &'a ResourceId,
     actor: Subject<'a>,
     /// The declaring policy of new rows: always the target.
@@ -302,6 +333,7 @@ impl<'a> Planner<'a> {
     fn new(state: &'a State, prepared: &'a PreparedPolicy, progress: ComparisonProgress) -> Self {
         Self {
             state,
+            unrecorded: state.unrecorded(),
             target: &prepared.target,
             actor: Subject { role: &prepared.actor, groups: &prepared.groups },
             declaring_policy: Some(prepared.target.clone()),
@@ -323,18 +355,12 @@ impl<'a> Planner<'a> {
     }
 
     fn membership(&self, key: &MembershipKey) -> Option<Membership> {
-        let is_removed = self.progress.removed.ids.contains(&key.role)
-            || self.progress.removed.ids.contains(&key.member)
-            || self.progress.removed.memberships.contains(key);
-        if is_removed { None } else { self.state.membership(key) }
+        if self.progress.removed.has_membership(key) { None } else { self.state.membership(key) }
     }
 
     /// If a permission exists, whether this policy declared it.
     fn permission(&self, key: &PermissionKey) -> Option<bool> {
-        let is_removed = self.progress.removed.ids.contains(&key.resource)
-            || self.progress.removed.ids.contains(&key.role)
-            || self.progress.removed.permissions.contains(key);
-        if is_removed {
+        if self.progress.removed.has_permission(key) {
             return None;
         }
         self.state.permission(key).map(|row| self.is_declared_here(row.policy.as_ref()))

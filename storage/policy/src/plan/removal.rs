@@ -1,5 +1,5 @@
 //! Plans what a load removes: the rows that a replacement no longer declares, explicit deletions, and everything that
-//! depends on them.
+//! depends on them. The dependents are read without recording, because the log determines them again.
 
 use std::collections::{HashMap, HashSet};
 
@@ -38,17 +38,6 @@ impl PlannedRemoval {
 }
 
 impl<'a> Planner<'a> {
-    /// What a role owns. The log removes the hosts that a factory enrolls later, so they cannot hold up its deletion.
-    fn owned_by(&self, role: &RoleId) -> Vec<ResourceId> {
-        if role.kind() != ResourceKind::HostFactory {
-            return self.state.owned_resources(role);
-        }
-        let mut owned = self.state.unrecorded().owned_resources(role);
-        // This records the owner of each.
-        owned.retain(|id| self.state.resource(id).is_some());
-        owned
-    }
-
     /// The new owner that this load gives to an existing resource of this policy.
     fn new_owner(&self, id: &ResourceId) -> Option<&'a RoleId> {
         let record = self.desired.record(id)?;
@@ -60,7 +49,7 @@ impl<'a> Planner<'a> {
 
     /// Plans the removal of everything that this policy no longer declares.
     pub(super) fn remove_undeclared(&mut self) -> Result<(), PolicyError> {
-        let declared = self.state.declared_by(self.target);
+        let declared = self.unrecorded.declared_by(self.target);
         let mut removal = PlannedRemoval::default();
         let ids = declared.roles.into_iter().chain(declared.resources);
         for id in ids.filter(|id| !self.desired.by_id.contains_key(id)) {
@@ -103,12 +92,15 @@ impl<'a> Planner<'a> {
             while let Some(id) = removal.ids.get(next).cloned() {
                 next += 1;
                 if id.kind().is_role() {
-                    for owned in
-                        self.owned_by(&id).into_iter().filter(|id| self.is_same_account(id))
+                    for owned in self
+                        .unrecorded
+                        .owned_resources(&id)
+                        .into_iter()
+                        .filter(|id| self.is_same_account(id))
                     {
                         if self.new_owner(&owned).is_some() {
                             handovers.push(owned);
-                        } else if removal.spares(self.state, &owned) {
+                        } else if removal.spares(&self.unrecorded, &owned) {
                             spared.push(owned);
                         } else {
                             removal.add(owned);
@@ -116,7 +108,7 @@ impl<'a> Planner<'a> {
                     }
                 }
                 if id.kind() == ResourceKind::Policy {
-                    let declared = self.state.declared_by(&id);
+                    let declared = self.unrecorded.declared_by(&id);
                     for id in declared.roles.into_iter().chain(declared.resources) {
                         removal.add(id);
                     }
@@ -128,7 +120,7 @@ impl<'a> Planner<'a> {
             // A resource is removed, too, if its new owner is removed.
             let before = removal.ids.len();
             for key in &spared {
-                if !removal.spares(self.state, key) {
+                if !removal.spares(&self.unrecorded, key) {
                     removal.add(key.clone());
                 }
             }
@@ -186,7 +178,7 @@ impl<'a> Planner<'a> {
     fn ending_folder_permits(&self, ids: &[Id], removed: &HashSet<Id>) -> Vec<PermissionKey> {
         let is_deleted = |id: &Id| removed.contains(id) || self.progress.removed.ids.contains(id);
         let permits =
-            ids.iter().flat_map(|id| folder::permits_ending_with(self.state, id, is_deleted));
+            ids.iter().flat_map(|id| folder::permits_ending_with(&self.unrecorded, id, is_deleted));
         permits.filter(|key| !self.desired.folder_permits.contains(key)).collect()
     }
 
@@ -204,14 +196,15 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// The log deletes a role whoever owns it by then, so only its absence is recorded.
+    fn exists(&self, id: &Id) -> bool {
+        self.unrecorded.role(id).is_some() || self.state.resource(id).is_some()
+    }
+
     /// Whether a deletion applies to a row, even if another part of this load removes that row first.
     fn has_match(&self, deletion: &Deletion) -> bool {
         match deletion {
-            Deletion::Record(id) => {
-                self.desired.by_id.contains_key(id)
-                    || self.state.resource(id).is_some()
-                    || self.state.role(id).is_some()
-            }
+            Deletion::Record(id) => self.desired.by_id.contains_key(id) || self.exists(id),
             Deletion::Membership(key) => {
                 self.progress.added_memberships.contains(key)
                     || self
@@ -255,8 +248,7 @@ impl<'a> Planner<'a> {
             match deletion {
                 Deletion::Record(id) => {
                     let is_there = owners.contains_key(id)
-                        || self.resource(id).is_some()
-                        || (id.kind().is_role() && self.role(id).is_some());
+                        || (!self.progress.removed.ids.contains(id) && self.exists(id));
                     if !is_there || deleted.contains(id) {
                         continue;
                     }
@@ -318,7 +310,7 @@ impl<'a> Planner<'a> {
         }
         for key in self.ending_folder_permits(&policies, &deleted) {
             let is_gone = deleted.contains(&key.role) || dropped_permissions.contains(&key);
-            if !is_gone && self.permission(&key).is_some() {
+            if !is_gone && !self.progress.removed.has_permission(&key) {
                 self.progress.removed.permissions.insert(key.clone());
                 self.progress.plan.changes.push(Event::PermissionRemoved { key });
             }
@@ -352,32 +344,41 @@ impl<'a> Planner<'a> {
             for owned_id in owned.get(&id).into_iter().flatten() {
                 take(owned_id, &mut removal);
             }
-            for owned_id in self.owned_by(&id) {
+            for owned_id in self.unrecorded.owned_resources(&id) {
                 // Skip what is already removed, and what this load gives to another owner.
                 let is_skipped =
                     self.progress.removed.ids.contains(&owned_id) || owners.contains_key(&owned_id);
                 if !is_skipped
                     && self.is_same_account(&owned_id)
-                    && !removal.spares(self.state, &owned_id)
+                    && !removal.spares(&self.unrecorded, &owned_id)
                 {
                     take(&owned_id, &mut removal);
                 }
             }
             if id.kind() == ResourceKind::Policy && !self.progress.removed.ids.contains(&id) {
-                let declared = self.state.declared_by(&id);
+                let declared = self.unrecorded.declared_by(&id);
                 for declared_id in declared.roles.iter().chain(&declared.resources) {
                     if !self.progress.removed.ids.contains(declared_id) {
                         take(declared_id, &mut removal);
                     }
                 }
                 removal.memberships.extend(
-                    declared.memberships.into_iter().filter(|key| self.membership(key).is_some()),
+                    declared
+                        .memberships
+                        .into_iter()
+                        .filter(|key| !self.progress.removed.has_membership(key)),
                 );
                 removal.permissions.extend(
-                    declared.permissions.into_iter().filter(|key| self.permission(key).is_some()),
+                    declared
+                        .permissions
+                        .into_iter()
+                        .filter(|key| !self.progress.removed.has_permission(key)),
                 );
                 removal.annotations.extend(
-                    declared.annotations.into_iter().filter(|(id, _)| self.resource(id).is_some()),
+                    declared
+                        .annotations
+                        .into_iter()
+                        .filter(|(id, _)| !self.progress.removed.ids.contains(id)),
                 );
             }
         }

@@ -1,12 +1,14 @@
 //! Loads that are planned on one state, and committed one after the other.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use conclave_domain::model::command::{Actor, Command, LoadMode};
-use conclave_domain::model::effect::Row;
+use conclave_domain::model::effect::RowKey;
 use conclave_domain::model::event::Event;
 use conclave_domain::model::records::{Digest, MembershipKey, NewApiKey, Sealed};
-use conclave_domain::preview::nesting::deepest_new_membership;
+use conclave_domain::model::removal::removed_row;
+use conclave_domain::preview::nesting::nested_beyond;
 use conclave_domain::state::State;
 use conclave_policy::{
     Comparison, ComparisonStep, LoadRequest, PolicyRules, owner_of_target, prepare,
@@ -37,13 +39,14 @@ fn plan(state: &State, Load(branch, mode, text): &Load, has_fault: bool) -> Opti
     };
     let mut recording = state.recording();
     let prepared = prepare(&request, &owner_of_target(&recording, &policy).ok()?).ok()?;
-    let ComparisonStep::Done(plan) =
+    let ComparisonStep::Done(mut plan) =
         Comparison::new(&recording, &prepared).advance(usize::MAX).ok()?
     else {
         return None;
     };
-    let nesting = deepest_new_membership(if has_fault { state } else { &recording }, &plan.changes);
-    let based_on = state.precondition(policy.account(), &recording.take_reads(), None);
+    let nesting = nested_beyond(if has_fault { state } else { &recording }, &plan.changes, 1);
+    plan.set_precondition(state.precondition(policy.account(), &recording.take_reads(), None));
+    let based_on = plan.based_on.clone();
     let changes =
         plan.into_changes(|_| NewApiKey { sealed: Sealed(vec![1]), digest: Digest([1; 32]) });
     let command = Command::LoadPolicy {
@@ -54,7 +57,7 @@ fn plan(state: &State, Load(branch, mode, text): &Load, has_fault: bool) -> Opti
         changes,
         based_on,
     };
-    nesting.is_none_or(|(_, depth)| depth <= 1).then_some(command)
+    nesting.is_none().then_some(command)
 }
 
 fn fixture() -> PolicyFixture {
@@ -70,12 +73,21 @@ fn commit_all(earlier: &[Load], loads: &[Load], has_fault: bool) -> Result<usize
         plan(&fixture.state, load, false).map(|command| fixture.execute(Actor::Node, command));
     }
     let (start, mut accepted) = (fixture.state.clone(), 0);
-    let rows_after = |fixture: &mut PolicyFixture, command| -> Option<Vec<Row>> {
-        fixture.execute(Actor::Node, command).ok().map(|_| fixture.state.rows())
+    let rows_after = |fixture: &mut PolicyFixture, command| {
+        let (events, _) = fixture.execute(Actor::Node, command).ok()?;
+        let removed = events.iter().filter_map(removed_row);
+        let records: BTreeSet<_> =
+            removed.filter(|row| matches!(row, RowKey::Resource(_))).collect();
+        Some((fixture.state.rows(), records))
     };
     for load in loads {
-        let serial = plan(&fixture.state, load, false)
-            .and_then(|command| rows_after(&mut fixture.clone(), command));
+        let serial = plan(&fixture.state, load, false).and_then(|mut command| {
+            // The log then applies exactly what the planner has listed.
+            if let Command::LoadPolicy { policy, based_on, .. } = &mut command {
+                *based_on = fixture.state.revision(policy.account()).into();
+            }
+            rows_after(&mut fixture.clone(), command)
+        });
         let concurrent =
             plan(&start, load, has_fault).and_then(|command| rows_after(&mut fixture, command));
         if concurrent.is_some() && concurrent != serial {
@@ -94,7 +106,7 @@ fn loads(count: usize) -> impl Strategy<Value = Vec<Load>> {
         "!group /a/g0",
         "!host /h0",
     ]);
-    let statement = (0..12_u8, 0..2_u8, member).prop_map(|(kind, own, other)| match kind {
+    let statement = (0..16_u8, 0..2_u8, member).prop_map(|(kind, own, other)| match kind {
         0 => format!("!group {{id: g{own}, owner: {other}}}"),
         1 => format!("!variable {{id: v{own}, annotations: {{a: '{other}'}}}}"),
         2 => format!("!host {{id: h0, restricted_to: 10.0.0.{own}}}"),
@@ -105,10 +117,13 @@ fn loads(count: usize) -> impl Strategy<Value = Vec<Load>> {
         7 => format!("!delete {{record: !variable v{own}}}"),
         8 => format!("!permit {{role: {other}, privilege: read, resource: !folder a/x}}"),
         9 if own == 0 => "!delete {record: !policy a}".to_owned(),
+        10 => format!("!policy {{id: x, owner: {other}, body: [!variable v{own}]}}"),
+        11 => format!("!permit {{role: {other}, privilege: read, resource: !folder x}}"),
+        12 => format!("!policy {{id: {}, owner: {other}}}", ["a", "b"][usize::from(own)]),
         _ => format!("!grant {{role: !group g{own}, member: {other}}}"),
     });
-    let branch = prop::sample::select(vec!["root", "root", "a", "b"]);
-    let mode = prop_oneof![1 => Just(LoadMode::Append), 6 => Just(LoadMode::Update), 1 => Just(LoadMode::Replace)];
+    let branch = prop::sample::select(vec!["root", "root", "root", "a", "a", "b", "a/x"]);
+    let mode = prop_oneof![1 => Just(LoadMode::Append), 6 => Just(LoadMode::Update), 2 => Just(LoadMode::Replace)];
     let load = (branch, mode, prop::collection::vec(statement, 1..3));
     prop::collection::vec(
         load.prop_map(|(branch, mode, all)| Load(branch, mode, format!("[{}]", all.join(", ")))),
@@ -181,4 +196,93 @@ fn enrollment_holds_up_neither_a_grant_to_its_layer_nor_the_deletion_of_its_fact
         fixture.execute(Actor::Node, command).unwrap();
     }
     assert_eq!(fixture.state.role(&host), None);
+}
+
+#[test]
+fn no_load_into_a_branch_holds_up_its_deletion() {
+    let mut runner = TestRunner::new(Config { failure_persistence: None, ..Config::default() });
+    let result = runner.run(&(loads(6), loads(6)), |(mut earlier, mut loads)| {
+        for all in [&mut earlier, &mut loads] {
+            all.retain(|Load(branch, ..)| *branch != "root");
+        }
+        let others = commit_all(&earlier, &loads, false).unwrap();
+        loads.push(Load("root", LoadMode::Update, "- !delete {record: !policy a}".to_owned()));
+        prop_assert_eq!(commit_all(&earlier, &loads, false).unwrap(), others + 1);
+        Ok(())
+    });
+    result.unwrap();
+}
+
+#[test]
+fn removal_follows_a_concurrent_change_of_its_contents() {
+    let update = |branch, text: &str| Load(branch, LoadMode::Update, text.to_owned());
+    let permit = "{role: !group /g0, privilege: read, resource: !folder x}";
+    let cases = [
+        // A grant that the check of the nesting reads stays with its policy.
+        (
+            vec![
+                update("root", "- !policy {id: a, owner: !host h0}"),
+                update("a", "[!policy x, !grant {role: !policy x, member: !group /g1}]"),
+            ],
+            update("root", "- !policy {id: a, owner: !group g2}"),
+            update(
+                "root",
+                "[!grant {role: !group g1, member: !group g0}, !delete {record: !host h0}]",
+            ),
+        ),
+        // A grant that the text omits ends, although its group has escaped the deletion.
+        (
+            vec![
+                update("root", "- !policy a/x"),
+                update("a", "[!group old, !group devs]"),
+                update("a/x", "- !policy {id: ops, owner: !group /a/old}"),
+                update("a", "- !grant {role: !policy x/ops, member: !group devs}"),
+            ],
+            update("a/x", "- !policy ops"),
+            Load(
+                "a",
+                LoadMode::Replace,
+                "[!group devs, !grant {role: !group devs, member: !group /g1}]".to_owned(),
+            ),
+        ),
+        // A folder becomes empty, so a permit from another branch ends.
+        (
+            vec![
+                update("root", &format!("- !permit {}", permit.replace(" x", " a/x"))),
+                update("a", "[!policy x, !variable x/v]"),
+            ],
+            update("a", "- !delete {record: !variable x/v}"),
+            update("a", &format!("[!delete {{record: !policy x}}, !deny {permit}]")),
+        ),
+        (
+            vec![],
+            update("b", "- !host {id: h0, owner: !group g0}"),
+            update("root", "- !delete {record: !host b/h0}"),
+        ),
+        (
+            vec![update("a", "- !variable {id: v1, annotations: {a: b}}")],
+            update("a", "- !variable {id: v1, annotations: {c: d}}"),
+            Load("a", LoadMode::Replace, "- !variable x".to_owned()),
+        ),
+        // The review of the mount applies the deletion to a copy of the state.
+        (
+            vec![],
+            update("a", "- !variable v1"),
+            update(
+                "root",
+                "[!policy {id: kv, annotations: {kv/version: '2'}}, !delete {record: !policy a}]",
+            ),
+        ),
+    ];
+    for (earlier, other, removal) in cases {
+        let mut setup = fixture();
+        for Load(branch, mode, text) in &earlier {
+            setup.load(&id(&format!("policy:{branch}")), *mode, text).unwrap();
+        }
+        assert_eq!(
+            commit_all(&earlier, &[other, removal.clone()], false).unwrap(),
+            2,
+            "{removal:?}"
+        );
+    }
 }

@@ -174,6 +174,9 @@ impl DecisionContext<'_> {
             .account(account)
             .ok_or_else(|| not_found(&crate::access::rbac::root_policy(account)))?;
         self.state.check_precondition(account, based_on)?;
+        if let Some(branch) = based_on.removals().and_then(|removals| removals.branch.as_ref()) {
+            self.authorize_update_below(branch)?;
+        }
         let brought = resources_added_by(changes);
         let checked = changes.iter().filter_map(|change| {
             match check_api_change(self.state, account, change) {
