@@ -17,6 +17,7 @@ pub mod disk_space;
 pub mod error;
 pub mod health;
 pub mod http;
+pub mod journal_index;
 pub mod leaderless;
 pub mod leases;
 pub mod metrics;

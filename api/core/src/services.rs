@@ -20,6 +20,7 @@ use crate::credentials::token_service::TokenService;
 use crate::disk_space::StorageStatus;
 use crate::error::ApiError;
 use crate::http::limits::FailureLimiter;
+use crate::journal_index::JournalIndex;
 use crate::leases::LeasePort;
 use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::page_cache::PageCache;
@@ -92,6 +93,8 @@ pub struct Services {
     pub capacity: Capacity,
     /// What has been decoded from large log entries.
     pub page_cache: PageCache,
+    /// Which parts of the journal concern whom.
+    pub journal_index: JournalIndex,
     /// Calls servers that policies name. It refuses to connect in a rehearsal.
     pub outbound: Arc<OutboundClient>,
     /// As `outbound`, for calls that change nothing there, such as the check of a login. It works in a rehearsal.
@@ -150,6 +153,7 @@ impl Services {
             login_failures: FailureLimiter::new(settings.failures_max, settings.failure_window),
             capacity: Capacity::new(&settings),
             page_cache: PageCache::default(),
+            journal_index: JournalIndex::default(),
             outbound: Arc::new(client()),
             lookups: Arc::new(client().for_lookups()),
             metrics: ApiMetrics::new(routes),

@@ -1,6 +1,7 @@
 //! Pages of a large policy change: the entry is decoded once, and each page obeys the current permissions.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::journal::JournalCommand;
@@ -169,4 +170,44 @@ async fn pages_of_past_access_rewind_the_journal_once() {
     assert!(whole.len() > 500);
     assert_eq!((roles, cache_additions(&server)), (whole, 1));
     get(&server, ALICE, &path, 403).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_skip_unrelated_changes_and_follow_a_new_privilege() {
+    let server = start().await;
+    let mut own = vec![add_variables(&server, "team%2Fa", 1).await];
+    for number in 0..600 {
+        load(&server, Method::POST, "team", format!("- !variable n{number}")).await;
+        if number % 250 == 0 {
+            get(&server, ALICE, "/undo/demo", 200).await;
+        }
+    }
+    own.insert(0, load(&server, Method::PUT, "team%2Fa", "- !group g".to_owned()).await);
+    let listed = async |who| {
+        let page = get(&server, who, "/undo/demo?limit=1000", 200).await;
+        let entries = page["entries"].as_array().unwrap().iter();
+        entries.map(|entry| entry["index"].as_u64().unwrap()).collect::<Vec<_>>()
+    };
+    for _ in 0..2 {
+        assert_eq!(listed(ALICE).await, own);
+        let trash = get(&server, ALICE, "/trash/demo", 200).await;
+        assert_eq!(trash["secrets"][0]["id"], "demo:variable:team/a/v0");
+    }
+    let mut visited = 0;
+    let scanned = server.app.journal_index.scan(
+        &server.state.current().view(),
+        (LogIndex(own[1]), LogIndex(u64::MAX)),
+        |id, _| id.identifier() == "team/a",
+        |_| {
+            visited += 1;
+            ControlFlow::Continue(())
+        },
+    );
+    scanned.unwrap();
+    assert!((1..=256).contains(&visited), "{visited}");
+
+    server
+        .update_root("- !permit {role: !user eve, privilege: update, resource: !policy team}")
+        .await;
+    assert_eq!(listed(EVE).await.len(), 600);
 }

@@ -27,6 +27,8 @@ const SMALL_ROWS_MAX: usize = 2_000;
 const SMALL_BYTES_MAX: usize = 1 << 20;
 /// An undo searches the rows of later deletions, which is so many times faster than writing them.
 const SEARCH_FACTOR: usize = 20;
+/// It also reads the summary of every later change. This many take as long as a small change.
+const SMALL_SUMMARIES_MAX: usize = 10_000;
 /// A new leader discards all stages, and the change is then staged again.
 const ATTEMPTS_MAX: usize = 3;
 /// The time for each entry, even if planning has used up that of the request.
@@ -46,7 +48,8 @@ fn has_many_rows(view: &View<'_>, command: &Command) -> bool {
     let Command::Journal(JournalCommand::Undo(entry)) = command else {
         return stage::writes_more_than(view.state, command, SMALL_ROWS_MAX);
     };
-    let (before, mut rows) = (LogIndex(entry.0.saturating_sub(1)), 0);
+    let (before, mut rows, mut summaries, mut is_large) =
+        (LogIndex(entry.0.saturating_sub(1)), 0, 0, false);
     // The undo itself reports a journal that cannot be read.
     let _unreadable = view.journal().summaries(before, view.applied, |summary| {
         let size = summary.added + summary.changed + summary.removed + 2 * summary.trashed_secrets;
@@ -55,9 +58,11 @@ fn has_many_rows(view: &View<'_>, command: &Command) -> bool {
         } else if summary.removed > 0 || matches!(summary.origin, Origin::Undo(_)) {
             rows += size / SEARCH_FACTOR;
         }
-        Ok(if rows > SMALL_ROWS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        summaries += 1;
+        is_large = rows > SMALL_ROWS_MAX || summaries > SMALL_SUMMARIES_MAX;
+        Ok(if is_large { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     });
-    rows > SMALL_ROWS_MAX
+    is_large
 }
 
 /// One change on its way through the log.

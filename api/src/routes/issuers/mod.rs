@@ -124,7 +124,7 @@ fn variables_of_issuer<'a>(
     state: &'a State,
     key: &'a IssuerKey,
 ) -> impl Iterator<Item = &'a ResourceId> {
-    let variables = state.resources(Some(&key.account), Some(ResourceKind::Variable));
+    let variables = state.resources_with_prefix(&key.account, dynamic::DYNAMIC_PREFIX);
     variables.map(|(id, _)| id).filter(|id| {
         let issuer = state.annotation(id, dynamic::ISSUER_ANNOTATION);
         issuer.is_some_and(|issuer| issuer.value == key.issuer)

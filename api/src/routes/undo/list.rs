@@ -10,7 +10,7 @@ use conclave_domain::types::time::LogIndex;
 use serde_json::json;
 
 use super::viewer::{
-    PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_account, requested_entry,
+    PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, Wanted, parse_index, requested_account, requested_entry,
 };
 use super::visible::VisibleChange;
 use crate::routes::journal::{row_document, unreadable};
@@ -22,12 +22,14 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         call.query.non_blank("before").map(|text| parse_index("before", text)).transpose()?;
     let through = LogIndex(before.map_or(u64::MAX, |before| before.0.saturating_sub(1)));
     let (wants_all, now) = (call.boolean("all")?, call.now);
+    let index = call.services.journal_index.clone();
+    let wanted = if wants_all { Wanted::Visible } else { Wanted::Undoable };
     call.with_budget(|view, caller, budget| {
         let viewer = Viewer::new(view, caller, &account, now)?;
         let retention = viewer.retention;
         let after = if wants_all { retention.deltas_after } else { retention.trash_after };
         let (mut entries, mut work) = (Vec::new(), 0);
-        let next = viewer.scan(after, through, budget, |summary| {
+        let next = viewer.scan(&index, wanted, (after, through), budget, |summary| {
             let is_listed =
                 if wants_all { viewer.may_see(summary) } else { viewer.can_undo(summary) };
             if work >= PAGE_WORK_MAX || (is_listed && entries.len() == limit) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use conclave_api_core::blocking::polled_off_runtime;
 use conclave_api_core::console::login_changes::undo_changes_login;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::journal_index::JournalIndex;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::undo::UndoResult;
@@ -123,11 +124,11 @@ async fn with_plan<T>(
     work: impl FnOnce(&Viewer<'_>, Plan, Budget<'_>) -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
     let (now, settings) = (call.now, Arc::clone(&call.services.settings()));
-    let account = call.account()?.clone();
+    let (account, index) = (call.account()?.clone(), call.services.journal_index.clone());
     call.scan(|view, caller, budget| {
         let viewer = Viewer::new(view, caller, &account, now)?;
         let plan = match viewer.plan(entry)? {
-            Err(Rejection::UndoExpired) => return Err(expired(&viewer, entry, budget)?),
+            Err(Rejection::UndoExpired) => return Err(expired(&viewer, &index, entry, budget)?),
             Err(Rejection::Forbidden { resource, .. }) if resource.kind() == ResourceKind::User => {
                 return Err(only_admin());
             }
@@ -185,14 +186,13 @@ fn only_admin() -> ApiError {
     ApiError::Plain(StatusCode::FORBIDDEN, ResolveRejection::AdminRestriction.to_string())
 }
 
-fn expired(viewer: &Viewer<'_>, entry: LogIndex, budget: Budget<'_>) -> Result<ApiError, ApiError> {
-    let mut oldest = None;
-    viewer.scan::<()>(viewer.retention.trash_after, LogIndex(u64::MAX), budget, |summary| {
-        if viewer.can_undo(summary) {
-            oldest = Some(summary.index.0);
-        }
-        Ok(None)
-    })?;
+fn expired(
+    viewer: &Viewer<'_>,
+    index: &JournalIndex,
+    entry: LogIndex,
+    budget: Budget<'_>,
+) -> Result<ApiError, ApiError> {
+    let oldest = viewer.oldest_undoable(index, budget)?;
     let advice = match oldest {
         Some(oldest) => format!("the oldest change that you can undo is {oldest}"),
         None => format!("history.undo_days is {}", viewer.retention.undo_days),

@@ -11,7 +11,7 @@ use conclave_domain::model::effect::{Row, RowKey};
 use conclave_domain::types::id::ResourceKind;
 use conclave_domain::types::time::LogIndex;
 
-use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, requested_account};
+use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, Wanted, requested_account};
 use crate::footprint;
 use crate::routes::journal::unreadable;
 
@@ -47,15 +47,17 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let cursor = call.query.non_blank("cursor").map(parse_cursor).transpose()?;
     let (through, first_row) = cursor.unwrap_or((LogIndex(u64::MAX), 0));
     let (now, cache) = (call.now, call.services.page_cache.clone());
+    let index = call.services.journal_index.clone();
     call.with_budget(|view, caller, budget| {
         let viewer = Viewer::new(view, caller, &account, now)?;
         let (mut secrets, mut work) = (Vec::new(), 0);
-        let next = viewer.scan(viewer.retention.trash_after, through, budget, |summary| {
+        let range = (viewer.retention.trash_after, through);
+        let next = viewer.scan(&index, Wanted::Removals, range, budget, |summary| {
             work += 1;
             if work > PAGE_WORK_MAX {
                 return Ok(Some((summary.index, 0)));
             }
-            if summary.removed + summary.trashed_secrets == 0 || !viewer.can_undo(summary) {
+            if !summary.has_removals() || !viewer.can_undo(summary) {
                 return Ok(None);
             }
             let found = cache.find_or_compute(

@@ -1,10 +1,12 @@
 //! Decides which entries of the journal a caller may see and undo, and scans them.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::journal_index::JournalIndex;
 use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time;
@@ -15,7 +17,7 @@ use conclave_domain::model::journal::Retention;
 use conclave_domain::model::outcome::{Rejection, reason};
 use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
-use conclave_domain::types::id::AccountName;
+use conclave_domain::types::id::{AccountName, Id};
 use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::Journal;
 
@@ -47,8 +49,18 @@ pub(super) fn requested_entry(call: &RequestContext) -> Result<LogIndex, ApiErro
     parse_index("index", call.params.name.as_deref().unwrap_or_default())
 }
 
+/// The entries that a scan looks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Visible,
+    Undoable,
+    /// The undoable ones that have removed something.
+    Removals,
+}
+
 /// A caller and the journal at one moment.
 pub(super) struct Viewer<'a> {
+    view: &'a View<'a>,
     pub(super) state: &'a State,
     pub(super) journal: Journal<'a>,
     pub(super) retention: &'a Retention,
@@ -69,6 +81,7 @@ impl<'a> Viewer<'a> {
         let is_auditor = caller.account == *account
             && rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account));
         Ok(Self {
+            view,
             state,
             journal: view.journal(),
             retention: require_journal(state)?,
@@ -119,25 +132,55 @@ impl<'a> Viewer<'a> {
         Authority::new(self.state, summary, Some(self.subject))
     }
 
-    /// Visits the summaries in `after < index <= through`, newest first, until `visit` returns a value.
+    /// The journal can only be read backward, so this tries longer and longer ranges from its beginning.
+    pub(super) fn oldest_undoable(
+        &self,
+        index: &JournalIndex,
+        budget: Budget<'_>,
+    ) -> Result<Option<u64>, ApiError> {
+        let (mut oldest, mut after, mut length) = (None, self.retention.trash_after, 1_u64);
+        while oldest.is_none() && after < self.view.applied {
+            let through = LogIndex(after.0.saturating_add(length));
+            self.scan::<()>(index, Wanted::Undoable, (after, through), budget, |summary| {
+                if self.can_undo(summary) {
+                    oldest = Some(summary.index.0);
+                }
+                Ok(None)
+            })?;
+            (after, length) = (through, length.saturating_mul(2));
+        }
+        Ok(oldest)
+    }
+
+    /// Visits the summaries in `after < index <= through` that may be wanted, newest first, until `visit` returns a value.
     pub(super) fn scan<T>(
         &self,
-        after: LogIndex,
-        through: LogIndex,
+        index: &JournalIndex,
+        wanted: Wanted,
+        range: (LogIndex, LogIndex),
         budget: Budget<'_>,
         mut visit: impl FnMut(&Summary) -> Result<Option<T>, ApiError>,
     ) -> Result<Option<T>, ApiError> {
-        if !rbac::sees_anything(self.state, self.subject) {
+        let (state, subject) = (self.state, self.subject);
+        if !rbac::sees_anything(state, subject) {
             return Ok(None);
         }
-        let mut result = Ok(None);
-        let scanned = self.journal.summaries(after, through.max(after), |summary| {
-            result = budget.check().map_err(ApiError::from).and_then(|()| visit(&summary));
-            Ok(if matches!(result, Ok(None)) {
+        let (mut result, mut known) = (Ok(None), HashMap::new());
+        let is_wanted = |id: &Id, removes: bool| {
+            let governs = || {
+                rbac::is_allowed(state, subject, "update", id) || rbac::holds(state, subject, id)
+            };
+            (wanted == Wanted::Visible && self.is_auditor && id.account() == self.account)
+                || ((removes || wanted != Wanted::Removals)
+                    && *known.entry(id.clone()).or_insert_with(governs))
+        };
+        let scanned = index.scan(self.view, range, is_wanted, |summary| {
+            result = budget.check().map_err(ApiError::from).and_then(|()| visit(summary));
+            if matches!(result, Ok(None)) {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
-            })
+            }
         });
         scanned.map_err(unreadable).and(result)
     }

@@ -1,5 +1,6 @@
 //! Finds the mounts in which a caller has a privilege, without reading their secrets.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use conclave_api_core::settings::Settings;
@@ -11,7 +12,7 @@ use conclave_domain::model::kv::KvPath;
 use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT};
 use conclave_domain::state::State;
 use conclave_domain::types::budget::{Budget, Exhausted};
-use conclave_domain::types::id::ResourceKind;
+use conclave_domain::types::id::{Id, ResourceKind};
 
 use super::resolve::is_system_path;
 use crate::dynamic::variable::is_dynamic;
@@ -59,15 +60,15 @@ fn key_value_mounts<'a>(
 ) -> Result<BTreeSet<&'a str>, Exhausted> {
     let account = caller.role.account();
     let kinds = [ResourceKind::Variable, ResourceKind::Folder, ResourceKind::Policy];
-    let mut reached: BTreeSet<&str> = BTreeSet::new();
-    for id in sample_of_reach(state, caller, PERMITS_MAX) {
-        budget.check()?;
-        if id.account() == account && kinds.contains(&id.kind()) {
-            reached.insert(id.identifier());
-        }
-    }
+    // This reads every role that the caller holds, which an administrator can do without.
+    let reached = LazyCell::new(|| {
+        let ids =
+            sample_of_reach(state, caller, PERMITS_MAX).take_while(|_| budget.check().is_ok());
+        let ids = ids.filter(|id| id.account() == account && kinds.contains(&id.kind()));
+        ids.map(Id::identifier).collect::<BTreeSet<_>>()
+    });
     let mut names = BTreeSet::new();
-    if !reached.is_empty() || is_visible(state, caller, &root_policy(account)) {
+    if is_visible(state, caller, &root_policy(account)) || !reached.is_empty() {
         names.insert(BUILT_IN_MOUNT);
     }
     for policy in state.kv_mount_policies().filter(|id| id.account() == account) {
@@ -75,12 +76,13 @@ fn key_value_mounts<'a>(
         let name = policy.identifier();
         let Ok(path) = KvPath::new(account, name) else { continue };
         let prefix = format!("{name}/");
-        if reached.range(prefix.as_str()..).next().is_some_and(|id| id.starts_with(&prefix))
-            || is_visible(state, caller, &path.folder())
+        if is_visible(state, caller, &path.folder())
             || kv::may_add_keys(state, caller, &path)
+            || reached.range(prefix.as_str()..).next().is_some_and(|id| id.starts_with(&prefix))
         {
             names.insert(name);
         }
     }
+    budget.check()?;
     Ok(names)
 }

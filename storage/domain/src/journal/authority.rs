@@ -31,6 +31,14 @@ pub struct Basis {
     policies: BTreeMap<ResourceId, bool>,
 }
 
+impl Summary {
+    /// Whoever governs the entry, now or later, holds one of these roles or may update it.
+    pub fn possible_governors(&self) -> impl Iterator<Item = Id> {
+        let named = self.policies.iter().chain(&self.scope.branch).chain(self.scope.lineage.keys());
+        named.filter(|id| id.kind().is_role()).cloned().chain([root_policy(&self.account)])
+    }
+}
+
 impl<'a> Authority<'a> {
     /// `actor` is `None` for the operator.
     pub fn new(state: &'a State, summary: &'a Summary, actor: Option<Subject<'a>>) -> Self {
