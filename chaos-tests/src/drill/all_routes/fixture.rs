@@ -27,6 +27,7 @@ const POLICY: &str = "\
 - !user bob
 - !user eve
 - !host app/web
+- !host worker
 - !group g
 - !layer l
 - !variable x
@@ -60,6 +61,8 @@ const POLICY: &str = "\
 pub(super) enum Caller {
     /// The administrator, or a permitted host where a route needs one.
     Privileged,
+    /// A host with a few privileges.
+    Limited,
     /// A user without privileges.
     Unprivileged,
     Anonymous,
@@ -142,6 +145,7 @@ impl Fixture {
         let login = match caller {
             Caller::Privileged if HOST_ROUTES.contains(&name) => &self.host,
             Caller::Privileged => &self.admin,
+            Caller::Limited => &self.host,
             Caller::Unprivileged => &self.user,
             Caller::Anonymous => return asked,
         };

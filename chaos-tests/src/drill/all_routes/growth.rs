@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
+use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, interval, sleep};
 
@@ -17,8 +18,8 @@ use crate::checker::Violation;
 use crate::drill::report::DrillReport;
 use crate::drill::results::Growth;
 use crate::drill::steps::{DrillOptions, finish};
-use crate::node_client::{LONG_REQUEST_TIMEOUT, NodeClient};
-use crate::process::cluster::{Cluster, ClusterConfig};
+use crate::node_client::{Asked, LONG_REQUEST_TIMEOUT, NodeClient};
+use crate::process::cluster::{ACCOUNT, Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
 
 const RATIO_MAX: f64 = 1.5;
@@ -31,8 +32,11 @@ const CONCURRENCY: usize = 16;
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The routes that have to read what was added, with the reason.
-const EXCEPTIONS: &[(&str, &str)] =
-    &[("policies.show", "it returns the whole policy"), ("diff.show", "it returns all changes")];
+const EXCEPTIONS: &[(&str, &str)] = &[
+    ("policies.show", "it returns the whole policy"),
+    ("cluster.state_hash", "it hashes the whole state"),
+    ("undo.create", "it must not restore what one of the changes since has revoked"),
+];
 
 pub(in crate::drill) async fn run(
     options: &DrillOptions,
@@ -83,14 +87,15 @@ struct Bench<'a> {
 impl Bench<'_> {
     async fn measure(&self, secrets: usize) -> Result<Vec<Growth>, HarnessError> {
         let (hosts, sample, users) = (secrets / 2, secrets / 50, secrets / 20);
-        let small = self.latencies().await?;
+        let requests = self.requests().await?;
+        let small = self.latencies(&requests).await?;
         let first = self.cpu_of(self.enroll(0..sample)).await?;
         self.enroll(sample..hosts).await?;
         let last = self.cpu_of(self.enroll(hosts..hosts + sample)).await?;
         for folder in 0..secrets / FOLDER_KEYS {
             self.write_folder(&format!("f{folder}"), FOLDER_KEYS).await?;
         }
-        let large = self.latencies().await?;
+        let large = self.latencies(&requests).await?;
         let mut all = vec![growth(format!("CPU for {sample} enrollments"), 201, [first, last])];
         let (mut alone, mut beside) = (Vec::new(), Vec::new());
         for round in 0..self.rounds.min(3) {
@@ -113,18 +118,47 @@ impl Bench<'_> {
         Ok(all)
     }
 
-    /// The last status and all latencies of each route, for a caller with privileges and one without.
-    async fn latencies(&self) -> Result<BTreeMap<String, (u16, Vec<Duration>)>, HarnessError> {
+    /// The routes for the journal get a small change of their own, which all later changes follow.
+    async fn requests(&self) -> Result<Vec<RouteRequest>, HarnessError> {
+        let load =
+            |text: &str| self.cluster.admin.load_request(Method::PATCH, "deep", text.to_owned());
+        self.node.succeed(load("- !variable gone")).await?;
+        self.node.succeed(load("- !delete {record: !variable gone}")).await?;
+        let list = Asked::new(Method::GET, format!("/undo/{ACCOUNT}"), "");
+        let list = self.node.succeed(self.cluster.admin.authorize(list)).await?;
+        let entry = serde_json::from_slice::<Value>(&list.body)
+            .ok()
+            .and_then(|list| list["entries"][0]["index"].as_u64());
+        let entry =
+            entry.ok_or_else(|| HarnessError("the deletion is not in the journal".to_owned()))?;
         let mut requests = table::requests(&self.fixture, &self.partner)?;
         requests.retain(|request| request.route.name != "cluster.drain");
+        for request in &mut requests {
+            request.target = match request.route.name {
+                "undo.show" => format!("/undo/{ACCOUNT}/{entry}"),
+                "undo.create" => format!("/undo/{ACCOUNT}/{entry}?dryRun=true"),
+                "diff.show" => format!("/diff/{ACCOUNT}?from={}&to={entry}", entry - 1),
+                _ => continue,
+            };
+        }
+        Ok(requests)
+    }
+
+    /// The last status and all latencies of each route, for each caller.
+    async fn latencies(
+        &self,
+        requests: &[RouteRequest],
+    ) -> Result<BTreeMap<String, (u16, Vec<Duration>)>, HarnessError> {
         let mut all = BTreeMap::<_, (u16, Vec<_>)>::new();
         sleep(SETTLE_TIME).await;
         for _ in 0..self.rounds {
-            for (caller, suffix) in
-                [(Caller::Privileged, ""), (Caller::Unprivileged, " without privileges")]
-            {
+            for (caller, suffix) in [
+                (Caller::Privileged, ""),
+                (Caller::Limited, " with few privileges"),
+                (Caller::Unprivileged, " without privileges"),
+            ] {
                 self.fixture.renew_tokens(self.node).await;
-                for request in &requests {
+                for request in requests {
                     let (asked, start) =
                         (self.fixture.authorize(request, caller, self.node).await, Instant::now());
                     let response = self.node.send(asked, LONG_REQUEST_TIMEOUT, || {}).await;

@@ -118,11 +118,13 @@ async fn run_phases(
         }
     }
     report.processors_busy = CpuTimes::now().zip(cpu).map(|(now, earlier)| now.busy_since(earlier));
-    recorder.begin(LOGIN_FLOOD);
+    recorder.begin(LOGIN_FLOOD).await;
     recorder.flood(time / 4, |_| company.flooding_login()).await;
-    recorder.begin(LARGE_LOADS);
+    recorder.begin(LARGE_LOADS).await;
     company.load_large_policies(recorder, options.secrets).await;
-    recorder.begin(VALUE_FLOOD);
+    // The members are still storing the rows and the audit records.
+    sleep(time / 4).await;
+    recorder.begin(VALUE_FLOOD).await;
     recorder.flood(time / 4, |number| company.flooding_write(number)).await;
     Ok(())
 }

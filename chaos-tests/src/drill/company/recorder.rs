@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::drill::results::{Percentiles, WorkResult};
@@ -32,6 +33,8 @@ pub(super) struct Start(&'static str, Instant);
 pub(super) struct Recorder {
     client: NodeClient,
     phase: Cell<&'static str>,
+    /// Each request of the phase holds a receiver.
+    requests: RefCell<watch::Sender<()>>,
     has_ended: Cell<bool>,
     /// Whether a request is repeated after a server error, which a fault can cause. A conflict is never repeated.
     retries: bool,
@@ -45,6 +48,7 @@ impl Recorder {
         Self {
             client,
             phase: Cell::new(phase),
+            requests: RefCell::default(),
             has_ended: Cell::new(false),
             retries: !options.faults.is_empty(),
             divisor: if options.shared_machine { SHARED_MACHINE_DIVISOR } else { 1 },
@@ -53,9 +57,11 @@ impl Recorder {
         }
     }
 
-    pub(super) fn begin(&self, phase: &'static str) {
+    /// Returns when the requests of the previous phase have ended, so that the new one does not affect them.
+    pub(super) async fn begin(&self, phase: &'static str) {
         eprintln!("company: {phase}");
         self.phase.set(phase);
+        self.requests.take().closed().await;
     }
 
     pub(super) fn end(&self) {
@@ -80,6 +86,7 @@ impl Recorder {
     /// Returns the response if the request has succeeded.
     pub(super) async fn send(&self, work: &str, mut request: Asked) -> Option<ApiResponse> {
         let (start, retries) = (self.start(), self.retries && work != FLOOD);
+        let _in_progress = self.requests.borrow().subscribe();
         if retries {
             request = request.with_idempotency_key(self.rng.borrow_mut().next_u64().to_string());
         }
