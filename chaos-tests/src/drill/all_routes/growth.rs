@@ -31,10 +31,15 @@ const CONCURRENCY: usize = 16;
 /// The time for the work that follows a request, such as shipping its audit records.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
+const AUDIT_SEARCH: &str = "it searches up to 20,000 records of the audit trail";
 /// The routes that have to read what was added, with the reason.
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("policies.show", "it returns the whole policy"),
     ("cluster.state_hash", "it hashes the whole state"),
+    ("audit.entities", AUDIT_SEARCH),
+    ("audit.resources", AUDIT_SEARCH),
+    ("audit.roles", AUDIT_SEARCH),
+    ("undo.trash", "it reads the caller's deletions, and up to 128 changes around each"),
     ("undo.create", "it must not restore what one of the changes since has revoked"),
 ];
 
