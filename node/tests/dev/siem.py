@@ -128,6 +128,12 @@ def received():
     return places, lines
 
 
+def received_by_lines():
+    """The fields of each complete line from the source that splits at newlines."""
+    path = SCRATCH / "lines.log"
+    return [line.split(" ", 4) for line in path.read_text().split("\n")[:-1]] if path.exists() else []
+
+
 def arrive(asked):
     def all_there():
         places, _ = received()
@@ -179,6 +185,7 @@ def main():
         arrive(sent)
         checkpoint = "the cluster's checkpoints are missing"
         until(checkpoint, lambda: any(" audit-checkpoint " in line for line in received()[1]))
+        until("the records of n2 are missing", lambda: asked["n2"] <= {words[1] for words in received_by_lines()})
 
     places, kept = received()
     fetched = [line.split(" ", 9) for line in kept if line.split(" ")[3] in sent and " fetch " in line]
@@ -192,8 +199,7 @@ def main():
     assert sorted(makers) == sorted(SENDERS) and len(set(makers.values())) == 2, makers
     assert not asked["n3"] & set(places), "an untrusted collector received records"
     until("the file lacks records", lambda: all(one in lines.read_text() for one in asked["n2"]))
-    split = [line.split(" ", 4) for line in (SCRATCH / "lines.log").read_text().splitlines()]
-    assert asked["n2"] <= {words[1] for words in split}, split[:3]
+    split = received_by_lines()
     assert all(words[0] == "n2" and int(words[3]) > 0 for words in split), split[:3]
     print(f"{len(sent)} records came to syslog-ng")
 
