@@ -322,6 +322,64 @@ async fn branch_that_was_declared_for_another_owner_inherits_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_user_with_the_name_of_the_old_owner_inherits_nothing() {
+    for (body, is_one_change) in
+        [("- !policy app", true), (TEAM, true), ("- !policy app", false), (TEAM, false)]
+    {
+        let server = start().await;
+        load(&server, Method::POST, "team", "- !variable {id: lent, owner: !user /eve}").await;
+        let earlier = if is_one_change { None } else { Some(delete_app(&server).await) };
+        let last = load(&server, Method::PATCH, "root", "- !delete {record: !user alice}").await;
+        let entry = earlier.or(last).unwrap();
+        load(&server, Method::POST, "root", ROOT).await;
+        load(&server, Method::POST, "team", body).await;
+        expect(409, &undo(&server, ADMIN, entry).await);
+        let path = "/secrets/demo/variable/team/app/a";
+        expect(404, &get(&server, ALICE, path).await);
+
+        load(&server, Method::PATCH, "root", "- !policy {id: team, owner: !user admin}").await;
+        load(&server, Method::POST, "team", TEAM).await;
+        expect(200, &undo(&server, ADMIN, entry).await);
+        assert_eq!(get(&server, ADMIN, path).await.text(), "canary-2");
+        expect(404, &get(&server, ALICE, path).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn permit_of_a_new_user_with_an_old_name_blocks_the_values() {
+    let roles = "- !user eve\n- !group {id: g, owner: !user eve}";
+    let permits = ["!user eve", "!group g"].into_iter().flat_map(|role| {
+        ["!variable team/app/a", "!folder team"].map(|resource| {
+            format!("- !permit {{role: {role}, privilege: execute, resource: {resource}}}")
+        })
+    });
+    for permit in permits {
+        let server = start().await;
+        load(&server, Method::POST, "root", &format!("{roles}\n{permit}")).await;
+        let entry = delete_app(&server).await;
+        load(&server, Method::PATCH, "root", "- !delete {record: !user eve}").await;
+        load(&server, Method::PUT, "team", TEAM).await;
+        load(&server, Method::POST, "root", &format!("{roles}\n{permit}")).await;
+        let refusal = expect(409, &undo(&server, ADMIN, entry).await);
+        assert_eq!(column(&refusal["conflicts"], "reason"), json!(["wider-access"]));
+        load(&server, Method::PATCH, "root", &permit.replace("!permit", "!deny")).await;
+        expect(200, &undo(&server, ADMIN, entry).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preview_names_the_readers_of_redeclared_variables() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    load(&server, Method::PUT, "team", TEAM).await;
+    server.set_variable("team/app/b", "newer").await;
+    let preview = expect(200, &undo(&server, ADMIN, format!("{entry}?dryRun=true")).await);
+    let changes = &preview["access"]["changes"];
+    assert_eq!(column(changes, "role"), json!(["demo:host:team/app/web", "demo:user:alice"]));
+    assert_eq!(column(changes, "resource"), json!([A, A]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn owner_restores_users_and_branches_that_root_declared() {
     let server = start().await;
     let text = "- !policy {id: shop, owner: !user alice, body: [!user erin, !variable {id: v, owner: !user erin}, !policy {id: sub, body: [!variable k]}]}";

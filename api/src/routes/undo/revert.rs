@@ -57,7 +57,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
 
 async fn preview(call: &mut RequestContext, entry: LogIndex) -> Result<UndoResult, ApiError> {
     with_plan(call, entry, |viewer, plan, budget| {
-        let preview = Preview::of_effects(viewer.state, &plan.effects, budget)?;
+        let preview = Preview::of_effects(viewer.state, &plan.effects, budget)?
+            .restoring(plan.restored_variables());
         let access = Some(access_document(&preview.access_changes(viewer.subject, budget)?));
         Ok(UndoResult { access, ..Report::planned(viewer, plan).document() })
     })

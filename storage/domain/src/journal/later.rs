@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::Archive;
 use super::delta::{Delta, Origin, RowChange, Summary};
-use super::rows::{anchor, enclosing_policies, grantee};
+use super::rows::{anchor, created_at, declaring_policy, enclosing_policies, grantee};
 use crate::model::effect::{Row, RowKey};
+use crate::model::feature_level::UNDO_BY_INCARNATION;
 use crate::model::records::Resource;
 use crate::state::State;
-use crate::types::id::Id;
+use crate::types::id::{Id, ResourceKind};
 use crate::types::time::LogIndex;
 
 /// The later removals and undos that concern one entry. The state alone cannot tell a row that the entry removed
@@ -33,9 +34,19 @@ impl Later {
         let removed = delta.changes.iter().filter_map(|change| change.before.as_deref());
         keys.extend(removed.flat_map(|row| enclosing_policies(state, row)).map(RowKey::Resource));
         let mut seen = BTreeSet::new();
-        for id in rows.flat_map(|row| [anchor(row), grantee(row)]).flatten() {
-            let owners = std::iter::successors(Some(id), |id| Some(&state.resource(id)?.owner));
-            keys.extend(owners.take_while(|id| seen.insert(*id)).cloned().map(RowKey::Resource));
+        let has_policies = state.feature_level() >= UNDO_BY_INCARNATION;
+        for id in rows
+            .flat_map(|row| {
+                [anchor(row), grantee(row), declaring_policy(row).filter(|_| has_policies)]
+            })
+            .flatten()
+        {
+            keys.extend(
+                with_owners(state, id)
+                    .take_while(|id| seen.insert(*id))
+                    .cloned()
+                    .map(RowKey::Resource),
+            );
         }
         let is_wanted = |one: &Summary| one.removed > 0 || matches!(one.origin, Origin::Undo(_));
         let (mut later, mut undos) = (Self::default(), BTreeSet::new());
@@ -76,22 +87,54 @@ impl Later {
     }
 }
 
-/// Those of these existing rows that did not exist before an entry.
+/// Those of these existing permits that did not exist before an entry, or that applied to an earlier user of the same name.
 pub(super) fn added_since<A: Archive>(
+    state: &State,
     archive: &A,
     entry: LogIndex,
     delta: &Delta,
-    keys: &BTreeSet<RowKey>,
+    permits: &BTreeSet<RowKey>,
 ) -> Result<Vec<RowKey>, A::Error> {
-    if keys.is_empty() {
+    if permits.is_empty() {
         return Ok(Vec::new());
     }
+    let records = permits.iter().flat_map(|permit| path_to_user(state, permit));
+    let keys: BTreeSet<_> = records.chain(permits.iter().cloned()).collect();
     let is_wanted = |one: &Summary| one.added + one.changed + one.removed > 0;
-    let later = archive.changes_after(entry, &is_wanted, keys)?;
+    let later = archive.changes_after(entry, &is_wanted, &keys)?;
     let own = keys.iter().filter_map(|key| delta.find(key));
-    let mut existed = BTreeMap::new();
+    let mut old_rows = BTreeMap::new();
     for change in own.chain(later.iter().flat_map(|(_, _, changes)| changes)) {
-        existed.entry(&change.key).or_insert(change.before.is_some());
+        old_rows.entry(&change.key).or_insert(change.before.as_deref());
     }
-    Ok(keys.iter().filter(|key| existed.get(key) == Some(&false)).cloned().collect())
+    let is_replaced = |record: &RowKey| {
+        old_rows.get(record).is_some_and(|old| {
+            old.and_then(created_at) != state.row(record).as_ref().and_then(created_at)
+        })
+    };
+    let is_new = |permit: &&RowKey| {
+        let records = path_to_user(state, permit);
+        old_rows.get(permit) == Some(&None)
+            || !records.is_empty() && records.iter().all(is_replaced)
+    };
+    Ok(permits.iter().filter(is_new).cloned().collect())
+}
+
+/// The role of a permit and its owners, up to the first user; empty if there is none.
+fn path_to_user(state: &State, permit: &RowKey) -> Vec<RowKey> {
+    let mut seen = BTreeSet::new();
+    if let RowKey::Permission(permit) = permit
+        && state.feature_level() >= UNDO_BY_INCARNATION
+        && with_owners(state, &permit.role)
+            .take_while(|id| seen.insert(*id))
+            .any(|id| id.kind() == ResourceKind::User)
+    {
+        return seen.into_iter().cloned().map(RowKey::Resource).collect();
+    }
+    Vec::new()
+}
+
+/// A record, its owner, and so on. This can be endless.
+fn with_owners<'a>(state: &'a State, id: &'a Id) -> impl Iterator<Item = &'a Id> {
+    std::iter::successors(Some(id), |id| Some(&state.resource(id)?.owner))
 }

@@ -11,7 +11,7 @@ use super::rows::{
 };
 use crate::access::rbac::default_owner;
 use crate::model::effect::{Row, RowKey};
-use crate::model::feature_level::TEMPORARY_ACCESS;
+use crate::model::feature_level::{TEMPORARY_ACCESS, UNDO_BY_INCARNATION};
 use crate::model::records::Resource;
 use crate::state::State;
 use crate::types::id::{Id, ResourceKind};
@@ -96,13 +96,33 @@ impl<'a> Selection<'a> {
             let owner = grantee(row).filter(|owner| {
                 owner.kind() != ResourceKind::Policy || selection.is_taken_over(owner)
             });
+            let policy =
+                declaring_policy(row).filter(|policy| selection.is_branch_taken_over(policy));
             let missing = selection.find_missing([grantee(row), declaring_policy(row)]);
-            if let Some(reason) = missing.or_else(|| selection.find_replaced([owner])) {
+            if let Some(reason) = missing.or_else(|| selection.find_replaced([owner, policy])) {
                 selection.records.insert(id, Verdict::Skip(reason));
                 pending.extend(dependents.remove(id).unwrap_or_default());
             }
         }
+        selection.skip_records_of_new_users();
         selection
+    }
+
+    /// A record that was declared again looks unchanged if its new owner has the name of the old one.
+    fn skip_records_of_new_users(&mut self) {
+        for change in &self.delta.changes {
+            if let RowKey::Resource(id) = &change.key
+                && self.records.get(id) == Some(&Verdict::Keep)
+                && let Some((_, Some(new))) = self.replacement(id)
+                && let Some(user) = self
+                    .new_user_behind(&new.owner)
+                    .or_else(|| self.new_user_behind(new.policy.as_ref()?))
+                    .cloned()
+                && self.authority.governs(self.delta, change)
+            {
+                self.records.insert(id, Verdict::Skip(SkipReason::Replaced(user)));
+            }
+        }
     }
 
     /// `None` if the entry has not changed this record.
@@ -219,7 +239,7 @@ impl<'a> Selection<'a> {
         !is_created_by_entry && self.replacement(id).is_some()
     }
 
-    /// Whether an owner is a policy that was declared again for somebody else, or belongs to one.
+    /// Whether an owner was declared again for somebody else, or belongs to a policy that was.
     pub(super) fn is_taken_over(&self, owner: &Id) -> bool {
         let (mut policy, mut seen) = (owner, BTreeSet::new());
         while policy.kind() == ResourceKind::Policy
@@ -231,7 +251,26 @@ impl<'a> Selection<'a> {
             }
             policy = &new.owner;
         }
-        false
+        self.new_user_behind(owner).is_some()
+    }
+
+    /// The same for the policy that has declared a record, whose owner can change that record.
+    pub(super) fn is_branch_taken_over(&self, policy: &Id) -> bool {
+        self.state.feature_level() >= UNDO_BY_INCARNATION && self.is_taken_over(policy)
+    }
+
+    /// The user that a role is or belongs to, if both were declared again. Hosts and groups are what the policy file
+    /// says, but a username may have been given to another person.
+    pub(super) fn new_user_behind<'s>(&'s self, mut role: &'s Id) -> Option<&'s Id> {
+        let mut seen = BTreeSet::new();
+        while self.state.feature_level() >= UNDO_BY_INCARNATION && seen.insert(role) {
+            let new = self.replacement(role)?.1?;
+            if role.kind() == ResourceKind::User {
+                return Some(role);
+            }
+            role = &new.owner;
+        }
+        None
     }
 
     /// The record that the entry referred to and the one after the undo, if they are different incarnations.

@@ -125,7 +125,7 @@ pub fn plan<A: Archive>(
         // A secret that was deleted from a folder belongs to the folder's readers, including the new ones.
         if summary.folders().next().is_none() {
             let permits = planner.revocable_folder_permits(actor);
-            let later = added_since(archive, entry, &delta, &permits)?;
+            let later = added_since(&planner.next, archive, entry, &delta, &permits)?;
             planner.plan.conflicts.extend(later.into_iter().map(Conflict::WiderAccess));
         }
     }
@@ -203,6 +203,13 @@ pub(super) fn authorize(
 }
 
 impl Plan {
+    /// The variable of each restored value.
+    pub fn restored_variables(&self) -> impl Iterator<Item = &ResourceId> {
+        self.restored.iter().filter_map(|attachment| {
+            if let Attachment::Value(id, _) = attachment { Some(id) } else { None }
+        })
+    }
+
     pub(super) fn into_changes(self, index: LogIndex) -> Result<Changes, Rejection> {
         if !self.conflicts.is_empty() {
             return Err(Rejection::UndoConflict);
@@ -495,7 +502,12 @@ impl<'a> Planner<'a> {
                 new.created_at == old.created_at
             }
             Some(Row::Resource(_, old)) => {
-                may_inherit(&id, old, new) && !selection.is_taken_over(&new.owner)
+                may_inherit(&id, old, new)
+                    && !selection.is_taken_over(&new.owner)
+                    && !new
+                        .policy
+                        .as_ref()
+                        .is_some_and(|policy| selection.is_branch_taken_over(policy))
             }
             _ => true,
         };
@@ -519,11 +531,16 @@ impl<'a> Planner<'a> {
             && self.next.secret(id).is_none()
         {
             self.require_update(&row);
-            let permits =
-                self.next.permissions(id).into_iter().map(|(key, _)| RowKey::Permission(key));
-            self.plan.conflicts.extend(
-                permits.filter(|key| self.delta.before(key).is_none()).map(Conflict::WiderAccess),
-            );
+            for (permit, _) in self.next.permissions(id) {
+                let is_of_new_user = self
+                    .selection
+                    .as_ref()
+                    .is_some_and(|selection| selection.new_user_behind(&permit.role).is_some());
+                let permit = RowKey::Permission(permit);
+                if is_of_new_user || self.delta.before(&permit).is_none() {
+                    self.plan.conflicts.insert(Conflict::WiderAccess(permit));
+                }
+            }
         }
         if let RowKey::Credential(host) = &key {
             // They end with the API key that is replaced.
@@ -545,10 +562,8 @@ impl<'a> Planner<'a> {
     /// The folder permits that cover restored values. Those that the actor cannot revoke are left out: an outer branch
     /// has decided that they apply to whatever the actor stores there.
     fn revocable_folder_permits(&self, actor: Option<Subject<'_>>) -> BTreeSet<RowKey> {
-        let variables = self.plan.restored.iter().filter_map(|attachment| {
-            if let Attachment::Value(id, _) = attachment { Some(id) } else { None }
-        });
-        let folders: BTreeSet<_> = variables.flat_map(folder::inherited_from).collect();
+        let folders: BTreeSet<_> =
+            self.plan.restored_variables().flat_map(folder::inherited_from).collect();
         let rows = folders.iter().flat_map(|folder| self.next.permissions(folder));
         rows.filter(|(_, row)| authorize(self.current, actor, row.policy.clone()).is_ok())
             .map(|(key, _)| RowKey::Permission(key))

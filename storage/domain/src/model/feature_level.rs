@@ -144,6 +144,9 @@ pub const IDENTITIES: u32 = 28;
 /// A plan is stale only if something that it has read has changed.
 pub const READ_SETS: u32 = 28;
 
+/// An undo treats a user that was declared again like any other new user.
+pub const UNDO_BY_INCARNATION: u32 = 28;
+
 /// Hosts can be disabled like users, and a disabled host cannot enroll again.
 pub const DISABLED_HOSTS: u32 = 28;
 

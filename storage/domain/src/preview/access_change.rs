@@ -60,6 +60,8 @@ pub struct Preview<'a> {
     pub changed_resources: BTreeSet<ResourceId>,
     /// Roles that gain or lose a member.
     granted_roles: HashSet<RoleId>,
+    /// Existing variables that get values from the trash.
+    refilled: BTreeSet<ResourceId>,
 }
 
 impl<'a> Preview<'a> {
@@ -94,9 +96,24 @@ impl<'a> Preview<'a> {
         budget: Budget<'_>,
     ) -> Result<Self, Exhausted> {
         let (changed_resources, granted_roles) = (BTreeSet::new(), HashSet::new());
-        let mut preview = Self { before, after: before.clone(), changed_resources, granted_roles };
+        let mut preview = Self {
+            before,
+            after: before.clone(),
+            changed_resources,
+            granted_roles,
+            refilled: BTreeSet::new(),
+        };
         preview.apply(effects, budget)?;
         Ok(preview)
+    }
+
+    /// Adds the variables whose values an undo restores. If one was declared again, no permission may change, but its
+    /// readers still gain access to the values.
+    #[must_use]
+    pub fn restoring<'v>(mut self, variables: impl Iterator<Item = &'v ResourceId>) -> Self {
+        self.refilled =
+            variables.filter(|id| self.before.resource(id).is_some()).cloned().collect();
+        self
     }
 
     fn apply(&mut self, effects: &[Effect], budget: Budget<'_>) -> Result<(), Exhausted> {
@@ -137,7 +154,17 @@ impl<'a> Preview<'a> {
         let mut holders = Holders { states, by_role: HashMap::new(), steps: 0 };
         for resource in resources.into_iter().take(RESOURCES_MAX) {
             budget.check()?;
-            let changes = holders.changes_on(resource);
+            let mut changes = holders.changes_on(resource);
+            if self.refilled.contains(resource) {
+                for change in &mut changes {
+                    change.before.retain(|privilege| {
+                        privilege != "execute" || !change.after.contains(privilege)
+                    });
+                }
+                changes.extend(holders.readers_of(resource, viewer.role));
+                changes.sort_by(|one, other| one.role.cmp(&other.role));
+                changes.dedup_by(|one, other| one.role == other.role);
+            }
             if sees(resource) {
                 for change in changes {
                     if sees(&change.role) || rbac::holds(self.before, viewer, &change.role) {
@@ -162,7 +189,8 @@ impl<'a> Preview<'a> {
     /// The changed resources, and those that a role with changed members can reach.
     fn affected_resources(&self) -> BTreeSet<&ResourceId> {
         let state = self.before;
-        let mut resources: BTreeSet<&ResourceId> = self.changed_resources.iter().collect();
+        let mut resources: BTreeSet<&ResourceId> =
+            self.changed_resources.union(&self.refilled).collect();
         let mut pending: Vec<_> =
             self.granted_roles.iter().filter_map(|role| state.find(role)).collect();
         let mut seen: HashSet<_> = pending.iter().copied().collect();
@@ -254,6 +282,28 @@ impl<'a> Holders<'a> {
             }
         }
         changes
+    }
+
+    /// A gain of `execute` for each role that has it afterward, except for the viewer and `admin`.
+    fn readers_of(
+        &mut self,
+        variable: &ResourceId,
+        viewer: &RoleId,
+    ) -> impl Iterator<Item = AccessChange> {
+        let (readers, admin) = (
+            rbac::permitted_roles(self.states[1], "execute", variable),
+            rbac::admin_role(variable.account()),
+        );
+        self.steps += readers.len();
+        let is_listed = move |role: &RoleId| {
+            role.kind() != ResourceKind::Policy && role != viewer && *role != admin
+        };
+        readers.into_iter().filter(is_listed).map(|role| AccessChange {
+            role,
+            resource: variable.clone(),
+            before: BTreeSet::new(),
+            after: ["execute".to_owned()].into(),
+        })
     }
 
     fn find_members(&mut self, role: &'a RoleId) {
