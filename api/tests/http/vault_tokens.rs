@@ -15,7 +15,7 @@ use conclave_domain::types::time::Clock;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::harness::{Reply, TestServer, basic_header};
+use crate::harness::{Reply, TestServer, basic_header, only_member};
 use crate::mocks::issuer::keys;
 
 const ISSUER: &str = "
@@ -593,16 +593,6 @@ async fn tokens_end_once_no_setting_enables_their_authenticator() {
     assert_eq!(fixture.ttl(&token).await, None);
 }
 
-fn voter() -> ClusterMember {
-    ClusterMember {
-        name: "n1".to_owned(),
-        role: MemberRole::Voter,
-        node_key: [1; 32],
-        peer_address: "127.0.0.1:1".to_owned(),
-        api_url: "https://localhost:1".to_owned(),
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_outlast_a_restore_only_if_the_new_file_enables_their_authenticator() {
     let fixture = Fixture::with_jwt_service().await;
@@ -611,7 +601,7 @@ async fn tokens_outlast_a_restore_only_if_the_new_file_enables_their_authenticat
         let file = [("api.authenticators".to_owned(), names.to_owned())].into();
         let record = Command::Cluster(ClusterCommand::RecordFiles([(node, file)].into()));
         // An interrupted restore is repeated.
-        let refound = Command::RefoundCluster { node, member: voter() };
+        let refound = Command::RefoundCluster { node, member: only_member() };
         for command in [refound.clone(), refound, record] {
             fixture.0.propose(Actor::Node, command);
         }
@@ -629,7 +619,7 @@ async fn tokens_outlast_a_restore_only_if_the_new_file_enables_their_authenticat
 async fn tokens_end_with_the_last_member_whose_file_enables_their_authenticator() {
     let fixture = Fixture::with_jwt_service().await;
     let token = fixture.log_in_with_jwt().await;
-    let member = voter();
+    let member = only_member();
     let other = ClusterMember { name: "n2".to_owned(), node_key: [2; 32], ..member.clone() };
     let join_token = JoinToken {
         name: other.name.clone(),

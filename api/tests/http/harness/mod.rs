@@ -388,7 +388,7 @@ fn no_fail_points<T: Default>() -> T {
     T::default()
 }
 
-fn only_member() -> ClusterMember {
+pub(crate) fn only_member() -> ClusterMember {
     ClusterMember {
         name: "n1".to_owned(),
         role: MemberRole::Voter,
