@@ -30,6 +30,11 @@ pub enum ProposeError {
          applied. Check `conclave site status`"
     )]
     WritesSuspended,
+    /// The command conflicts with a staged change that is about to be committed. Retry shortly.
+    #[error(
+        "a large change of the same records is in progress; the command was not applied, retry shortly"
+    )]
+    Deferred,
     /// The command is too long.
     #[error("the command has {found} bytes, the limit is {most}; it was not applied")]
     TooLarge {

@@ -5,7 +5,7 @@
 //! by `;`: `log.sync.before=abort@3` triggers at the third hit, `=err` at the first, and
 //! `bug=skip_vote_sync` enables a seeded bug. Actions: `abort`, `panic`, `err`.
 
-/// Every fail point of this crate, so that a test can crash at each of them.
+/// The fail points around the writes of this crate, so that a test can crash at each of them.
 pub const POINTS: &[&str] = &[
     "vote.save.before",
     "vote.save.after",

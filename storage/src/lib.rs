@@ -47,7 +47,8 @@ pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::applied_mark::AppliedMark;
 pub use snapshot::{Manifest, SnapshotFiles, SnapshotImport};
 pub use state::{
-    CommittedEntry, EntryKind, HistoryEntry, Journal, Readiness, StateStore, StateVersion, View,
+    CommittedEntry, EntryKind, HistoryEntry, Interference, Journal, Readiness, StateStore,
+    StateVersion, View,
 };
 
 #[doc(hidden)]

@@ -35,12 +35,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use arc_swap::ArcSwap;
 use conclave_domain::journal::reads_archive;
 use conclave_domain::model::audit::AuditRecord;
-use conclave_domain::model::command::Envelope;
+use conclave_domain::model::command::{self, Envelope};
 use conclave_domain::model::feature_level;
 use conclave_domain::model::outcome;
 use conclave_domain::model::retention_time::Cutoff;
 use conclave_domain::model::stage::StageId;
 use conclave_domain::stage;
+pub use conclave_domain::stage::Interference;
 use conclave_domain::state::State;
 use conclave_domain::types::codec::DecodeError;
 use conclave_domain::types::time::LogIndex;
@@ -386,6 +387,33 @@ impl StateStore {
             self.engine().write(&batch, Durability::Buffered)?;
         }
         Ok(readiness)
+    }
+
+    /// Catches up like [`Self::prepare_stage`], but returns `false` instead of starting again.
+    pub fn is_prepared(&self, stage: [u8; 16]) -> bool {
+        self.preparation(stage).is_some_and(|one| one.is_valid(self.fail_points()))
+    }
+
+    fn preparation(&self, stage: [u8; 16]) -> Option<Arc<Preparation>> {
+        self.writer().preparations.iter().find(|one| one.stage.0 == stage).cloned()
+    }
+
+    /// Predicts how an encoded command would interfere with the preparation of a stage. Blocks as long as applying it.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn interference(
+        &self,
+        stage: [u8; 16],
+        command: &[u8],
+    ) -> Result<Option<Interference>, StorageError> {
+        let extent = self.preparation(stage).and_then(|one| one.extent());
+        let (Some(extent), Ok(envelope)) = (extent, command::codec::decode(command)) else {
+            return Ok(None);
+        };
+        let version = self.current();
+        let view = version.view();
+        extent.interference(view.state, &view.journal(), LogIndex(view.applied.0 + 1), &envelope)
     }
 
     /// Whether all members can keep several stages prepared.

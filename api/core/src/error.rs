@@ -626,6 +626,7 @@ impl From<ProposeError> for ApiError {
             | ProposeError::NotAVoter
             | ProposeError::Overloaded
             | ProposeError::WritesSuspended
+            | ProposeError::Deferred
             | ProposeError::OutcomeUnknown
             | ProposeError::Stopped => Self::unavailable(error.to_string()),
         }

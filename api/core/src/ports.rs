@@ -64,6 +64,11 @@ pub enum ProposeError {
         "writes are suspended because the site lease has expired or the sites are in conflict; check `conclave site status`"
     )]
     WritesSuspended,
+    /// The command conflicts with a staged change that is about to be committed. It was not applied.
+    #[error(
+        "a large change of the same records is in progress, so the write was not applied; try again later"
+    )]
+    Deferred,
     /// The command may or may not be applied, now or later.
     #[error("the outcome of the write is unknown")]
     OutcomeUnknown,
@@ -513,6 +518,7 @@ impl From<conclave_raft::ProposeError> for ProposeError {
             Raft::NoLeader { .. } => Self::NoLeader,
             Raft::Forbidden => Self::NotAVoter,
             Raft::Overloaded { .. } => Self::Overloaded,
+            Raft::Deferred => Self::Deferred,
             Raft::DiskFull => Self::DiskFull,
             Raft::WritesSuspended => Self::WritesSuspended,
             Raft::TooLarge { .. } => Self::TooLarge,

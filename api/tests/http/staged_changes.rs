@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_domain::model::command::{self, Actor, Command};
+use conclave_domain::model::event::Event;
 use conclave_domain::model::keys::KeyCommand;
 use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage;
@@ -163,6 +164,38 @@ async fn load_beyond_the_limit_of_a_staged_change_is_refused_like_its_dry_run() 
         let reply = server.send_as("demo/admin", &Method::POST, &uri, text.clone()).await;
         assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{query}");
         assert!(reply.text().contains("for one load is 128 MiB"), "{:.300}", reply.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletion_that_has_grown_since_its_plan_is_staged() {
+    for (method, uri, text) in [
+        (Method::PATCH, ROOT, "- !delete {record: !policy big}"),
+        (Method::PUT, BIG, "- !group other"),
+    ] {
+        let (server, big) = (server().await, id("policy:big"));
+        let (sub, policy) = (id("policy:big/sub"), Some(big.clone()));
+        let branch = [
+            Event::RoleAdded { role: sub.clone(), policy: policy.clone() },
+            Event::ResourceAdded { resource: sub.clone(), owner: big.clone(), policy },
+        ];
+        let addition = |at| Event::ResourceAdded {
+            resource: id(&format!("variable:big/v{at}")),
+            owner: sub.clone(),
+            policy: Some(sub.clone()),
+        };
+        let growth = Command::ChangeAccount {
+            account: big.account().clone(),
+            required_privileges: Vec::new(),
+            changes: branch.into_iter().chain((0..2 * VARIABLES).map(addition)).collect(),
+            based_on: server.state.read(|view| view.state.revision(big.account())).into(),
+        };
+        server.consensus.commit_first.lock().unwrap().push(server.envelope(Actor::Node, growth));
+        assert_eq!(
+            server.send_as("demo/admin", &method, uri, text).await.status,
+            StatusCode::CREATED
+        );
+        assert_eq!((was_staged(&server), variables(&server)), (true, 0), "{method}");
     }
 }
 

@@ -240,6 +240,7 @@ impl SimulationState {
                     | ProposeError::Unreadable(_)
                     | ProposeError::Forbidden
                     | ProposeError::WritesSuspended
+                    | ProposeError::Deferred
                     | ProposeError::Closed,
                 ) => {}
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use conclave_domain::model::command::{Command, Envelope};
 use conclave_domain::model::stage::StageCommand;
 use conclave_domain::stage::{self, Stage};
+use conclave_raft::ProposeError;
 use conclave_storage::Readiness;
 use tokio::time::timeout;
 
@@ -50,6 +51,8 @@ pub(super) async fn propose(
     node: &RunningNode,
     envelope: &Envelope,
 ) -> Option<bool> {
-    let committed = timeout(STEP_TIMEOUT, simulation.propose(node, envelope)).await.ok()?.ok()?;
-    Some(is_accepted(&committed))
+    match timeout(STEP_TIMEOUT, simulation.propose(node, envelope)).await.ok()? {
+        Ok(committed) => Some(is_accepted(&committed)),
+        Err(error) => (error == ProposeError::Deferred).then_some(false),
+    }
 }

@@ -1,13 +1,14 @@
 //! Has the members prepare a staged change before its commit is proposed.
 //!
 //! The proposer asks the leader, and the leader asks all members that keep up with it. Nothing here affects the result
-//! of the commit: a member that has not prepared the change only takes longer to apply it.
+//! of the commit: a member that has not prepared the change only takes longer to apply it. So that they can finish, the
+//! leader [defers](crate::node::reservation) conflicting commands: at first only additions, which revoke nothing.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_storage::Readiness;
+use conclave_storage::{Interference, Readiness};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::RaftHandle;
 use crate::engine::runtime::run_blocking;
 use crate::node::RaftNode;
+use crate::node::reservation::Turn;
 use crate::node::status::NodeStatus;
 use crate::transport::Priority;
 use crate::transport::service::{SERVICE_PREPARE, SERVICE_PREPARE_ALL};
@@ -23,14 +25,21 @@ use crate::wire::latest::{Refusal, Request, Response};
 
 /// The longest time for which a preparation is awaited.
 pub const PREPARE_TIME_MAX: Duration = Duration::from_mins(2);
-/// A change is prepared again if other entries conflict with it, but these could go on forever.
-const ROUNDS_MAX: usize = 4;
+/// What is deferred in each round in which the members catch up or start again. A round can fail even so, because it
+/// reserves only what the previous one has read.
+const ROUNDS: [Interference; 5] = [
+    Interference::Addition,
+    Interference::Addition,
+    Interference::Modification,
+    Interference::Modification,
+    Interference::Modification,
+];
 /// Other members get as much time again as the leader has needed, and this in addition.
 const GRACE: Duration = Duration::from_secs(1);
 /// How long the next stage waits for the commit of the previous one, which it must follow.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A stage, and the entry of its last part.
+/// A stage, and the entry that a member must have applied first: at least that of its last part.
 #[derive(Clone, Copy)]
 struct Call {
     stage: [u8; 16],
@@ -72,22 +81,17 @@ impl RaftNode {
         let members = NodeStatus::of(self).members.into_iter();
         let members = members.filter(|member| member.silent_for.is_some_and(|time| time < GRACE));
         let mut members: Vec<u64> = members.map(|member| member.id).collect();
-        let (mut readiness, mut turn) = (Readiness::Prepared, None);
-        for round in 0..ROUNDS_MAX {
-            // Changes are prepared side by side, and take turns only to catch up with each other.
-            if turn.is_none() && (round > 0 || !self.state.prepares_side_by_side()) {
-                turn = Some(Arc::clone(&self.stage_turn).lock_owned().await);
-            }
-            let (own, others) = self.prepare_round(call, &members).await?;
-            readiness = own;
-            if matches!(readiness, Readiness::Lost | Readiness::Rejected(_)) {
-                return Some(readiness);
-            }
-            members = others.iter().map(|(member, _)| *member).collect();
-            let mut all = others.iter().map(|(_, other)| other).chain([&readiness]);
-            if turn.is_some() && all.all(|one| *one != Readiness::Prepared) {
-                break;
-            }
+        // Changes are prepared side by side, and take turns only to catch up with each other.
+        if self.state.prepares_side_by_side()
+            && let failure @ (Readiness::Lost | Readiness::Rejected(_)) =
+                self.prepare_round(call, &mut members).await?
+        {
+            return Some(failure);
+        }
+        let turn = self.reservations.take_turn(call.stage).await;
+        let readiness = self.finish_preparing(call, members, &turn).await?;
+        if matches!(readiness, Readiness::Lost | Readiness::Rejected(_)) {
+            return Some(readiness);
         }
         let (state, mut applied) = (self.state.clone(), self.applied.subscribe());
         tokio::spawn(timeout(COMMIT_WAIT_MAX, async move {
@@ -97,16 +101,48 @@ impl RaftNode {
         Some(readiness)
     }
 
-    /// The readiness of this node, and of the members that have responded in time.
-    async fn prepare_round(
+    async fn finish_preparing(
         &self,
-        call: Call,
-        members: &[u64],
-    ) -> Option<(Readiness, Vec<(u64, Readiness)>)> {
-        let ask = |&member: &u64| async move {
+        mut call: Call,
+        mut members: Vec<u64>,
+        turn: &Turn,
+    ) -> Option<Readiness> {
+        for (round, defers) in ROUNDS.into_iter().enumerate() {
+            self.reserve(turn, defers).await;
+            if round > 0 {
+                // A member that has not seen the conflict yet would prepare in vain.
+                call.index = self.state.applied_index();
+            }
+            let readiness = self.prepare_round(call, &mut members).await?;
+            if readiness == Readiness::Prepared {
+                continue;
+            }
+            if readiness != Readiness::Ready {
+                return Some(readiness);
+            }
+            self.reserve(turn, Interference::Modification).await;
+            let state = self.state.clone();
+            if run_blocking(move || state.is_prepared(call.stage)).await.ok()? {
+                return Some(readiness);
+            }
+        }
+        Some(Readiness::Prepared)
+    }
+
+    async fn reserve(&self, turn: &Turn, defers: Interference) {
+        // Members of earlier versions do not know the refusal.
+        if self.state.prepares_side_by_side() && !self.tweaks.reserves_nothing {
+            timeout(GRACE, turn.reserve(defers)).await.ok();
+        }
+    }
+
+    /// Returns the readiness of this node, or [`Readiness::Prepared`] if it is ready and another member was not. Keeps
+    /// the members that have responded in time.
+    async fn prepare_round(&self, call: Call, members: &mut Vec<u64>) -> Option<Readiness> {
+        let ask = |member: u64| async move {
             Some((member, self.ask_to_prepare(member, SERVICE_PREPARE, call).await?))
         };
-        let mut calls: FuturesUnordered<_> = members.iter().map(ask).collect();
+        let mut calls: FuturesUnordered<_> = members.drain(..).map(ask).collect();
         let (started, mut others) = (Instant::now(), Vec::new());
         let own = {
             let collect = pin!(async {
@@ -123,7 +159,9 @@ impl RaftNode {
                 Either::Right(((), own)) => own.await,
             }
         };
-        Some((own?, others))
+        members.extend(others.iter().map(|(member, _)| *member));
+        let is_any_new = others.iter().any(|(_, other)| *other == Readiness::Prepared);
+        own.map(|own| if own == Readiness::Ready && is_any_new { Readiness::Prepared } else { own })
     }
 
     async fn prepare(&self, Call { stage, index }: Call) -> Option<Readiness> {

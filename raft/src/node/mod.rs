@@ -3,6 +3,7 @@
 mod isolation;
 pub mod metrics;
 pub(crate) mod removal;
+pub(crate) mod reservation;
 pub mod resume;
 pub(crate) mod site_state;
 pub(crate) mod staleness;
@@ -26,6 +27,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use self::removal::Removal;
+use self::reservation::Reservations;
 use self::resume::{MarkFile, Suspensions};
 use self::site_state::SiteState;
 use self::staleness::Staleness;
@@ -81,8 +83,7 @@ pub(crate) struct RaftNode {
     pub(crate) snapshot_build_lock: Arc<tokio::sync::Mutex<()>>,
     /// On the leader, one is held from the preparation of a staged change until its commit.
     pub(crate) stage_places: Arc<tokio::sync::Semaphore>,
-    /// Held by the prepared change that is committed next.
-    pub(crate) stage_turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) reservations: Arc<Reservations>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) sites: SiteState,
     pub(crate) started_at: Instant,

@@ -204,6 +204,7 @@ impl RaftNode {
             return Err(ProposeError::DiskFull);
         }
         self.check_site_lease(&command)?;
+        let _admission = self.reservations.admit(&self.state, &command).await?;
         let mut outcome = self.propose_in_group(&command, group).await?;
         if matches!(outcome, ProposalOutcome::NotLeader(None)) && self.is_leader() {
             self.wait_majority_ack().await;
@@ -295,6 +296,7 @@ impl RaftNode {
                 Refusal::TooLarge => ProposeError::TooLarge { found: 0, most: COMMAND_BYTES_MAX },
                 Refusal::Unknown => ProposeError::Unknown,
                 Refusal::WritesSuspended => ProposeError::WritesSuspended,
+                Refusal::Deferred => ProposeError::Deferred,
                 Refusal::Forbidden => ProposeError::Forbidden,
                 Refusal::NoLeader | Refusal::Stopped | Refusal::NoService | Refusal::Failed => {
                     ProposeError::NoLeader { leader: None }
@@ -320,6 +322,7 @@ impl RaftNode {
                     ProposeError::TooLarge { .. } | ProposeError::Unreadable(_) => {
                         Refusal::TooLarge
                     }
+                    ProposeError::Deferred => Refusal::Deferred,
                     ProposeError::Forbidden => Refusal::Forbidden,
                     ProposeError::Unknown => Refusal::Unknown,
                     ProposeError::WritesSuspended => Refusal::WritesSuspended,

@@ -175,7 +175,7 @@ impl RaftHandle {
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             snapshot_build_lock,
             stage_places: Arc::new(Semaphore::new(StateStore::PREPARATIONS_MAX)),
-            stage_turn: Arc::default(),
+            reservations: Arc::default(),
             fence,
             sites: site_state,
             started_at: Instant::now(),

@@ -93,6 +93,7 @@ fn samples() -> Vec<(&'static str, Bytes)> {
         ("response.refused.no-service", refused(Refusal::NoService)),
         ("response.refused.failed", refused(Refusal::Failed)),
         ("response.refused.writes-suspended", refused(Refusal::WritesSuspended)),
+        ("response.refused.deferred", refused(Refusal::Deferred)),
         (
             "snapshot.header",
             SnapshotFrame::Header { vote: VOTE, manifest: bytes(b"manifest") }.encode(),

@@ -109,10 +109,12 @@ pub(crate) enum Refusal {
     Failed,
     /// Sent only in a cluster with sites, all of whose members know it.
     WritesSuspended,
+    /// Sent only from feature level 28 on.
+    Deferred,
 }
 
 impl Refusal {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::NoLeader,
         Self::Overloaded,
         Self::TooLarge,
@@ -122,6 +124,7 @@ impl Refusal {
         Self::NoService,
         Self::Failed,
         Self::WritesSuspended,
+        Self::Deferred,
     ];
 
     fn tag(self) -> u8 {
@@ -135,6 +138,7 @@ impl Refusal {
             Self::NoService => 7,
             Self::Failed => 8,
             Self::WritesSuspended => 9,
+            Self::Deferred => 10,
         }
     }
 }

@@ -13,5 +13,6 @@ mod log;
 mod refusals;
 mod slow_disks;
 mod slow_links;
+mod staging;
 mod support;
 mod versions;

@@ -421,13 +421,17 @@ pub(crate) fn large_command(tag: u64, bytes: usize) -> Vec<u8> {
 }
 
 fn encoded(tag: u64, body: Command) -> Vec<u8> {
+    command::codec::encode(&envelope(tag, body))
+}
+
+pub(crate) fn envelope(tag: u64, body: Command) -> Envelope {
     let mut request = [0; 16];
     request[..8].copy_from_slice(&tag.to_be_bytes());
-    command::codec::encode(&Envelope {
+    Envelope {
         request_id: RequestId(request),
         actor: Actor::Node,
         at: Timestamp(1_700_000_000_000),
         client_ip: String::new(),
         body,
-    })
+    }
 }

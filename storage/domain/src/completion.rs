@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::access::folder;
+use crate::journal::rows::declaring_policy;
 use crate::model::command::{Command, LoadMode};
 use crate::model::effect::{Effect, RowKey};
 use crate::model::event::Event;
@@ -45,6 +46,30 @@ impl<'a> Completion<'a> {
         Some(Self { reads, removals: reads.removals.as_ref()?, target, is_replacement })
     }
 
+    /// The records that the plan removes without naming them, apart from their contents. `None` if there are clearly
+    /// more than `limit` rows.
+    pub(crate) fn unnamed_records(&self, state: &State, limit: usize) -> Option<Vec<Id>> {
+        let mut records = Vec::new();
+        if let Some(policy) = self.replaced() {
+            // It has a query for each row that it keeps.
+            if state.declares_more_than(policy, limit + self.reads.queries.len()) {
+                return None;
+            }
+            records = state.declared_by(policy).resources;
+            records.retain(|id| !self.reads.names(&RowKey::Resource(id.clone())));
+        }
+        if let Some(branch) = &self.removals.branch {
+            let prefix = format!("{}/", branch.identifier());
+            let below = state.resources_with_prefix(branch.account(), &prefix);
+            records.extend(below.take(limit + 1).map(|(id, _)| id.clone()));
+        }
+        (records.len() <= limit).then_some(records)
+    }
+
+    fn replaced(&self) -> Option<&'a ResourceId> {
+        self.target.filter(|_| self.is_replacement)
+    }
+
     /// Applies the planned events, and returns those that describe the result.
     pub(crate) fn write(
         &self,
@@ -59,8 +84,7 @@ impl<'a> Completion<'a> {
 
         // A replacement has read each row that its text declares, and has listed the others that it has read.
         let is_unread = |row: &RowKey| !self.reads.names(row);
-        let replaced = self.target.filter(|_| self.is_replacement);
-        let declared = replaced.map(|policy| before.declared_by(policy)).unwrap_or_default();
+        let declared = self.replaced().map(|policy| before.declared_by(policy)).unwrap_or_default();
         writer.remove(declared.resources.into_iter().rev().map(RowKey::Resource).filter(is_unread));
         let grants =
             declared.memberships.into_iter().filter(|key| !key.ownership).map(RowKey::Membership);
@@ -108,7 +132,10 @@ impl<'a> Completion<'a> {
         match row {
             RowKey::Resource(id) if self.removals.records.contains(id) => true,
             RowKey::Resource(_) if !self.is_replacement => false,
-            _ => self.reads.names(row) && declaring_policy(state, row).as_ref() == self.target,
+            _ => {
+                self.reads.names(row)
+                    && state.row(row).as_ref().and_then(declaring_policy) == self.target
+            }
         }
     }
 }
@@ -125,16 +152,6 @@ impl PlanReads {
         matches!(row, RowKey::Membership(key) if has(Query::Membership(key.clone())))
             || matches!(row, RowKey::Permission(key) if has(Query::Permission(key.clone())))
             || row.facets().into_iter().flatten().any(has_facet)
-    }
-}
-
-fn declaring_policy(state: &State, row: &RowKey) -> Option<ResourceId> {
-    match row {
-        RowKey::Resource(id) => state.resource(id)?.policy.clone(),
-        RowKey::Membership(key) => state.membership(key)?.policy,
-        RowKey::Permission(key) => state.permission(key)?.policy,
-        RowKey::Annotation(id, name) => state.annotation(id, name)?.policy.clone(),
-        _ => None,
     }
 }
 

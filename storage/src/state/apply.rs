@@ -10,6 +10,7 @@ use conclave_domain::model::effect::{Effect, RowKey};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::feature_level;
 use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::stage;
 use conclave_domain::state::State;
 use conclave_domain::types::codec::DecodeError;
 use conclave_domain::types::id::AccountName;
@@ -87,6 +88,9 @@ pub(super) fn apply_command(
     index: u64,
     envelope: &Envelope,
 ) -> Result<(Execution, bool), StorageError> {
+    if let Some(execution) = stage::refuse_if_grown(state, envelope) {
+        return Ok((execution, false));
+    }
     let (execution, mut writes) = apply(state, &journal, LogIndex(index), envelope)?;
     for write in &mut writes {
         if let Write::Delta(_, delta) = write

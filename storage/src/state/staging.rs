@@ -4,7 +4,7 @@
 //! the copy too. It starts again if one of them writes what the change has read. The commit swaps the copy in, and
 //! `write_behind` writes the rows to disk on another thread.
 
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_domain::apply::Execution;
@@ -13,7 +13,7 @@ use conclave_domain::model::command::Envelope;
 use conclave_domain::model::effect::Effect;
 use conclave_domain::model::outcome::{self, Rejection, reason};
 use conclave_domain::model::stage::StageId;
-use conclave_domain::stage::{self, Bulk, Prepared, Staged};
+use conclave_domain::stage::{self, Bulk, Extent, Prepared, Staged};
 use conclave_domain::state::State;
 use conclave_domain::types::time::{LogIndex, Timestamp};
 
@@ -86,6 +86,8 @@ pub(super) struct Preparation {
     /// what it has taken from here.
     missed: Mutex<Missed>,
     work: Mutex<Work>,
+    /// That of the last finished attempt, which predicts that of the next one.
+    extent: Mutex<Option<Arc<Extent>>>,
 }
 
 #[derive(Default)]
@@ -126,7 +128,16 @@ pub(super) struct Committed {
 
 impl Preparation {
     pub(super) fn new(stage: StageId) -> Arc<Self> {
-        Arc::new(Self { stage, missed: Mutex::default(), work: Mutex::default() })
+        Arc::new(Self {
+            stage,
+            missed: Mutex::default(),
+            work: Mutex::default(),
+            extent: Mutex::default(),
+        })
+    }
+
+    pub(super) fn extent(&self) -> Option<Arc<Extent>> {
+        lock(&self.extent).clone()
     }
 
     pub(super) fn record(&self, new: &Missed) {
@@ -157,6 +168,9 @@ impl Preparation {
         });
         match attempt? {
             Ok(()) => {
+                let extent = work.change.as_ref().map(|change| change.prepared.extent());
+                // It is freed after the lock is released.
+                let _earlier = replace(&mut *lock(&self.extent), extent);
                 self.catch_up(&mut work, points, CATCH_UP_ROUNDS_MAX);
                 Ok(Readiness::Prepared)
             }
@@ -165,6 +179,12 @@ impl Preparation {
                 Ok(Readiness::Rejected(outcome::codec::encode(&Err(rejection), level)))
             }
         }
+    }
+
+    pub(super) fn is_valid(&self, points: &FailPoints) -> bool {
+        let mut work = lock(&self.work);
+        self.catch_up(&mut work, points, 1);
+        work.change.is_some()
     }
 
     /// Follows the missed entries, and drops the change if one of them conflicts with it.
@@ -208,6 +228,7 @@ impl Preparation {
         self.catch_up(&mut work, points, 1);
         let mut decision = Ok(());
         if work.change.is_none() {
+            points.hit("stage.commit.unprepared")?;
             let applied = LogIndex(index.0 - 1);
             decision = work.prepare(self.stage, Base { state, journal, applied })?;
         }
@@ -231,7 +252,8 @@ impl Preparation {
                     empty_trash(batch, journal, state, account)?;
                 }
                 renumber(&mut large, index, commit.at);
-                let garbage = Box::new((staged, prepared, effects.clone()));
+                let garbage =
+                    Box::new((staged, prepared, effects.clone(), lock(&self.extent).take()));
                 let effects = effects.filter(|_| writes.iter().all(|write| write.is_own(index)));
                 Ok::<_, StorageError>(Committed { large, checksum, effects, garbage })
             });
@@ -248,7 +270,7 @@ impl Drop for Preparation {
     fn drop(&mut self) {
         let work = take(&mut *lock(&self.work));
         if work.staged.is_some() {
-            release((work, take(&mut *lock(&self.missed))));
+            release((work, take(&mut *lock(&self.missed)), lock(&self.extent).take()));
         }
     }
 }

@@ -21,10 +21,13 @@ use conclave_domain::model::records::{
 };
 use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::stage::{self, Stage};
+use conclave_domain::state::ReadSet;
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_storage::disk::sim::SimDisk;
-use conclave_storage::{CommittedEntry, Datadir, EntryKind, Readiness, SeededBug, StateStore};
+use conclave_storage::{
+    CommittedEntry, Datadir, EntryKind, Interference, Readiness, SeededBug, StateStore,
+};
 
 use crate::crash::copy_snapshot;
 use crate::digest::digest;
@@ -509,4 +512,48 @@ fn load_with_a_value_under_a_replaced_data_key_must_be_planned_again() {
     install(2);
     assert!(matches!(member.apply(&commit), Err(Rejection::Stale { .. })));
     assert!(!member.has("host:new"));
+}
+
+#[test]
+fn only_writes_to_the_rows_of_a_preparation_interfere_and_revocations_are_more_urgent() {
+    let member = Member::new();
+    member.run(member.load(vec![permit("host:web", "variable:app/x")])).unwrap();
+    (0..25).for_each(|byte| drop(member.run(set("app/x", byte))));
+    let mut deletion = member.deletion("policy:app");
+    let Command::LoadPolicy { based_on, .. } = &mut deletion else { panic!("{deletion:?}") };
+    // With a revision, every change of the policy would interfere.
+    *based_on =
+        member.0.read(|view| view.state.precondition(&account("acme"), &ReadSet::default(), None));
+    let (_, stage) = member.stage(&envelope(0, deletion));
+    member.0.prepare_stage(stage).unwrap();
+    let revocation = Event::PermissionRemoved { key: permission("host:web", "variable:app/x") };
+    for (body, expected) in [
+        (set("kv/a/x", 1), None),
+        (set("app/x", 1), Some(Interference::Addition)),
+        (member.load(declaration("variable:app/z")), Some(Interference::Addition)),
+        (member.load(vec![revocation]), Some(Interference::Modification)),
+        (Command::Stage(StageCommand::Discard(StageId(stage))), None),
+    ] {
+        let bytes = command::codec::encode(&envelope(member.next(), body.clone()));
+        assert_eq!(member.0.interference(stage, &bytes).unwrap(), expected, "{body:?}");
+    }
+    assert!(member.0.is_prepared(stage));
+
+    let owned = |record, owner| Event::ResourceAdded {
+        resource: id(record),
+        owner: id(owner),
+        policy: Some(id("policy:root")),
+    };
+    let role = declaration("group:late").remove(0);
+    member.run(member.load(vec![role, owned("group:late", "policy:app")])).unwrap();
+    assert!(!member.0.is_prepared(stage));
+    let later = Command::ChangeAccount {
+        account: account("acme"),
+        required_privileges: Vec::new(),
+        changes: vec![owned("variable:later", "group:late")],
+        based_on: member.0.read(|view| view.state.revision(&account("acme"))).into(),
+    };
+    let bytes =
+        command::codec::encode(&Envelope { actor: Actor::Node, ..envelope(member.next(), later) });
+    assert_eq!(member.0.interference(stage, &bytes).unwrap(), Some(Interference::Addition));
 }

@@ -122,7 +122,7 @@ pub enum CommitError {
 
 /// Returns the log index of the entry and its reply.
 ///
-/// While no leader is known, or the outcome is unknown, the command is proposed again with the same request ID, to
+/// While no leader is known, the leader defers it, or the outcome is unknown, the command is proposed again with the same request ID, to
 /// which the log replies as it did the first time. The next attempt starts as soon as a new leader is known, so that a
 /// leadership transfer adds little delay.
 pub(super) async fn commit_entry(
@@ -169,12 +169,18 @@ pub(super) async fn commit_entry(
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
                 return Ok((committed.index, reply));
             }
-            // Its text says that the command was not applied, which an earlier attempt may have been.
-            Ok(Err(ProposeError::WritesSuspended)) if is_in_doubt => ProposeError::OutcomeUnknown,
+            // Their texts say that the command was not applied, which an earlier attempt may have been.
+            Ok(Err(ProposeError::WritesSuspended | ProposeError::Deferred)) if is_in_doubt => {
+                ProposeError::OutcomeUnknown
+            }
             Ok(Err(error)) => error,
             Err(_elapsed) => ProposeError::OutcomeUnknown,
         };
         is_in_doubt |= error == ProposeError::OutcomeUnknown;
+        if error == ProposeError::Deferred {
+            // Others can use its share meanwhile.
+            share = None;
+        }
         let next = Instant::now() + pause;
         if !is_temporary(&error, sender) || next >= deadline {
             return Err(error.into());
@@ -193,7 +199,7 @@ pub(super) async fn commit_entry(
 
 fn is_temporary(error: &ProposeError, sender: Sender<'_>) -> bool {
     match error {
-        ProposeError::NoLeader | ProposeError::OutcomeUnknown => true,
+        ProposeError::NoLeader | ProposeError::OutcomeUnknown | ProposeError::Deferred => true,
         // Clients can reach a new voter shortly before it is promoted.
         ProposeError::NotAVoter => matches!(sender, Sender::Client { .. }),
         ProposeError::Overloaded => matches!(sender, Sender::Node),

@@ -2,8 +2,10 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "each match selects a few variants")]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::codec::Staged;
+use super::interference::Extent;
 use super::recorded_archive::RecordedArchive;
 use crate::apply::{self, Execution};
 use crate::journal::{Archive, Summary, Write};
@@ -19,7 +21,7 @@ use crate::rules::audit::job_records;
 use crate::rules::replies::store_reply;
 use crate::rules::stages::discard_effects;
 use crate::rules::{evolve, lease};
-use crate::state::{ReadSet, State};
+use crate::state::State;
 use crate::types::id::AccountName;
 use crate::types::time::{LogIndex, Timestamp};
 
@@ -41,8 +43,7 @@ pub struct Prepared {
     stage_id: StageId,
     /// The state with the change, except for its reply.
     state: State,
-    /// What the change has read or written.
-    reads: ReadSet,
+    extent: Arc<Extent>,
     outcome: Outcome,
     request_id: RequestId,
     is_of_role: bool,
@@ -87,10 +88,7 @@ pub fn prepare<A: Archive>(
     if let Err(rejection) = check_data_key(&next, command) {
         return Ok(Err(rejection));
     }
-    let mut reads = next.take_reads();
-    for effect in &effects {
-        reads.add_key(effect.key());
-    }
+    let extent = Arc::new(Extent::new(next.take_reads(), &effects));
     // The commit repeats the change's own writes of these rows.
     for (name, account) in ahead() {
         next.put(&Row::Account(name.clone(), account.clone()));
@@ -109,7 +107,7 @@ pub fn prepare<A: Archive>(
     let prepared = Prepared {
         stage_id,
         state: next,
-        reads,
+        extent,
         outcome,
         request_id: envelope.request_id,
         is_of_role: envelope.actor != Actor::Node,
@@ -150,29 +148,17 @@ impl Prepared {
     /// Adds a write of a later entry. Returns `false` if the change must be prepared again.
     #[must_use]
     pub fn follow(&mut self, effect: &Effect) -> bool {
-        let is_valid = !self.conflicts_with(effect);
+        let is_valid = match effect.key() {
+            RowKey::StagedPart(stage_id, _) => stage_id != self.stage_id,
+            _ => !self.extent.conflicts_with(&self.state, effect),
+        };
         self.state.apply(effect);
         is_valid
     }
 
-    fn conflicts_with(&self, effect: &Effect) -> bool {
-        let new = if let Effect::Put(row) = effect { Some(&**row) } else { None };
-        match (effect.key(), new) {
-            (RowKey::StagedPart(stage_id, _), _) => stage_id == self.stage_id,
-            // The commit stores the reply, and computes the revisions.
-            (RowKey::StoredReply(..), _) => false,
-            (_, Some(Row::Account(name, new))) => {
-                let old = self
-                    .state
-                    .account(name)
-                    .map(|old| Account { revision: new.revision, ..old.clone() });
-                self.reads.has_revision(name) || old.as_ref() != Some(new)
-            }
-            (key, _) => {
-                new.map_or_else(|| self.reads.contains_key(&key), |row| self.reads.contains(row))
-                    || self.state.row(&key).is_some_and(|old| self.reads.contains(&old))
-            }
-        }
+    /// The rows on which the change depends.
+    pub fn extent(&self) -> Arc<Extent> {
+        Arc::clone(&self.extent)
     }
 
     /// The account that the change deletes.

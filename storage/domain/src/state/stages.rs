@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use super::{Handle, State};
+use crate::model::facet::Facet;
 use crate::model::stage::{StageId, StagedPart};
 use crate::model::tables::rows::Table;
 use crate::types::id::Id;
@@ -25,6 +26,16 @@ impl State {
         self.parts_of(stage).next().is_some()
     }
 
+    /// Whether a policy has declared more than `limit` rows of one kind.
+    pub(crate) fn declares_more_than(&self, policy: &Id, limit: usize) -> bool {
+        let data =
+            self.slot_for(Facet::Declared, policy).and_then(|slot| slot.policy_data.as_ref());
+        data.is_some_and(|data| {
+            data.resources.len().max(data.memberships.len()).max(data.permitted_resources.len())
+                > limit
+        })
+    }
+
     /// Estimates whether removing these records would remove more than `limit` rows. It visits at most that many.
     pub(crate) fn removal_exceeds<'a>(
         &self,
@@ -32,8 +43,9 @@ impl State {
         limit: usize,
     ) -> bool {
         self.note_tables(&Table::ROWS);
-        let mut pending: Vec<Handle> = ids.filter_map(|id| self.slots.find(id)).collect();
-        let (mut seen, mut rows) = (pending.iter().copied().collect::<HashSet<_>>(), 0);
+        let (mut seen, mut rows) = (HashSet::new(), 0);
+        let mut pending: Vec<Handle> =
+            ids.filter_map(|id| self.slots.find(id)).filter(|one| seen.insert(*one)).collect();
         while let Some(handle) = pending.pop() {
             let slot = &self.slots[handle];
             rows += 1 + slot.permissions.len() + slot.annotations.len();
