@@ -380,6 +380,17 @@ async fn preview_names_the_readers_of_redeclared_variables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preview_names_the_owners_of_a_redeclared_branch() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    load(&server, Method::PUT, "team", "- !policy app").await;
+    let mut preview = expect(200, &undo(&server, ADMIN, format!("{entry}?dryRun=true")).await);
+    let changes = &mut preview["access"]["changes"];
+    changes.as_array_mut().unwrap().retain(|change| change["role"] == "demo:user:alice");
+    assert_eq!(column(changes, "resource"), json!([A, B]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn owner_restores_users_and_branches_that_root_declared() {
     let server = start().await;
     let text = "- !policy {id: shop, owner: !user alice, body: [!user erin, !variable {id: v, owner: !user erin}, !policy {id: sub, body: [!variable k]}]}";

@@ -30,12 +30,18 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
     }
     let entry = plan.summary.index.0;
     let has_values = plan.superseded.iter().any(|item| matches!(item, Attachment::Value(..)));
+    let has_new_owner = plan.conflicts.iter().any(|conflict| {
+        matches!(conflict, Conflict::Replaced(RowKey::Resource(record), user) if user.kind() == ResourceKind::User && record != user)
+    });
     if let Some(first) = conflicts.first_mut().filter(|_| has_values && plan.effects.is_empty()) {
-        first.message.push_str(
+        first.message.push_str(if has_new_owner {
+            " The deleted values are still in the trash, because the new user may be another person. \
+             You can also restore them by declaring the records without an owner and repeating the undo."
+        } else {
             " Its deleted values are still in the trash. Unless an earlier undo has restored them, \
              delete any variable that has their ID, declare it again without a value, \
-             and repeat the undo.",
-        );
+             and repeat the undo."
+        });
     }
     let omitted = all
         .next()

@@ -60,7 +60,7 @@ pub struct Preview<'a> {
     pub changed_resources: BTreeSet<ResourceId>,
     /// Roles that gain or lose a member.
     granted_roles: HashSet<RoleId>,
-    /// Existing variables that get values from the trash.
+    /// Restored variables whose readers are all listed.
     refilled: BTreeSet<ResourceId>,
 }
 
@@ -107,13 +107,22 @@ impl<'a> Preview<'a> {
         Ok(preview)
     }
 
-    /// Adds the variables whose values an undo restores. If one was declared again, no permission may change, but its
-    /// readers still gain access to the values.
+    /// Adds the variables whose values an undo restores. If one of them or its branch was declared again, roles can gain
+    /// access to the values without any change of a permission.
     #[must_use]
     pub fn restoring<'v>(mut self, variables: impl Iterator<Item = &'v ResourceId>) -> Self {
-        self.refilled =
-            variables.filter(|id| self.before.resource(id).is_some()).cloned().collect();
+        let is_redeclared =
+            |id: &&ResourceId| self.before.resource(id).is_some() || self.has_newer_owner(id);
+        self.refilled = variables.filter(is_redeclared).cloned().collect();
         self
+    }
+
+    fn has_newer_owner(&self, id: &ResourceId) -> bool {
+        let Some(variable) = self.after.resource(id) else { return false };
+        let mut seen = HashSet::new();
+        std::iter::successors(Some(variable), |record| self.after.resource(&record.owner))
+            .take_while(|record| seen.insert(record.owner.clone()))
+            .any(|record| record.created_at > variable.created_at)
     }
 
     fn apply(&mut self, effects: &[Effect], budget: Budget<'_>) -> Result<(), Exhausted> {
