@@ -69,7 +69,7 @@ pub struct Config {
 pub struct Tweaks {
     /// How long each sync of the log takes; `None` for no delay.
     pub fsync_delay: Option<Duration>,
-    /// The leader defers no command for a staged change, like one that was elected after the preparation.
+    /// The leader defers no command for a staged change, so that members also apply commits that they have not prepared.
     pub reserves_nothing: bool,
     /// Seeded bug, "quorum off by one": this peer is assumed to accept all entries and votes.
     pub phantom: Option<u64>,

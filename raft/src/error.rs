@@ -30,7 +30,8 @@ pub enum ProposeError {
          applied. Check `conclave site status`"
     )]
     WritesSuspended,
-    /// The command conflicts with a staged change that is about to be committed. Retry shortly.
+    /// The command conflicts with a staged change that is about to be committed, or it commits a change that must be
+    /// prepared again. Retry shortly.
     #[error(
         "a large change of the same records is in progress; the command was not applied, retry shortly"
     )]

@@ -23,6 +23,7 @@ mod load;
 pub mod logins;
 pub mod scrub;
 pub mod sites;
+mod stages;
 mod staging;
 mod version;
 mod write_behind;
@@ -35,11 +36,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use arc_swap::ArcSwap;
 use conclave_domain::journal::reads_archive;
 use conclave_domain::model::audit::AuditRecord;
-use conclave_domain::model::command::{self, Envelope};
+use conclave_domain::model::command::Envelope;
 use conclave_domain::model::feature_level;
 use conclave_domain::model::outcome;
 use conclave_domain::model::retention_time::Cutoff;
-use conclave_domain::model::stage::StageId;
 use conclave_domain::stage;
 pub use conclave_domain::stage::Interference;
 use conclave_domain::state::State;
@@ -61,7 +61,7 @@ use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 pub use self::staging::Readiness;
-use self::staging::{Base, Committed, Missed, Preparation, to_follow};
+use self::staging::{Committed, Missed, Preparation, to_follow};
 pub use self::version::{StateVersion, View};
 use crate::audit::AuditChain;
 use crate::datadir::Datadir;
@@ -71,7 +71,6 @@ use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
 use crate::snapshot::applied_mark::AppliedMark;
 use crate::snapshot::{self, SnapshotFiles, SnapshotImport};
-use crate::util::background::at_low_priority;
 
 /// The state of one node. Clones share it.
 #[derive(Clone)]
@@ -117,9 +116,6 @@ struct Writer {
 }
 
 impl StateStore {
-    /// Most staged changes that a member keeps prepared. Each takes memory in proportion to its size.
-    pub const PREPARATIONS_MAX: usize = 4;
-
     /// Opens the state of a data directory and loads it into memory.
     ///
     /// # Errors
@@ -351,79 +347,6 @@ impl StateStore {
             preparation.record(&missed);
         }
         Ok(replies)
-    }
-
-    /// Executes a staged change on a copy of the state, so that its commit takes little time. Blocks for long, while
-    /// entries are still applied. A later call only catches up with these entries, unless one of them conflicts.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn prepare_stage(&self, stage: [u8; 16]) -> Result<Readiness, StorageError> {
-        let (stage, points) = (StageId(stage), self.fail_points());
-        let preparation = {
-            let mut writer = self.writer();
-            if !writer.state.has_stage(stage) {
-                return Ok(Readiness::Lost);
-            }
-            let all = &mut writer.preparations;
-            let own = all
-                .extract_if(.., |one| one.stage == stage)
-                .next()
-                .unwrap_or_else(|| Preparation::new(stage));
-            all.insert(0, Arc::clone(&own));
-            all.truncate(Self::PREPARATIONS_MAX);
-            own
-        };
-        let readiness = at_low_priority(|| {
-            preparation.advance(points, |prepare| {
-                let version = self.current();
-                let view = version.view();
-                prepare(Base { state: view.state, journal: view.journal(), applied: view.applied })
-            })
-        })?;
-        if points.has_bug(SeededBug::PreparedRowsWritten)
-            && let Some(batch) = preparation.prepared_batch()
-        {
-            self.engine().write(&batch, Durability::Buffered)?;
-        }
-        Ok(readiness)
-    }
-
-    /// Catches up like [`Self::prepare_stage`], but returns `false` instead of starting again.
-    pub fn is_prepared(&self, stage: [u8; 16]) -> bool {
-        self.preparation(stage).is_some_and(|one| one.is_valid(self.fail_points()))
-    }
-
-    fn preparation(&self, stage: [u8; 16]) -> Option<Arc<Preparation>> {
-        self.writer().preparations.iter().find(|one| one.stage.0 == stage).cloned()
-    }
-
-    /// Predicts how an encoded command would interfere with the preparation of a stage. Blocks as long as applying it.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn interference(
-        &self,
-        stage: [u8; 16],
-        command: &[u8],
-    ) -> Result<Option<Interference>, StorageError> {
-        let extent = self.preparation(stage).and_then(|one| one.extent());
-        let (Some(extent), Ok(envelope)) = (extent, command::codec::decode(command)) else {
-            return Ok(None);
-        };
-        let version = self.current();
-        let view = version.view();
-        extent.interference(view.state, &view.journal(), LogIndex(view.applied.0 + 1), &envelope)
-    }
-
-    /// Whether all members can keep several stages prepared.
-    pub fn prepares_side_by_side(&self) -> bool {
-        self.read(|view| view.state.feature_level()) >= feature_level::READ_SETS
-    }
-
-    /// Whether the newest version has a part of a stage.
-    pub fn has_stage(&self, stage: [u8; 16]) -> bool {
-        self.read(|view| view.state.has_stage(StageId(stage)))
     }
 
     fn publish(&self, state: State, mark: AppliedMark, generation: Arc<Generation>) {

@@ -64,7 +64,8 @@ pub enum ProposeError {
         "writes are suspended because the site lease has expired or the sites are in conflict; check `conclave site status`"
     )]
     WritesSuspended,
-    /// The command conflicts with a staged change that is about to be committed. It was not applied.
+    /// The command conflicts with a staged change that is about to be committed, or it commits a change that must be
+    /// prepared again. It was not applied.
     #[error(
         "a large change of the same records is in progress, so the write was not applied; try again later"
     )]

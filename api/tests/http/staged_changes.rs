@@ -58,6 +58,12 @@ fn meanwhile(server: &TestServer, command: Command) {
     server.consensus.after_preparation.lock().unwrap().push(Box::new(|_| vec![entry]));
 }
 
+fn end_tokens(server: &TestServer) -> Command {
+    let account = id("user:ann").account().clone();
+    let key = new_signing_key(&server.cipher.load_full().unwrap(), &account).unwrap();
+    Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)]))
+}
+
 async fn load(server: &TestServer, who: &str) -> Reply {
     server.send_as(who, &Method::POST, BIG, large_policy()).await
 }
@@ -97,9 +103,8 @@ async fn role_that_loses_its_privilege_while_its_load_is_staged_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_that_is_revoked_while_its_load_is_staged_loads_nothing() {
-    let (server, account) = (server().await, id("user:ann").account().clone());
-    let key = new_signing_key(&server.cipher.load_full().unwrap(), &account).unwrap();
-    meanwhile(&server, Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)])));
+    let server = server().await;
+    meanwhile(&server, end_tokens(&server));
     assert_eq!(load(&server, "demo/ann").await.status, StatusCode::UNAUTHORIZED);
     assert_eq!((was_staged(&server), variables(&server)), (false, 0));
 }
@@ -126,6 +131,26 @@ async fn load_into_a_busy_account_is_prepared_once() {
     assert_eq!(load(&server, "demo/admin").await.status, StatusCode::CREATED);
     assert_eq!(server.consensus.after_preparation.lock().unwrap().len(), 7);
     assert_eq!((was_staged(&server), variables(&server)), (true, VARIABLES));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deferred_commit_is_prepared_again_and_its_credential_is_checked_again() {
+    for (is_revoked, status, count) in
+        [(false, StatusCode::CREATED, VARIABLES), (true, StatusCode::UNAUTHORIZED, 0)]
+    {
+        let server = server().await;
+        meanwhile(
+            &server,
+            if is_revoked { end_tokens(&server) } else { Command::SweepHostFactoryTokens },
+        );
+        for _ in 0..4 {
+            meanwhile(&server, Command::SweepHostFactoryTokens);
+        }
+        server.consensus.deferrals.store(4, Ordering::SeqCst);
+        assert_eq!(load(&server, "demo/ann").await.status, status);
+        assert!(server.consensus.after_preparation.lock().unwrap().is_empty());
+        assert_eq!((was_staged(&server), variables(&server)), (!is_revoked, count));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_storage::{Interference, Readiness};
+use conclave_storage::Readiness;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
@@ -25,15 +25,13 @@ use crate::wire::latest::{Refusal, Request, Response};
 
 /// The longest time for which a preparation is awaited.
 pub const PREPARE_TIME_MAX: Duration = Duration::from_mins(2);
-/// What is deferred in each round in which the members catch up or start again. A round can fail even so, because it
-/// reserves only what the previous one has read.
-const ROUNDS: [Interference; 5] = [
-    Interference::Addition,
-    Interference::Addition,
-    Interference::Modification,
-    Interference::Modification,
-    Interference::Modification,
-];
+/// The rounds in which the members catch up or start again. One can fail although conflicting commands are deferred,
+/// because it reserves only what the previous one has read.
+const ROUNDS: usize = 5;
+/// In this many of them, commands that may revoke access go first.
+const YIELDING_ROUNDS: usize = 2;
+/// How long the other rounds together may defer such commands. It is well below the time limit of a request.
+const EXCLUSIVE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Other members get as much time again as the leader has needed, and this in addition.
 const GRACE: Duration = Duration::from_secs(1);
 /// How long the next stage waits for the commit of the previous one, which it must follow.
@@ -48,7 +46,8 @@ struct Call {
 
 impl RaftHandle {
     /// Returns when the members have prepared a stage whose last part is at `index`, or have had enough time to. The
-    /// result is that of the leader; `None` if no leader has responded.
+    /// result is that of the leader; `None` if no leader has responded. If the commit is then
+    /// [deferred](crate::ProposeError::Deferred), call this again.
     pub async fn prepare_stage(&self, stage: [u8; 16], index: u64) -> Option<Readiness> {
         let (node, call) = (&self.0, Call { stage, index });
         let leader = node.leader()?;
@@ -90,7 +89,7 @@ impl RaftNode {
         }
         let turn = self.reservations.take_turn(call.stage).await;
         let readiness = self.finish_preparing(call, members, &turn).await?;
-        if matches!(readiness, Readiness::Lost | Readiness::Rejected(_)) {
+        if readiness != Readiness::Ready {
             return Some(readiness);
         }
         let (state, mut applied) = (self.state.clone(), self.applied.subscribe());
@@ -107,32 +106,34 @@ impl RaftNode {
         mut members: Vec<u64>,
         turn: &Turn,
     ) -> Option<Readiness> {
-        for (round, defers) in ROUNDS.into_iter().enumerate() {
-            self.reserve(turn, defers).await;
+        let mut exclusive_until = None;
+        for round in 0..ROUNDS {
+            if round == YIELDING_ROUNDS {
+                exclusive_until = Some(Instant::now() + EXCLUSIVE_TIME_MAX);
+            }
+            self.reserve(turn, exclusive_until).await;
             if round > 0 {
                 // A member that has not seen the conflict yet would prepare in vain.
                 call.index = self.state.applied_index();
             }
-            let readiness = self.prepare_round(call, &mut members).await?;
-            if readiness == Readiness::Prepared {
-                continue;
+            match self.prepare_round(call, &mut members).await? {
+                failure @ (Readiness::Lost | Readiness::Rejected(_)) => return Some(failure),
+                // In the end only the leader must be ready, so that no other member can hold up the change.
+                Readiness::Prepared if round + 1 < ROUNDS => continue,
+                Readiness::Prepared | Readiness::Ready => {}
             }
-            if readiness != Readiness::Ready {
-                return Some(readiness);
-            }
-            self.reserve(turn, Interference::Modification).await;
+            self.reserve(turn, Some(Instant::now() + GRACE + COMMIT_WAIT_MAX)).await;
             let state = self.state.clone();
-            if run_blocking(move || state.is_prepared(call.stage)).await.ok()? {
-                return Some(readiness);
+            if run_blocking(move || state.may_commit(call.stage)).await.ok()? {
+                return Some(Readiness::Ready);
             }
         }
         Some(Readiness::Prepared)
     }
 
-    async fn reserve(&self, turn: &Turn, defers: Interference) {
-        // Members of earlier versions do not know the refusal.
-        if self.state.prepares_side_by_side() && !self.tweaks.reserves_nothing {
-            timeout(GRACE, turn.reserve(defers)).await.ok();
+    async fn reserve(&self, turn: &Turn, exclusive_until: Option<Instant>) {
+        if self.defers_commands() {
+            timeout(GRACE, turn.reserve(exclusive_until)).await.ok();
         }
     }
 

@@ -176,6 +176,11 @@ impl RaftNode {
             .is_some_and(|raft| raft.server_metrics().borrow_watched().state == ServerState::Leader)
     }
 
+    /// Whether this node leads and [defers commands](reservation). Members of earlier versions do not know the refusal.
+    pub(crate) fn defers_commands(&self) -> bool {
+        self.is_leader() && self.state.prepares_side_by_side() && !self.tweaks.reserves_nothing
+    }
+
     /// See [`crate::RaftHandle::set_disk_full`].
     pub(crate) fn is_disk_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)

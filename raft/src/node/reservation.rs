@@ -1,13 +1,15 @@
 //! Keeps commands out of the log that would make the members prepare a staged change again.
 //!
 //! Without it, a client that keeps writing into a large branch would force the members to execute the deletion of that
-//! branch at its commit, while all other requests wait. Only the leader knows the reservation, and no result depends on it.
+//! branch at its commit, while all other requests wait. For the same reason, the commit itself is admitted only while the
+//! change is prepared. Only the leader knows the reservation, and no result depends on it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use conclave_storage::{Interference, StateStore};
 use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::time::Instant;
 
 use crate::engine::runtime::run_blocking;
 use crate::error::ProposeError;
@@ -15,8 +17,8 @@ use crate::error::ProposeError;
 #[derive(Clone, Copy)]
 struct Reservation {
     stage: [u8; 16],
-    /// The most urgent commands that it defers.
-    defers: Interference,
+    /// Until then it defers all conflicting commands, and afterward only additions.
+    exclusive_until: Option<Instant>,
 }
 
 /// Admits proposals, and lets one stage at a time reserve the rows that it reads.
@@ -45,12 +47,19 @@ impl Reservations {
     ) -> Result<Admission, ProposeError> {
         let admission =
             Admission(self.current.lock().unwrap_or_else(PoisonError::into_inner).subscribe());
-        let Some(Reservation { stage, defers }) = *admission.0.borrow() else {
+        if let Some(stage) = state.stage_committed_by(command) {
+            let state = state.clone();
+            let may_commit = run_blocking(move || state.may_commit(stage)).await;
+            return may_commit.unwrap_or(false).then_some(admission).ok_or(ProposeError::Deferred);
+        }
+        let Some(Reservation { stage, exclusive_until }) = *admission.0.borrow() else {
             return Ok(admission);
         };
+        let is_exclusive = exclusive_until.is_some_and(|until| Instant::now() < until);
         let (state, command) = (state.clone(), command.clone());
         match run_blocking(move || state.interference(stage, &command)).await {
-            Ok(Ok(Some(interference))) if interference <= defers => Err(ProposeError::Deferred),
+            Ok(Ok(Some(Interference::Addition))) => Err(ProposeError::Deferred),
+            Ok(Ok(Some(Interference::Modification))) if is_exclusive => Err(ProposeError::Deferred),
             // Applying the command reports any error of the storage.
             _ => Ok(admission),
         }
@@ -71,9 +80,13 @@ impl Reservations {
 }
 
 impl Turn {
-    /// Defers conflicting commands up to this urgency, and waits for the proposals that were admitted before.
-    pub(crate) async fn reserve(&self, defers: Interference) {
-        self.reservations.replace(Some(Reservation { stage: self.stage, defers })).closed().await;
+    /// Defers conflicting additions, and all conflicting commands until the given time. Waits for the proposals that were
+    /// admitted before.
+    pub(crate) async fn reserve(&self, exclusive_until: Option<Instant>) {
+        self.reservations
+            .replace(Some(Reservation { stage: self.stage, exclusive_until }))
+            .closed()
+            .await;
     }
 }
 
@@ -82,3 +95,6 @@ impl Drop for Turn {
         self.reservations.replace(None);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,6 +25,7 @@ use crate::engine::runtime::run_blocking;
 use crate::engine::types::{Opaque, TypeConfig, to_log_index};
 use crate::error::ProposeError;
 use crate::node::RaftNode;
+use crate::node::reservation::Admission;
 use crate::node::waiting::{CommittedCommand, PendingProposal, ProposalOutcome, WaitingList};
 use crate::transport::Priority;
 use crate::wire::latest::{Refusal, Request, Response};
@@ -204,7 +205,7 @@ impl RaftNode {
             return Err(ProposeError::DiskFull);
         }
         self.check_site_lease(&command)?;
-        let _admission = self.reservations.admit(&self.state, &command).await?;
+        let _admission = self.admit(&command).await?;
         let mut outcome = self.propose_in_group(&command, group).await?;
         if matches!(outcome, ProposalOutcome::NotLeader(None)) && self.is_leader() {
             self.wait_majority_ack().await;
@@ -223,6 +224,13 @@ impl RaftNode {
             }
             ProposalOutcome::NotLeader(leader) => Err(ProposeError::NoLeader { leader }),
             ProposalOutcome::Unknown => Err(ProposeError::Unknown),
+        }
+    }
+
+    async fn admit(&self, command: &Bytes) -> Result<Option<Admission>, ProposeError> {
+        match self.reservations.admit(&self.state, command).await {
+            Err(_) if !self.defers_commands() => Ok(None),
+            admission => admission.map(Some),
         }
     }
 

@@ -67,6 +67,9 @@ async fn deletion_is_prepared_beside_its_writers_and_defers_nobody_else() {
     let Stage { id: stage, mut parts } = stage::split(&deletion, deletion.at, PART_BYTES).unwrap();
     let step = |step| deletion.with_body(Command::Stage(step));
     let index = accept(step(StageCommand::Add(stage, 0, parts.remove(0)))).await;
+    let commit = async || follower.propose(codec::encode(&step(StageCommand::Commit(stage)))).await;
+    assert_eq!(commit().await.err(), Some(ProposeError::Deferred), "it is not prepared");
+
     let (is_committed, deferred) = (Cell::new(false), Cell::new(0));
     let write = async |event: fn(u64) -> Event, first: u64| {
         for number in (first..).take_while(|_| !is_committed.get()) {
@@ -77,8 +80,14 @@ async fn deletion_is_prepared_beside_its_writers_and_defers_nobody_else() {
         }
     };
     tokio::join!(write(addition, VARIABLES), write(removal, 0), async {
-        leader.handle().prepare_stage(stage.0, index).await.unwrap();
-        accept(step(StageCommand::Commit(stage))).await;
+        let committed = loop {
+            leader.handle().prepare_stage(stage.0, index).await.unwrap();
+            match commit().await {
+                Err(ProposeError::Deferred) => {}
+                committed => break committed.unwrap(),
+            }
+        };
+        outcome::codec::decode(&committed.reply).unwrap().unwrap();
         is_committed.set(true);
     });
     assert_eq!(leader.fail_points.hits("stage.commit.unprepared"), 0, "{deferred:?} deferred");

@@ -94,6 +94,8 @@ pub(super) struct Preparation {
 struct Work {
     staged: Option<Staged>,
     change: Option<Change>,
+    /// Whether the last attempt has found the stage incomplete or its command rejected.
+    is_refused: bool,
 }
 
 struct Change {
@@ -166,6 +168,7 @@ impl Preparation {
             level = base.state.feature_level();
             work.prepare(self.stage, base)
         });
+        work.is_refused = matches!(attempt, Ok(Err(_)));
         match attempt? {
             Ok(()) => {
                 let extent = work.change.as_ref().map(|change| change.prepared.extent());
@@ -181,10 +184,10 @@ impl Preparation {
         }
     }
 
-    pub(super) fn is_valid(&self, points: &FailPoints) -> bool {
+    pub(super) fn is_decided(&self, points: &FailPoints) -> bool {
         let mut work = lock(&self.work);
         self.catch_up(&mut work, points, 1);
-        work.change.is_some()
+        work.change.is_some() || work.is_refused
     }
 
     /// Follows the missed entries, and drops the change if one of them conflicts with it.
@@ -245,7 +248,7 @@ impl Preparation {
             }
         };
         put_changes(batch, &writes, &execution.effects)?;
-        let Work { staged, change } = take(&mut *work);
+        let Work { staged, change, .. } = take(&mut *work);
         let committed =
             change.map(|Change { prepared, batch: mut large, checksum, effects, .. }| {
                 if let Some(account) = prepared.deleted_account() {

@@ -537,7 +537,7 @@ fn only_writes_to_the_rows_of_a_preparation_interfere_and_revocations_are_more_u
         let bytes = command::codec::encode(&envelope(member.next(), body.clone()));
         assert_eq!(member.0.interference(stage, &bytes).unwrap(), expected, "{body:?}");
     }
-    assert!(member.0.is_prepared(stage));
+    assert!(member.0.may_commit(stage));
 
     let owned = |record, owner| Event::ResourceAdded {
         resource: id(record),
@@ -546,7 +546,7 @@ fn only_writes_to_the_rows_of_a_preparation_interfere_and_revocations_are_more_u
     };
     let role = declaration("group:late").remove(0);
     member.run(member.load(vec![role, owned("group:late", "policy:app")])).unwrap();
-    assert!(!member.0.is_prepared(stage));
+    assert!(!member.0.may_commit(stage));
     let later = Command::ChangeAccount {
         account: account("acme"),
         required_privileges: Vec::new(),

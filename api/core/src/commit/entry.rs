@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_domain::model::command::{self, Envelope};
 use conclave_domain::model::outcome::{self, Reply};
-use conclave_domain::stage::TooLarge;
+use conclave_domain::stage::{self, TooLarge};
 use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -28,7 +28,7 @@ pub enum Sender<'a> {
         /// Whether it has disconnected. A command that no leader has received is then dropped, because the client may
         /// already have sent a later write to another node, which this one would overwrite.
         has_left: &'a (dyn Fn() -> bool + Sync),
-        /// Whether its credential has been revoked. The log checks only privileges, and staging takes long.
+        /// Whether its credential has been revoked. The log checks only privileges, and a command may wait long.
         is_revoked: &'a (dyn Fn() -> bool + Sync),
         /// Dates each attempt. A request may have waited for its body, its turn or a leader, and the history must not
         /// show a revocation before the reads that it did not yet prevent.
@@ -125,15 +125,18 @@ pub enum CommitError {
 /// While no leader is known, the leader defers it, or the outcome is unknown, the command is proposed again with the same request ID, to
 /// which the log replies as it did the first time. The next attempt starts as soon as a new leader is known, so that a
 /// leadership transfer adds little delay.
+///
+/// `is_in_doubt` says whether an attempt may be in the log. A deferred commit of a stage fails at once, even then.
 pub(super) async fn commit_entry(
     proposer: &dyn Proposer,
     state: &StateStore,
     envelope: &Envelope,
     sender: Sender<'_>,
     deadline: Instant,
+    is_in_doubt: &mut bool,
 ) -> Result<(u64, Reply), CommitError> {
     let prepared_after = state.read(|view| promotion(view.state));
-    let (mut pause, mut is_in_doubt, mut share) = (PAUSE_FIRST, false, None);
+    let (mut pause, mut share) = (PAUSE_FIRST, None);
     loop {
         if let Some(outage) = proposer.outage()
             && (outage == Outage::Fenced || matches!(sender, Sender::Client { .. }))
@@ -145,7 +148,7 @@ pub(super) async fn commit_entry(
             Sender::Node => Leaderless::without_contact(proposer, state),
         };
         if let Some(leaderless) = leaderless {
-            return Err(if is_in_doubt {
+            return Err(if *is_in_doubt {
                 ProposeError::OutcomeUnknown.into()
             } else {
                 CommitError::Leaderless(leaderless)
@@ -163,24 +166,27 @@ pub(super) async fn commit_entry(
             return Err(ProposeError::OutcomeUnknown.into());
         }
         let leadership = proposer.leadership();
-        let error = match timeout_at(deadline, proposer.propose(bytes)).await {
+        let mut error = match timeout_at(deadline, proposer.propose(bytes)).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
                 return Ok((committed.index, reply));
             }
-            // Their texts say that the command was not applied, which an earlier attempt may have been.
-            Ok(Err(ProposeError::WritesSuspended | ProposeError::Deferred)) if is_in_doubt => {
-                ProposeError::OutcomeUnknown
-            }
             Ok(Err(error)) => error,
             Err(_elapsed) => ProposeError::OutcomeUnknown,
         };
-        is_in_doubt |= error == ProposeError::OutcomeUnknown;
         if error == ProposeError::Deferred {
+            if stage::committed_by(envelope).is_some() {
+                return Err(error.into());
+            }
             // Others can use its share meanwhile.
             share = None;
         }
+        // Their texts say that the command was not applied, which an earlier attempt may have been.
+        if *is_in_doubt && matches!(error, ProposeError::WritesSuspended | ProposeError::Deferred) {
+            error = ProposeError::OutcomeUnknown;
+        }
+        *is_in_doubt |= error == ProposeError::OutcomeUnknown;
         let next = Instant::now() + pause;
         if !is_temporary(&error, sender) || next >= deadline {
             return Err(error.into());
@@ -191,7 +197,7 @@ pub(super) async fn commit_entry(
             () = sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
         }
         // If the command may be in the log, the audit record must say whether it is.
-        if !is_in_doubt {
+        if !*is_in_doubt {
             sender.check_present()?;
         }
     }

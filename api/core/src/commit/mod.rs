@@ -32,5 +32,5 @@ pub async fn commit(
         let staging = Staging::new(proposer, state, envelope, sender, deadline);
         return Box::pin(staging.commit()).await;
     }
-    entry::commit_entry(proposer, state, envelope, sender, deadline).await
+    entry::commit_entry(proposer, state, envelope, sender, deadline, &mut false).await
 }

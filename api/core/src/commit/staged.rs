@@ -9,6 +9,7 @@ use conclave_domain::model::feature_level;
 use conclave_domain::model::journal::JournalCommand;
 use conclave_domain::model::outcome::{self, Rejection, Reply, reason};
 use conclave_domain::model::records::RequestId;
+use conclave_domain::model::site::Promotion;
 use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::stage::{self, PART_BYTES, Stage};
 use conclave_domain::types::time::LogIndex;
@@ -73,6 +74,7 @@ pub(super) struct Staging<'a> {
     sender: Sender<'a>,
     entry_time: Duration,
     ends_at: Instant,
+    planned_in: Option<Promotion>,
 }
 
 impl<'a> Staging<'a> {
@@ -85,84 +87,115 @@ impl<'a> Staging<'a> {
     ) -> Self {
         let now = Instant::now();
         let entry_time = deadline.saturating_duration_since(now).max(ENTRY_TIME_MIN);
-        Self { proposer, state, envelope, sender, entry_time, ends_at: now + STAGING_TIME_MAX }
+        let (ends_at, planned_in) =
+            (now + STAGING_TIME_MAX, state.read(|view| promotion(view.state)));
+        Self { proposer, state, envelope, sender, entry_time, ends_at, planned_in }
     }
 
     pub(super) async fn commit(&self) -> Result<(u64, Reply), CommitError> {
-        let timeline = || self.state.read(|view| promotion(view.state));
-        let (planned_in, mut has_proposed_commit) = (timeline(), false);
+        let mut is_in_doubt = false;
+        let committed = self.stage_and_commit(&mut is_in_doubt).await;
+        // The other errors say that the change has no effect.
+        committed
+            .map_err(|error| if is_in_doubt { ProposeError::OutcomeUnknown.into() } else { error })
+    }
+
+    /// `is_in_doubt` says whether a commit may be on its way.
+    async fn stage_and_commit(&self, is_in_doubt: &mut bool) -> Result<(u64, Reply), CommitError> {
         for _ in 0..ATTEMPTS_MAX {
             let at = self.sender.time_of(self.envelope);
             let stage = off_runtime(|| stage::split(self.envelope, at, PART_BYTES))?;
             let id = stage.id;
-            let mut prepared = self.add_and_prepare(stage).await;
-            // The command may rely on a credential or an encryption key that the new timeline does not have.
-            if timeline() != planned_in {
-                prepared = Err(ProposeError::OutcomeUnknown.into());
-            } else if !has_proposed_commit && let Err(error) = self.sender.check_present() {
-                prepared = Err(error);
-            }
-            match prepared {
-                // An earlier commit could still be on its way, so only the log can then reject the change.
-                Ok((index, Some(Readiness::Rejected(reply)))) if !has_proposed_commit => {
-                    self.discard(id).await;
-                    let reply = outcome::codec::decode(&reply)
-                        .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
-                    return Ok((index, reply));
-                }
-                // A stage is also lost if the request has been executed, and then the commit returns its reply.
-                Ok((_, Some(_))) => {}
-                Ok((_, None)) => {
-                    self.discard(id).await;
-                    continue;
-                }
-                Err(error) => {
-                    self.discard(id).await;
-                    return Err(
-                        if error == ProposeError::OutcomeUnknown.into() && !has_proposed_commit {
-                            CommitError::Interrupted(reason::stage_lost().into())
-                        } else {
-                            error
-                        },
-                    );
-                }
-            }
-            has_proposed_commit = true;
-            match self.propose(&self.commit_of(id)).await? {
-                (_, Err(Rejection::Invalid(why))) if why == reason::stage_lost() => {}
-                committed => return Ok(committed),
+            let last = match self.add_parts(stage).await {
+                Ok(last) => last,
+                Err(error) => return Err(self.give_up(id, error).await),
+            };
+            if let Some(committed) = self.prepare_and_commit(id, last, is_in_doubt).await? {
+                return Ok(committed);
             }
         }
         Err(CommitError::Interrupted(reason::stage_lost().into()))
     }
 
-    /// Returns the index of the last part, and `None` instead of the readiness if the leader has changed.
-    async fn add_and_prepare(
-        &self,
-        Stage { id, parts }: Stage,
-    ) -> Result<(u64, Option<Readiness>), CommitError> {
-        let too_slow = || {
-            CommitError::Interrupted(format!(
-                "the cluster could not prepare the change within {} seconds, so it has no effect; \
-                 try again, or split it into several smaller changes",
-                STAGING_TIME_MAX.as_secs()
-            ))
-        };
+    /// Returns the index of the last part.
+    async fn add_parts(&self, Stage { id, parts }: Stage) -> Result<u64, CommitError> {
         let mut last = 0;
         for (number, part) in (0..).zip(parts) {
             if Instant::now() >= self.ends_at {
                 return Err(too_slow());
             }
             let add = self.envelope.with_body(Command::Stage(StageCommand::Add(id, number, part)));
-            match self.propose(&add).await? {
+            match self.propose(&add, &mut false).await? {
                 (_, Err(Rejection::Invalid(why))) if why.is("stages_full") => {
                     return Err(CommitError::Interrupted(why.into()));
                 }
                 (index, _) => last = index,
             }
         }
-        let prepared = timeout_at(self.ends_at, self.proposer.prepare_stage(id, last)).await;
-        Ok((last, prepared.map_err(|_elapsed| too_slow())?))
+        Ok(last)
+    }
+
+    /// Returns `None` if the change must be staged again.
+    async fn prepare_and_commit(
+        &self,
+        id: StageId,
+        last: u64,
+        is_in_doubt: &mut bool,
+    ) -> Result<Option<(u64, Reply)>, CommitError> {
+        loop {
+            match self.prepare(id, last, *is_in_doubt).await {
+                // While a commit may be on its way, only the log can reject the change.
+                Ok(Some(Readiness::Rejected(reply))) if !*is_in_doubt => {
+                    self.discard(id).await;
+                    let reply = outcome::codec::decode(&reply)
+                        .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
+                    return Ok(Some((last, reply)));
+                }
+                // A stage is also lost if the request has been executed, and then the commit returns its reply.
+                Ok(Some(_)) => {}
+                Ok(None) => {
+                    self.discard(id).await;
+                    return Ok(None);
+                }
+                Err(error) => return Err(self.give_up(id, error).await),
+            }
+            match self.propose(&self.commit_of(id), is_in_doubt).await {
+                Err(CommitError::Propose(ProposeError::Deferred)) => {}
+                Ok((_, Err(Rejection::Invalid(why)))) if why == reason::stage_lost() => {
+                    return Ok(None);
+                }
+                committed => return committed.map(Some),
+            }
+        }
+    }
+
+    /// Returns `None` if the leader has changed.
+    async fn prepare(
+        &self,
+        id: StageId,
+        last: u64,
+        is_in_doubt: bool,
+    ) -> Result<Option<Readiness>, CommitError> {
+        if Instant::now() >= self.ends_at {
+            return Err(too_slow());
+        }
+        let readiness = timeout_at(self.ends_at, self.proposer.prepare_stage(id, last)).await;
+        // The command may rely on a credential or an encryption key that the new timeline does not have.
+        if self.state.read(|view| promotion(view.state)) != self.planned_in {
+            return Err(ProposeError::OutcomeUnknown.into());
+        }
+        if !is_in_doubt {
+            self.sender.check_present()?;
+        }
+        readiness.map_err(|_elapsed| too_slow())
+    }
+
+    async fn give_up(&self, id: StageId, error: CommitError) -> CommitError {
+        self.discard(id).await;
+        if error == ProposeError::OutcomeUnknown.into() {
+            return CommitError::Interrupted(reason::stage_lost().into());
+        }
+        error
     }
 
     /// The audit records of a job are chained at the commit.
@@ -180,11 +213,25 @@ impl<'a> Staging<'a> {
         let discard = self.envelope.with_body(Command::Stage(StageCommand::Discard(stage)));
         let discard = Envelope { request_id: RequestId(stage.0), ..discard };
         let deadline = Instant::now() + DISCARD_TIME_MAX;
-        commit_entry(self.proposer, self.state, &discard, Sender::Node, deadline).await.ok();
+        commit_entry(self.proposer, self.state, &discard, Sender::Node, deadline, &mut false)
+            .await
+            .ok();
     }
 
-    async fn propose(&self, envelope: &Envelope) -> Result<(u64, Reply), CommitError> {
+    async fn propose(
+        &self,
+        envelope: &Envelope,
+        is_in_doubt: &mut bool,
+    ) -> Result<(u64, Reply), CommitError> {
         let deadline = Instant::now() + self.entry_time;
-        commit_entry(self.proposer, self.state, envelope, self.sender, deadline).await
+        commit_entry(self.proposer, self.state, envelope, self.sender, deadline, is_in_doubt).await
     }
+}
+
+fn too_slow() -> CommitError {
+    CommitError::Interrupted(format!(
+        "the cluster could not prepare the change within {} seconds, so it has no effect; \
+         try again, or split it into several smaller changes",
+        STAGING_TIME_MAX.as_secs()
+    ))
 }

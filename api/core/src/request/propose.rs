@@ -106,7 +106,7 @@ impl RequestContext {
         let started = is_staged(&services.state, &envelope).then(Instant::now);
         let (cancellation, conditions) =
             (self.progress.cancellation.as_ref(), &self.progress.conditions);
-        let caller = self.principal.as_ref().filter(|_| started.is_some());
+        let caller = self.principal.as_ref();
         let sender = Sender::Client {
             has_left: &|| cancellation.is_some_and(Cancellation::is_cancelled),
             is_revoked: &|| {

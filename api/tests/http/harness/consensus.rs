@@ -12,7 +12,7 @@ use conclave_api_core::ports::{
 };
 use conclave_domain::model::command::{self, Actor, Command, Envelope};
 use conclave_domain::model::records::{JoinToken, MemberRole, RequestId};
-use conclave_domain::model::stage::StageId;
+use conclave_domain::model::stage::{StageCommand, StageId};
 use conclave_domain::types::time::Timestamp;
 use conclave_storage::state::{CommittedEntry, EntryKind};
 use futures::future::BoxFuture;
@@ -57,6 +57,8 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) leader_silence: Mutex<Duration>,
     /// This many of the next proposals find no leader.
     pub(crate) leaderless_proposals: AtomicU32,
+    /// This many of the next proposals are deferred, apart from the parts of a stage.
+    pub(crate) deferrals: AtomicU32,
     /// This many of the next proposals are committed, but their replies are lost.
     pub(crate) lost_replies: AtomicU32,
     /// Commands that are committed just before the next proposals, one for each.
@@ -86,6 +88,7 @@ impl SingleNodeConsensus {
             age: Mutex::new(Some(Duration::ZERO)),
             leader_silence: Mutex::default(),
             leaderless_proposals: AtomicU32::new(0),
+            deferrals: AtomicU32::new(0),
             lost_replies: AtomicU32::new(0),
             commit_first: Mutex::default(),
             commit_at_barrier: Mutex::default(),
@@ -137,6 +140,14 @@ impl Proposer for SingleNodeConsensus {
             }
             if *self.are_writes_suspended.lock().unwrap() {
                 return Err(ProposeError::WritesSuspended);
+            }
+            let is_part = || {
+                let body = command::codec::decode(&command).unwrap().body;
+                matches!(body, Command::Stage(StageCommand::Add(..)))
+            };
+            if self.deferrals.load(Ordering::SeqCst) > 0 && !is_part() && take_one(&self.deferrals)
+            {
+                return Err(ProposeError::Deferred);
             }
             self.last_proposal.lock().unwrap().clone_from(&command);
             let first = self.commit_first.lock().unwrap().pop();
