@@ -1,6 +1,6 @@
 """Audit records reach a real syslog-ng by mutual TLS (RFC 5425), even if it was down, killed or stuck, and requests
-never wait for it. Also tests a source that splits records at newlines. Runs inside `conclave dev --run`; its argument
-is a directory for files."""
+never wait for it. Also tests a source that splits records at newlines. Runs inside `conclave dev --run`; its arguments
+are a directory for files, and `outputs` for the outputs of nodes or `collector` for the collector of the cluster."""
 
 import contextlib
 import os
@@ -11,6 +11,7 @@ import sys
 import time
 
 import around
+import newcomers
 from around import ACCOUNT, FOLDER, LOGIN, SECRET, authenticate, by_name, exchange, free_port
 
 SCRATCH = pathlib.Path(sys.argv[1])
@@ -145,13 +146,68 @@ def arrive(asked):
     assert all(len(places[one]) == 1 for one in asked)
 
 
-def main():
+def prepare():
     preparation = [os.environ.get("CONCLAVE", "conclave"), "variable", "set", "-i", "app/db/password", "-f", "-"]
     subprocess.run(preparation, input=b"s3cret", check=True, stdout=subprocess.DEVNULL)
     for name in ["ca", "stranger"]:
         authority(name)
     for name in ["siem", "node"]:
         certificate(name)
+
+
+def is_failing(on):
+    return "audit-collector" in newcomers.conclave("cluster", "status", on=on).stdout
+
+
+def cluster_collector():
+    port, lines_port = free_port(), free_port()
+    ca = (SCRATCH / "ca.crt").read_text()
+    # The leader presents the cluster certificate.
+    trusted = ca + pathlib.Path(around.CERT).read_text()
+    (SCRATCH / "ca.crt").write_text(trusted)
+    for refused in [str(SCRATCH / "ca.crt"), " " + ca + (SCRATCH / "ca.key").read_text()]:
+        run = newcomers.conclave("config", "set", "audit.collector_ca", refused)
+        assert run.returncode != 0 and "PRIVATE" not in run.stdout + run.stderr, run
+    for refused in ["localhost", "tls://localhost:6514"]:
+        assert "6514" in newcomers.conclave("config", "set", "audit.collector", refused).stderr
+    settings = SCRATCH / "collector.toml"
+    settings.write_text(f'[audit]\ncollector = "localhost:{port}"\ncollector_ca = """\n{ca}"""\n')
+    with collector(port, lines_port):
+        newcomers.done("config", "apply", settings)
+        until("the leader does not connect", lambda: read("f1", 1) and received()[1])
+        arrive(read("f1", 20))
+
+    lost = until("there is no leader", newcomers.leader)
+    others = [name for name in ["n1", "n2", "n3", "f1"] if name != lost]
+    asked = read(lost, 20)
+
+    def is_chained():
+        trail = newcomers.done("audit", "query", "--operation", "fetch", "--output", "json", on=others[0])
+        return all(one in trail for one in asked)
+
+    until("the records are not in the chain", is_chained)
+    # This collector completes each handshake, and then refuses the cluster certificate.
+    (SCRATCH / "ca.crt").write_text(ca)
+    with collector(port, lines_port):
+        until("status does not name the job", lambda: is_failing(lost))
+        assert all(is_failing(lost) for _ in range(20))
+    (SCRATCH / "ca.crt").write_text(trusted)
+    around.kill_for_good(by_name()[lost])
+    until("nobody else leads", lambda: newcomers.leader() not in (None, lost))
+    newcomers.done("cluster", "remove", lost, on=others[0])
+    for name in others:
+        asked |= read(name, 20)
+    with collector(port, lines_port):
+        arrive(asked)
+        until("the job keeps failing", lambda: not is_failing(others[0]))
+    numbers = {int(line.split(" ")[7]) for line in received()[1]}
+    assert numbers == set(range(min(numbers), max(numbers) + 1)), sorted(numbers)
+    hosts = {line.split(" ")[1] for line in received()[1] if line.split(" ")[3] in asked}
+    assert len(hosts) == 4 and hosts > set(others), hosts
+    print(f"none of {len(numbers)} records is missing")
+
+
+def node_outputs():
     port, lines_port = free_port(), free_port()
     for name in SENDERS:
         configure(name, OUTPUT.format(port=port, folder=SCRATCH, ca="ca"))
@@ -205,7 +261,8 @@ def main():
 
 
 try:
-    main()
+    prepare()
+    {"outputs": node_outputs, "collector": cluster_collector}[sys.argv[2]]()
 except BaseException:
     print((SCRATCH / "syslog-ng.out").read_text(errors="replace")[-4000:], file=sys.stderr)
     raise

@@ -85,7 +85,13 @@ fn every_released_secret_is_in_the_audit_chain_once_despite_node_crashes() {
 #[test]
 fn syslog_collector_gets_every_audit_record_and_never_delays_requests() {
     let scratch = tempfile::tempdir().unwrap();
-    run_dev_script(["3", "1"], "siem.py", &[&scratch.path().to_string_lossy()]);
+    run_dev_script(["3", "1"], "siem.py", &[&scratch.path().to_string_lossy(), "outputs"]);
+}
+
+#[test]
+fn syslog_collector_of_the_cluster_gets_the_records_of_a_lost_leader() {
+    let scratch = tempfile::tempdir().unwrap();
+    run_dev_script(["3", "1"], "siem.py", &[&scratch.path().to_string_lossy(), "collector"]);
 }
 
 #[test]

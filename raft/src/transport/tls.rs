@@ -113,6 +113,11 @@ impl Tls {
         Ok(())
     }
 
+    /// Presents this node's current certificate as the client of another server.
+    pub fn client_certificate(&self) -> Arc<dyn rustls::client::ResolvesClientCert> {
+        Arc::new(CertificateResolver(Arc::clone(&self.0)))
+    }
+
     /// Verifies the peer's chain at the current time, which the handshake does not require.
     pub(crate) fn check_valid_now(&self, connection: &Connection) -> Result<(), Error> {
         let chain = peer_chain(connection).unwrap_or_default();

@@ -64,7 +64,7 @@ named!(Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate, Reseal, ChainAudit, RefoundCluster,
     RaiseLevel, ForgetHistory, AsMember, WithAudit, ImportSecret, RotateSecrets, IssueSiteJoinToken,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation;
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, MarkAuditDelivered;
     ServiceCa(command) => command, CaCommand;
     Keys(command) => command, KeyCommand;
     Journal(command) => command, JournalCommand;

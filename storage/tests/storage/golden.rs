@@ -392,6 +392,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         (StageId([4; 16]), StagedPart { index: LogIndex(7), part: Part(vec![1, 2]) });
     rows.push((Row::StagedPart(stage, 300, part), RowKey::StagedPart(stage, 300)));
     rows.extend(identity_rows());
+    rows.push((Row::AuditDelivered(300), RowKey::AuditDelivered));
     rows
 }
 

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use conclave_api_core::audit::Durability as AuditDurability;
+use conclave_x509::file;
 
 use super::checker::Checker;
 use super::declaration::{Keeps, Scope, section};
 use super::error::invalid;
 use super::files::{check_certificates, check_readable};
-use super::given::{Given, Parsed, days, flag, host_and_port, path, string, string_if_set};
+use super::given::{Given, Parsed, Wrong, days, flag, host_and_port, path, string, string_if_set};
 
 const DURABILITY_NAMES: [(&str, AuditDurability); 3] = [
     ("os", AuditDurability::Os),
@@ -37,6 +38,21 @@ section! {
         /// deleted. Archives are not encrypted. This requires `audit.retention_days` and a `[backup]` section on every
         /// voter.
         archive: bool = "archive".default(false).scope(Scope::Leader).keeps(Keeps::Highest), flag;
+
+        /// The host and port of a syslog collector, to which the leader sends the audit records of all members over TLS.
+        /// The leader presents the cluster certificate if the collector requests one. There is no collector by default.
+        collector: Option<String> = "collector".example("siem.example.com:6514").scope(Scope::Leader).socket_only(),
+            |it| it.if_set(collector_address);
+
+        /// The CA certificates used to verify the collector, as PEM text. By default, the leader uses the CA certificates
+        /// of its operating system.
+        collector_ca: Option<String> = "collector_ca".example("-----BEGIN CERTIFICATE-----\n...").scope(Scope::Leader)
+            .socket_only(), |it| it.if_set(certificates);
+
+        /// The framing of the messages to the collector: `"octet-counting"`, or `"lines"` for collectors that expect one
+        /// message per line.
+        collector_framing: SyslogFraming = "collector_framing".default("octet-counting").scope(Scope::Leader)
+            .socket_only(), |it| it.one_of(&FRAMING_NAMES);
     }
 }
 
@@ -125,6 +141,21 @@ impl fmt::Display for AuditOutput {
 
 fn retention(it: Given<'_>) -> Parsed<Duration> {
     it.at_least(1, "specify a number of days, or remove the setting to keep all records").map(days)
+}
+
+fn collector_address(it: Given<'_>) -> Parsed<String> {
+    let is_valid = |text: &str| !text.contains(['/', ' ']) && host_and_port(it).is_ok();
+    it.matching(is_valid, "specify host:port without a scheme, such as \"siem.example.com:6514\"")
+}
+
+fn certificates(it: Given<'_>) -> Parsed<String> {
+    if it.text()?.contains("PRIVATE KEY") {
+        let (value, fix) =
+            (Some("(a private key)".to_owned()), "specify only the certificates".to_owned());
+        return Err(Wrong { value, fix });
+    }
+    let fix = "specify the contents of a PEM file with certificates, not its path";
+    it.matching(|text| file::certificates(text.as_bytes()).is_ok(), fix)
 }
 
 pub(super) fn read_audit(checker: &mut Checker<'_>) -> Option<AuditConfig> {

@@ -49,7 +49,7 @@ pub struct Setting {
     pub is_reloadable: bool,
     /// The environment variable that overrides the file.
     pub variable: Option<&'static str>,
-    /// Whether only the admin socket can store it, because it gives an account's roles access to keys.
+    /// Whether only the admin socket can store it, because it controls access to keys or to the whole audit trail.
     pub is_socket_only: bool,
     pub(super) keeps: Option<Keeps>,
     /// Formats a value that may contain a secret.

@@ -6,38 +6,29 @@
 //! everything it missed. If the chain has deleted records meanwhile, one line says which.
 //! Checkpoints are copied too.
 //!
-//! Syslog has no acknowledgements. A record counts as delivered [`SETTLE_TIME`] after it was sent,
-//! if the connection is still open: the kernel closes one whose peer has not acknowledged data for ten
-//! seconds. After an interruption the rest is sent again, so a collector may receive a record twice,
-//! but never misses one. The same holds when a promotion replaces the end of the chain.
+//! After an interruption, or when a promotion replaces the end of the chain, some records are
+//! [sent again](super::audit_delivery).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_api_core::audit::{syslog_gap_line, syslog_line};
 use conclave_api_core::timeline::promotion;
 use conclave_control::Backoff;
 use conclave_domain::model::audit::AuditHead;
 use conclave_domain::model::site::Promotion;
-use conclave_storage::{StateStore, StorageError};
+use conclave_storage::StateStore;
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
 
+use super::audit_delivery::{LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
 use super::audit_marks::ChainMarks;
 use super::audit_sink::Sink;
 use crate::config::AuditOutput;
 use crate::process::metrics::AUDIT_OUTPUT_LAG;
 
-/// How often to check for new records.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Maximum number and size of the records copied at a time.
-const RECORDS_MAX: usize = 512;
-const BYTES_MAX: usize = 1 << 20;
-/// How long after sending it a record counts as delivered.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
 /// The position in the chain is saved at most this often.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// Pause after a failure: the first one, and the maximum.
@@ -113,49 +104,31 @@ async fn copy_records(
     let lag = gauge!(AUDIT_OUTPUT_LAG, "output" => name.to_owned());
     loop {
         let head = position.follow(&source.state).await?;
-        let mut next = position.sent.back().map_or(position.delivered, |(_, next)| *next);
+        let mut next = position.sent.end().unwrap_or(position.delivered);
         #[expect(clippy::cast_precision_loss, reason = "gauges are floats; far below 2^53")]
         lag.set((head.last + 1).saturating_sub(position.delivered) as f64);
-        let mut lines = Vec::new();
-        if next < head.first {
-            lines.push(syslog_gap_line(&source.host, next, head.first - 1));
-            next = head.first;
-        }
         if next <= head.last {
-            let (state, host) = (source.state.clone(), source.host.clone());
-            let own = source.node;
-            let read = tokio::task::spawn_blocking(move || lines_from(&state, own, &host, next));
-            let (after, more) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-            lines.extend(more);
-            next = after;
-        }
-        if !lines.is_empty() {
-            sink.write(&lines).await?;
+            let (state, host, own) = (source.state.clone(), source.host.clone(), source.node);
+            let read = tokio::task::spawn_blocking(move || {
+                // The cluster's own records, such as checkpoints, have the node 0.
+                let host_of = |node| (node == own || node == 0).then(|| host.clone());
+                state.read(|view| lines_from(view, next, &host, host_of))
+            });
+            let lines;
+            (next, lines) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+            if !lines.is_empty() {
+                sink.write(&lines).await?;
+            }
         }
         position.mark_sent(next, Instant::now()).await?;
         // A collector may accept a connection only to close it.
-        if position.sent.is_empty() || position.delivered > resumed_at {
+        if position.sent.end().is_none() || position.delivered > resumed_at {
             source.errors().remove(name);
         }
         if next > head.last {
             sink.wait(LOOK_EVERY).await?;
         }
     }
-}
-
-/// Lines for the records from a number on that belong to this node or to the cluster itself, and
-/// the next number.
-fn lines_from(
-    state: &StateStore,
-    own: u64,
-    host: &str,
-    from: u64,
-) -> Result<(u64, Vec<String>), StorageError> {
-    let records = state.audit_records(from, RECORDS_MAX, BYTES_MAX)?;
-    let next = records.last().map_or(from, |(number, _)| number + 1);
-    let is_ours = |node: u64| node == own || node == 0;
-    let matching = records.iter().filter(|(_, record)| is_ours(record.origin().0));
-    Ok((next, matching.map(|(number, record)| syslog_line(host, *number, record)).collect()))
 }
 
 /// The position of an output in the chain.
@@ -165,8 +138,7 @@ struct OutputPosition {
     delivered: u64,
     saved: u64,
     saved_at: Instant,
-    /// When records were sent, and the number that follows them.
-    sent: VecDeque<(Instant, u64)>,
+    sent: Unsettled,
     settle_time: Duration,
     /// Empty in a cluster without sites.
     marks: ChainMarks,
@@ -185,7 +157,7 @@ impl OutputPosition {
             Err(error) => return Err(error),
         };
         let settle = if is_remote { SETTLE_TIME } else { Duration::ZERO };
-        let sent = VecDeque::new();
+        let sent = Unsettled::default();
         let mut position = Self {
             file,
             delivered: stored,
@@ -226,14 +198,10 @@ impl OutputPosition {
 
     /// Records that everything before `next` has been sent.
     async fn mark_sent(&mut self, next: u64, now: Instant) -> io::Result<()> {
-        if self.sent.back().is_none_or(|(_, last)| *last < next) && next > self.delivered {
-            self.sent.push_back((now, next));
+        if next > self.delivered {
+            self.sent.push(next, now);
         }
-        while let Some((_, next)) =
-            self.sent.pop_front_if(|(at, _)| now.duration_since(*at) >= self.settle_time)
-        {
-            self.delivered = next;
-        }
+        self.delivered = self.sent.settle(now, self.settle_time).unwrap_or(self.delivered);
         if self.delivered != self.saved && now.duration_since(self.saved_at) >= SAVE_EVERY {
             self.save().await?;
         }

@@ -48,11 +48,19 @@ impl Sink {
             AuditOutput::Stdout => Self::Stdout,
             AuditOutput::File(path) => Self::File(path.clone()),
             AuditOutput::Syslog(syslog) => {
-                let connected = timeout(IO_DEADLINE, connect(syslog)).await;
-                let connected = connected.map_err(|_late| timed_out("a connection"))??;
-                Self::Syslog(Box::new(connected), syslog.framing)
+                Self::connect(&syslog.address, client_config(syslog)?, syslog.framing).await?
             }
         })
+    }
+
+    pub(super) async fn connect(
+        address: &str,
+        tls: rustls::ClientConfig,
+        framing: SyslogFraming,
+    ) -> io::Result<Self> {
+        rehearsal::ensure_inactive("audit collectors").map_err(io::Error::other)?;
+        let connected = timeout(IO_DEADLINE, connect(address, tls)).await;
+        Ok(Self::Syslog(Box::new(connected.map_err(|_late| timed_out("a connection"))??), framing))
     }
 
     /// Writes to standard output and files have no deadline; at most one is waiting at a time.
@@ -122,12 +130,11 @@ fn client_config(syslog: &SyslogConfig) -> io::Result<rustls::ClientConfig> {
         .map_err(io::Error::other)
 }
 
-async fn connect(syslog: &SyslogConfig) -> io::Result<TlsStream<TcpStream>> {
-    let config = client_config(syslog)?;
-    let host = syslog.address.rsplit_once(':').map_or(&*syslog.address, |(host, _)| host);
+async fn connect(address: &str, config: rustls::ClientConfig) -> io::Result<TlsStream<TcpStream>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name =
         ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
-    let stream = TcpStream::connect(&syslog.address).await?;
+    let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let most = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).map_err(io::Error::other)?;
     rustix::net::sockopt::set_tcp_user_timeout(&stream, most)?;

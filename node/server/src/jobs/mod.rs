@@ -6,7 +6,9 @@
 mod access_expiry;
 mod addresses;
 mod audit_checkpoints;
+mod audit_collector;
 mod audit_compaction;
+mod audit_delivery;
 mod audit_groups;
 mod audit_marks;
 mod audit_output;
@@ -83,6 +85,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
     let mut table = vec![
         row(node, addresses::Addresses::new),
         row(node, audit_checkpoints::AuditCheckpoints::new),
+        row(node, audit_collector::AuditCollector::new),
         row(node, |_| audit_compaction::AuditCompaction::default()),
         row(node, audit_groups::AuditGroups),
         row(node, audit_outputs::AuditOutputs::new),

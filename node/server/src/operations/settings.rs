@@ -198,7 +198,7 @@ fn check_change(
 ) -> Result<(), Failure> {
     if call.remote().is_some() && find_setting(key).is_some_and(|setting| setting.is_socket_only) {
         let text = format!(
-            "{key} gives an account access to keys, so it can be stored or removed only on a voter, with --config FILE"
+            "{key} controls access to keys or to the audit trail, so it can be stored or removed only on a voter, with --config FILE"
         );
         return Err(Failure::new(Exit::Refused, text));
     }
@@ -212,6 +212,16 @@ fn check_change(
             "{key} = true requires a [backup] section on every voter; add one to the file of {voter}"
         );
         return Err(Failure::new(Exit::Configuration, text));
+    }
+    let (needed, present) = (
+        feature_level::AUDIT_COLLECTOR,
+        call.node.core.state.read(|view| view.state.feature_level()),
+    );
+    if key == "audit.collector" && new.audit.collector.is_some() && present < needed {
+        let text = format!(
+            "{key} requires feature level {needed}, but the cluster is at {present}; finish the upgrade first, or configure [[audit.output]] on each member"
+        );
+        return Err(Failure::new(Exit::Refused, text));
     }
     if key == "tls.names" {
         if let Some(name) = new.tls.names.iter().find(|name| !is_valid_pattern(name)) {

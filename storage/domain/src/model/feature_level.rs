@@ -150,6 +150,12 @@ pub const UNDO_BY_INCARNATION: u32 = 28;
 /// Hosts can be disabled like users, and a disabled host cannot enroll again.
 pub const DISABLED_HOSTS: u32 = 28;
 
+/// Members know the messages that save round trips and bandwidth. No decision depends on this.
+pub const DISTANT_MEMBERS: u32 = 28;
+
+/// The state records how far the cluster's collector has received the audit chain.
+pub const AUDIT_COLLECTOR: u32 = 28;
+
 /// The feature level from which a role can be disabled and enabled.
 pub fn of_disabling(role: &ResourceId) -> u32 {
     if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }

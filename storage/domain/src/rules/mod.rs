@@ -179,6 +179,7 @@ impl DecisionContext<'_> {
             }
             Command::CheckpointAudit { checkpoint } => self.checkpoint_audit(checkpoint),
             Command::TrimAudit { first, base } => self.trim_audit(*first, *base),
+            Command::MarkAuditDelivered(_) => self.mark_audit_delivered(),
             Command::InstallCertificates { certificates } => {
                 self.install_certificates(certificates)
             }
@@ -317,6 +318,7 @@ impl EffectWriter<'_> {
         match command {
             Command::RetentionTime(command) => self.retention_time_set(command),
             Command::RecordRejectedRotation(id, rejection) => self.rotation_rejected(id, rejection),
+            Command::MarkAuditDelivered(last) => self.audit_delivered(*last),
             Command::Stage(command) => self.stage_changed(command),
             _ => {}
         }

@@ -667,6 +667,11 @@ impl State {
         self.table(Table::AuditHead).audit_head.as_deref().copied().unwrap_or_default()
     }
 
+    /// The position of the cluster's collector in the audit chain; `None` if there has never been a collector.
+    pub fn audit_delivered(&self) -> Option<u64> {
+        self.table(Table::AuditDelivered).audit_delivered.as_deref().copied()
+    }
+
     /// Sequence of the last record of a node in the audit chain; 0 if there is none.
     pub fn last_audit_sequence(&self, node: u64) -> u64 {
         self.table(Table::AuditSource).last_audit_sequences.get(&node).copied().unwrap_or(0)

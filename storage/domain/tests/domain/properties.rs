@@ -563,6 +563,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::ChainAudit { .. }
                 | Command::CheckpointAudit { .. }
                 | Command::TrimAudit { .. }
+                | Command::MarkAuditDelivered(_)
                 | Command::InstallCertificates { .. }
                 | Command::MarkCertificate { .. }
                 | Command::RetireCertificate { .. }

@@ -452,6 +452,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(identities::commands())
         .chain([access::confirmed_approval(), identities::confirmation()])
         .chain(preconditions::commands())
+        .chain([Command::MarkAuditDelivered(300)])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

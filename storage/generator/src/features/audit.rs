@@ -12,7 +12,11 @@ pub(super) const WORKLOAD: Workload = Workload {
     weight: 1,
     level: 0,
     setup: &[found],
-    scripts: &[(2, &[append, append]), (1, &[append, checkpoint]), (1, &[checkpoint, trim])],
+    scripts: &[
+        (2, &[append, append]),
+        (1, &[append, checkpoint]),
+        (1, &[checkpoint, trim, deliver]),
+    ],
 };
 
 /// Some batches overlap the chain, skip records, or report lost ones.
@@ -47,4 +51,9 @@ fn trim(cx: &Context<'_>) -> Option<Proposal> {
         first: cx.state.audit_head().first + cx.one_of([0, 1, 2, 4]),
         base: Digest(cx.bytes()),
     })
+}
+
+/// Some positions are behind the previous one, or past the end of the chain.
+fn deliver(cx: &Context<'_>) -> Option<Proposal> {
+    by_node(Command::MarkAuditDelivered(cx.one_of([0, 1, 2]) * cx.state.audit_head().last))
 }

@@ -136,6 +136,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Issuer(..)
             | Row::AuditBlock(..)
             | Row::AuditHead(_)
+            | Row::AuditDelivered(_)
             | Row::AuditSource(..)
             | Row::Certificate(..)
             | Row::ServiceCa(_)

@@ -661,6 +661,11 @@ variants! {
                 site_lease: true, staging: false, reauthentication: Always,
             },
         },
+        /// Records that the cluster's collector has received the audit chain up to this record.
+        57: MarkAuditDelivered(last: u64) => {
+            level: AUDIT_COLLECTOR, journal: None, ends_logins: false, stores_reply: false,
+            site_lease: true, staging: false, reauthentication: Always,
+        },
     }
 }
 

@@ -309,6 +309,11 @@ rows! {
             format: derived, memory: PerResource(holds: Map<RoleId, Holds>),
             revision: [], journal: Trash, facets: [(Settings, role)], log_index: None,
         }
+        /// The last record of the audit chain that the cluster's collector has received or does not need.
+        0x62 AuditDelivered -> u64 {
+            format: derived, memory: Plain(audit_delivered: Single<u64>),
+            revision: [], journal: No, facets: [], log_index: None,
+        }
     }
 
     /// A row of a certificate authority for services, or of a service mesh.

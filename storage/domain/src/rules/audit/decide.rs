@@ -7,7 +7,7 @@ use crate::model::audit::{
 use crate::model::event::Event;
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::model::records::Digest;
-use crate::rules::context::{Decision, DecisionContext, single_event};
+use crate::rules::context::{Decision, DecisionContext, done, single_event};
 use crate::state::State;
 
 impl DecisionContext<'_> {
@@ -74,6 +74,11 @@ impl DecisionContext<'_> {
             )));
         }
         single_event(Event::AuditCheckpointed { checkpoint: checkpoint.clone() })
+    }
+
+    pub(crate) fn mark_audit_delivered(&self) -> Decision {
+        self.require_node("record the delivery of audit records")?;
+        Ok(done(Vec::new()))
     }
 
     pub(crate) fn trim_audit(&self, first: u64, base: Digest) -> Decision {

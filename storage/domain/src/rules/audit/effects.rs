@@ -34,6 +34,12 @@ impl EffectWriter<'_> {
         self.put(Row::AuditHead(AuditHead { first, base, ..head }));
     }
 
+    /// A late or repeated command never moves the position back, and none moves it past the chain.
+    pub(crate) fn audit_delivered(&mut self, last: u64) {
+        let known = self.state.audit_delivered().unwrap_or(0);
+        self.put(Row::AuditDelivered(last.min(self.state.audit_head().last).max(known)));
+    }
+
     /// Appends records to the hash chain. `sequence` is the number of the first.
     fn append_to_chain(
         &mut self,

@@ -1,0 +1,199 @@
+//! Sends the audit chain to the cluster's collector.
+//!
+//! The position is in the state, so the next leader continues from there, and the records of a lost member still arrive.
+//! A promotion or a restore takes the position back together with the chain.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_domain::model::command::Command;
+use conclave_outbound::client::system_roots::system_roots;
+use conclave_x509::server_verifier::{NameCheck, config_builder};
+use conclave_x509::{TrustStore, file};
+use metrics::gauge;
+use tokio::time::{Instant, sleep};
+
+use super::audit_delivery::{LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
+use super::audit_sink::Sink;
+use crate::config::SyslogFraming;
+use crate::process::metrics::AUDIT_OUTPUT_LAG;
+use crate::running_node::RunningNode;
+
+/// The position is committed at most this often.
+const COMMIT_EVERY: Duration = Duration::from_secs(5);
+/// Failures that continue for this long are a problem of the cluster.
+const PATIENCE: Duration = Duration::from_secs(30);
+const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) struct AuditCollector {
+    node: Arc<RunningNode>,
+    connection: Option<Connection>,
+    outage: Option<Outage>,
+}
+
+/// It ends only when a record is delivered, because a collector may accept each connection and then close it.
+struct Outage {
+    since: Instant,
+    /// The last error, once it has lasted too long.
+    problem: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Collector {
+    address: String,
+    ca: Option<String>,
+    framing: SyslogFraming,
+}
+
+struct Connection {
+    collector: Collector,
+    sink: Sink,
+    sent: Unsettled,
+    /// The first record that has not been sent.
+    next: u64,
+    committed_at: Instant,
+}
+
+impl Job for AuditCollector {
+    const SPEC: Spec = Spec::new(
+        "audit-collector",
+        Scope::WritingLeader,
+        "Check the collector and the settings audit.collector and audit.collector_ca. It receives the missed records \
+         when it works again.",
+    )
+    .external()
+    .retry(RECONNECT_PAUSE, RECONNECT_PAUSE);
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let audit = &self.node.config().audit;
+        let Some(address) = audit.collector.clone() else {
+            if self.connection.is_some() || self.outage.is_some() {
+                (self.connection, self.outage) = (None, None);
+                report_lag(0);
+            }
+            return Ok(Next::Idle);
+        };
+        let collector =
+            Collector { address, ca: audit.collector_ca.clone(), framing: audit.collector_framing };
+        if let Err(error) = self.send(control, collector).await {
+            let outage = self.outage.get_or_insert(Outage { since: Instant::now(), problem: None });
+            if outage.since.elapsed() < PATIENCE {
+                return Err(error);
+            }
+            outage.problem = Some(error.message);
+        }
+        Ok(self
+            .outage
+            .as_ref()
+            .and_then(|outage| outage.problem.clone())
+            .map_or(Next::Idle, Next::Degraded))
+    }
+
+    async fn event(&mut self, control: &Control) {
+        match &self.connection {
+            None if self.outage.is_some() => sleep(RECONNECT_PAUSE).await,
+            None => std::future::pending().await,
+            Some(connection) if connection.next > last_record(control) => sleep(LOOK_EVERY).await,
+            Some(_) => {}
+        }
+    }
+}
+
+impl AuditCollector {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        Self { node, connection: None, outage: None }
+    }
+
+    /// Sends the next records. After an error there is no connection.
+    async fn send(&mut self, control: &Control, collector: Collector) -> Result<(), Failure> {
+        let open = self.connection.take().filter(|open| open.collector == collector);
+        let last = last_record(control);
+        let delivered = control.state().read(|view| view.state.audit_delivered());
+        if delivered.is_none() {
+            // The first collector starts with new records.
+            control.commit(Command::MarkAuditDelivered(last)).await?;
+        }
+        let delivered = delivered.unwrap_or(last);
+        report_lag(last.saturating_sub(delivered));
+        let action = format!("cannot send audit records to {}", collector.address);
+        let mut connection = match open {
+            Some(open) => open,
+            None => self.connect(collector, delivered + 1).await.context(Exit::Failed, &action)?,
+        };
+        let now = Instant::now();
+        connection.sink.wait(Duration::ZERO).await.context(Exit::Failed, &action)?;
+        if now - connection.committed_at >= COMMIT_EVERY
+            && let Some(end) = connection.sent.settle(now, SETTLE_TIME)
+        {
+            control.commit(Command::MarkAuditDelivered(end - 1)).await?;
+            (connection.committed_at, self.outage) = (now, None);
+        }
+        if connection.next <= last {
+            let (next, lines) = self.read(control, connection.next).await?;
+            connection.sink.write(&lines).await.context(Exit::Failed, &action)?;
+            connection.sent.push(next, Instant::now());
+            connection.next = next;
+        } else if connection.sent.end().is_none() && now - connection.committed_at >= SETTLE_TIME {
+            self.outage = None;
+        }
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    async fn connect(&self, collector: Collector, next: u64) -> io::Result<Connection> {
+        let trusted = match &collector.ca {
+            Some(pem) => {
+                TrustStore::new(&file::certificates(pem.as_bytes()).map_err(io::Error::other)?)
+            }
+            None => tokio::task::spawn_blocking(system_roots).await?.map_err(io::Error::other)?,
+        };
+        let tls = config_builder(Arc::new(trusted), NameCheck::Strict).map_err(io::Error::other)?;
+        let tls = tls.with_client_cert_resolver(self.node.core.peer_tls.client_certificate());
+        let sink = Sink::connect(&collector.address, tls, collector.framing).await?;
+        Ok(Connection {
+            collector,
+            sink,
+            sent: Unsettled::default(),
+            next,
+            committed_at: Instant::now(),
+        })
+    }
+
+    async fn read(&self, control: &Control, from: u64) -> Result<(u64, Vec<String>), Failure> {
+        let (state, sender) = (control.state().clone(), self.node.identity.name.clone());
+        control
+            .blocking(move || {
+                let version = state.current();
+                let view = version.view();
+                let members = view.state.cluster_members();
+                let host_of = |node| match members.get(&node) {
+                    Some(member) => Some(member.name.clone()),
+                    None if node == 0 => Some(sender.clone()),
+                    None => Some(format!("node-{node}")),
+                };
+                lines_from(&view, from, &sender, host_of)
+                    .context(Exit::Fault, "cannot read the audit chain")
+            })
+            .await
+    }
+}
+
+impl Drop for AuditCollector {
+    fn drop(&mut self) {
+        if self.node.config().audit.collector.is_some() {
+            report_lag(0);
+        }
+    }
+}
+
+fn last_record(control: &Control) -> u64 {
+    control.state().read(|view| view.state.audit_head().last)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats; far below 2^53")]
+fn report_lag(records: u64) {
+    gauge!(AUDIT_OUTPUT_LAG, "output" => "collector").set(records as f64);
+}

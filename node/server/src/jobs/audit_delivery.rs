@@ -1,0 +1,69 @@
+//! What the cluster's collector and the outputs of a node share: the lines for a part of the chain, and when they count
+//! as delivered.
+//!
+//! Syslog has no acknowledgments. A record counts as delivered [`SETTLE_TIME`] after it was sent, if the connection is
+//! still open: the kernel closes one whose peer has not acknowledged data for ten seconds. After an interruption the rest
+//! is sent again, so a collector may receive a record twice, but never misses one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use conclave_api_core::audit::{syslog_gap_line, syslog_line};
+use conclave_storage::{StorageError, View};
+use tokio::time::Instant;
+
+/// How often to check for new records.
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(15);
+/// Maximum number and size of the records copied at a time.
+const RECORDS_MAX: usize = 512;
+const BYTES_MAX: usize = 1 << 20;
+
+/// The lines for the next records from a number on, and the number after them. `host_of` names the node that has made a
+/// record, or returns `None` to skip it. If the chain has deleted records, a line from `sender` says which.
+pub(super) fn lines_from(
+    view: &View<'_>,
+    from: u64,
+    sender: &str,
+    host_of: impl Fn(u64) -> Option<String>,
+) -> Result<(u64, Vec<String>), StorageError> {
+    let chain = view.audit_chain();
+    let first = chain.head.first.max(from);
+    let records = chain.records(first, RECORDS_MAX, BYTES_MAX)?;
+    let gap = (from < first).then(|| syslog_gap_line(sender, from, first - 1));
+    let lines = records.iter().filter_map(|(number, record)| {
+        Some(syslog_line(&host_of(record.origin().0)?, *number, record))
+    });
+    Ok((
+        records.last().map_or(first, |(number, _)| number + 1),
+        gap.into_iter().chain(lines).collect(),
+    ))
+}
+
+/// The records that were sent over one connection, and do not count as delivered yet.
+#[derive(Default)]
+pub(super) struct Unsettled(VecDeque<(Instant, u64)>);
+
+impl Unsettled {
+    /// The number after the last of them.
+    pub(super) fn end(&self) -> Option<u64> {
+        self.0.back().map(|(_, next)| *next)
+    }
+
+    /// Records that everything before `next` has been sent.
+    pub(super) fn push(&mut self, next: u64, now: Instant) {
+        if self.end() < Some(next) {
+            self.0.push_back((now, next));
+        }
+    }
+
+    /// Removes the records that were sent at least `age` ago, and returns the number after them.
+    pub(super) fn settle(&mut self, now: Instant, age: Duration) -> Option<u64> {
+        let oldest = || self.0.pop_front_if(|(at, _)| now.duration_since(*at) >= age);
+        std::iter::from_fn(oldest).last().map(|(_, next)| next)
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+}
