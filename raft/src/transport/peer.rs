@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 /// snapshots cannot delay heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Heartbeats, votes, forwarded proposals, read indexes and service calls.
+    /// Heartbeats, votes, read indexes, and short proposals and service calls.
     Control,
-    /// Log entries.
+    /// Log entries, and long proposals and service calls.
     Append,
     /// Snapshots.
     Snapshot,
@@ -39,9 +39,9 @@ impl Lane {
 pub enum Priority {
     /// Service calls: joining, audit batches.
     Low,
-    /// Proposals and reads forwarded to the leader.
+    /// Proposals forwarded to the leader.
     Normal,
-    /// Votes and heartbeats.
+    /// Votes, heartbeats and read barriers.
     High,
 }
 

@@ -32,6 +32,8 @@ impl Link {
 
 /// Datagrams that would wait longer for a busy link are dropped, as in a router.
 const QUEUE_MAX: Duration = Duration::from_millis(200);
+/// Longer datagrams are dropped, as on an Ethernet with an MTU of 1,500 bytes.
+const DATAGRAM_BYTES_MAX: usize = 1_472;
 
 /// The relay for a link; dropping it closes the link.
 pub struct Relay {
@@ -108,7 +110,10 @@ fn carry(
             let (current, now) = (link(), Instant::now());
             let number = dice.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
             let chance = (number ^ (number >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
-            if chance % 1000 < current.loss || free_at > now + QUEUE_MAX {
+            if chance % 1000 < current.loss
+                || free_at > now + QUEUE_MAX
+                || datagram.len() > DATAGRAM_BYTES_MAX
+            {
                 continue;
             }
             let takes = Duration::from_nanos(datagram.len() as u64 * 1_000_000_000 / current.rate);

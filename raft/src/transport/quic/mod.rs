@@ -10,6 +10,7 @@
 //! over long and lossy links. A connection without a client certificate carries one `inquiry`, and nothing else.
 
 mod accept;
+mod congestion;
 mod dial;
 mod endpoint;
 mod frames;
@@ -59,6 +60,9 @@ impl Quic {
     }
 }
 
+/// Longer requests could fill the send buffer of the connection that heartbeats and read barriers use.
+const CONTROL_BYTES_MAX: usize = 16 * 1024;
+
 impl Transport for Quic {
     fn serve(&self, server: Arc<dyn PeerServer>, members: Arc<Members>, disk_state: Bytes) {
         let inner = &self.0;
@@ -80,7 +84,8 @@ impl Transport for Quic {
         request: Bytes,
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
-        Box::pin(Arc::clone(&self.0).call(to.clone(), Lane::Control, priority, request, within))
+        let lane = if request.len() > CONTROL_BYTES_MAX { Lane::Append } else { Lane::Control };
+        Box::pin(Arc::clone(&self.0).call(to.clone(), lane, priority, request, within))
     }
 
     fn open(&self, to: &Peer, lane: Lane) -> BoxFuture<'static, Result<Pipe, CallError>> {

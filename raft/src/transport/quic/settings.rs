@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quinn::VarInt;
 
+use super::congestion::LossTolerantConfig;
 use crate::error::CallError;
 use crate::wire::{SEND_BUFFER_BYTES, Versions};
 
@@ -75,6 +76,7 @@ pub(super) fn transport_config(settings: &QuicSettings) -> quinn::TransportConfi
     discovery.upper_bound(DATAGRAM_BYTES_MAX);
     config
         .mtu_discovery_config(Some(discovery))
+        .congestion_controller_factory(Arc::new(LossTolerantConfig))
         .max_idle_timeout(idle)
         .keep_alive_interval(Some(settings.idle_timeout / 4))
         .initial_rtt(settings.initial_rtt)
