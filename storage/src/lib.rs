@@ -45,7 +45,8 @@ pub use error::StorageError;
 pub use failpoint::{FailPoints, SeededBug};
 pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::applied_mark::AppliedMark;
-pub use snapshot::{Manifest, SnapshotFiles, SnapshotImport};
+pub use snapshot::import::SnapshotImport;
+pub use snapshot::{Manifest, SnapshotFiles};
 pub use state::{
     CommittedEntry, EntryKind, HistoryEntry, Interference, Journal, Readiness, StateStore,
     StateVersion, View,

@@ -5,16 +5,17 @@
 //!
 //! ```text
 //! snapshots/building/            an unfinished checkpoint; removed at start
-//! snapshots/incoming-<digest>/   an unfinished import; resumed when the same snapshot is sent again, removed
+//! snapshots/incoming-<digest>/   an unfinished import; resumed or reused by the next one, and removed
 //!                                when the state has passed its index
 //! snapshots/<index>-<digest>/    complete: `manifest` and `data/`; only the newest is kept
 //! ```
 
 pub(crate) mod applied_mark;
+pub mod import;
 
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_domain::types::digest::sha256;
@@ -366,155 +367,16 @@ pub(crate) fn remove_stale_imports(datadir: &Datadir, index: u64) -> Result<(), 
         if !name.starts_with(INCOMING) {
             continue;
         }
-        let manifest = disk.read_file(&folder.join(MANIFEST), MANIFEST_BYTES_MAX)?;
-        let manifest = manifest.and_then(|bytes| Manifest::decode(&bytes).ok());
-        if manifest.is_none_or(|manifest| manifest.mark.index <= index) {
+        if manifest_of_import(disk, &folder)?.is_none_or(|manifest| manifest.mark.index <= index) {
             disk.remove(&folder)?;
         }
     }
     Ok(())
 }
 
-/// A snapshot being received. Dropping it keeps the received data, and a new import of the same
-/// snapshot continues from there.
-pub struct SnapshotImport {
-    folder: PathBuf,
-    manifest: Manifest,
-    datadir: Datadir,
-    next: Option<(usize, u64)>,
-}
-
-impl SnapshotImport {
-    /// Starts or resumes the import of the snapshot with this encoded manifest. Unfinished imports of
-    /// other snapshots are removed.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] or [`StorageError::TooNew`] for the manifest; [`StorageError::Io`].
-    pub fn begin(datadir: &Datadir, manifest: &[u8]) -> Result<Self, StorageError> {
-        let manifest = Manifest::decode(manifest)?;
-        let disk = datadir.disk();
-        let import_name = format!("{INCOMING}{}", manifest.digest_name());
-        for name in disk.list_dir(&datadir.snapshots_dir())? {
-            if name.starts_with(INCOMING) && name != import_name {
-                disk.remove(&datadir.snapshots_dir().join(&name))?;
-            }
-        }
-        let folder = datadir.snapshots_dir().join(import_name);
-        disk.create_dir(&folder.join(DATA))?;
-        // `remove_stale_imports` needs it to decide whether the import is still useful.
-        disk.write_new(&folder.join(MANIFEST), &manifest.encode())?;
-        let mut next = None;
-        for (number, file) in manifest.files.iter().enumerate() {
-            let path = folder.join(DATA).join(&file.name);
-            if file.len == 0 {
-                disk.write_new(&path, &[])?;
-                continue;
-            }
-            let len = match disk.open_file(&path)? {
-                Some(open) => open.len()?,
-                None => 0,
-            };
-            if len > file.len {
-                disk.remove(&path)?;
-            }
-            if len != file.len {
-                next = Some((number, if len > file.len { 0 } else { len }));
-                break;
-            }
-        }
-        let mut import = Self { folder, manifest, datadir: datadir.clone(), next };
-        import.create_empty_files()?;
-        Ok(import)
-    }
-
-    /// The manifest of the snapshot being received.
-    pub fn manifest(&self) -> &Manifest {
-        &self.manifest
-    }
-
-    /// The next expected chunk: number of the file in the manifest, and offset. `None` when complete.
-    pub fn next_chunk(&self) -> Option<(usize, u64)> {
-        self.next
-    }
-
-    /// Writes the chunk that [`SnapshotImport::next_chunk`] expects.
-    ///
-    /// # Errors
-    /// [`StorageError::InvalidOperation`] for any other chunk, and for an empty or too long one;
-    /// [`StorageError::Io`].
-    pub fn write_chunk(
-        &mut self,
-        file: usize,
-        offset: u64,
-        chunk: &[u8],
-    ) -> Result<(), StorageError> {
-        let end = offset + chunk.len() as u64;
-        let listed = self.manifest.files.get(file);
-        let fits = self.next == Some((file, offset)) && !chunk.is_empty();
-        let Some(manifest_file) = listed.filter(|manifest_file| fits && end <= manifest_file.len)
-        else {
-            return Err(StorageError::InvalidOperation(format!(
-                "unexpected snapshot chunk {file}:{offset}"
-            )));
-        };
-        let path = self.folder.join(DATA).join(&manifest_file.name);
-        let open = self.datadir.disk().open_or_create_file(&path)?;
-        open.write_at(offset, chunk)?;
-        if end == manifest_file.len {
-            open.sync()?;
-            self.next = (file + 1 < self.manifest.files.len()).then_some((file + 1, 0));
-            self.create_empty_files()
-        } else {
-            self.next = Some((file, end));
-            Ok(())
-        }
-    }
-
-    /// Verifies every file and gives the snapshot its final name; durable on return.
-    ///
-    /// # Errors
-    /// [`StorageError::InvalidOperation`] if chunks are missing; [`StorageError::Corrupt`] if a
-    /// file is damaged. The import is then removed, and the node keeps running.
-    pub fn finish(self) -> Result<Arc<SnapshotFiles>, StorageError> {
-        if let Some((file, offset)) = self.next {
-            return Err(StorageError::InvalidOperation(format!(
-                "snapshot chunk {file}:{offset} is still missing"
-            )));
-        }
-        let disk = self.datadir.disk();
-        let data = self.folder.join(DATA);
-        if let Err(mut fault) = verify_contents(disk, &data, &self.manifest) {
-            disk.remove(&self.folder)?;
-            if let StorageError::Corrupt { what, detail } = &mut fault {
-                // A local path would point to the wrong machine.
-                "the snapshot".clone_into(what);
-                *detail = detail.replace(&format!("{}/", data.display()), "");
-            }
-            return Err(fault);
-        }
-        // Files received by an earlier process may not be synced yet.
-        for file in &self.manifest.files {
-            open_file(disk, &data, &file.name)?.sync()?;
-        }
-        disk.sync_dir(&data)?;
-        disk.sync_dir(&self.folder)?;
-        self.datadir.fail_points().hit("snapshot.import.before_rename")?;
-        let sealed = rename_to_final(&self.datadir, &self.folder, self.manifest)?;
-        self.datadir.fail_points().hit("snapshot.import.after_rename")?;
-        Ok(Arc::new(sealed))
-    }
-
-    fn create_empty_files(&mut self) -> Result<(), StorageError> {
-        while let Some((number, 0)) = self.next
-            && let Some(file) = self.manifest.files.get(number)
-            && file.len == 0
-        {
-            let path = self.folder.join(DATA).join(&file.name);
-            self.datadir.disk().write_new(&path, &[])?;
-            self.next = (number + 1 < self.manifest.files.len()).then_some((number + 1, 0));
-        }
-        Ok(())
-    }
+fn manifest_of_import(disk: &dyn Disk, folder: &Path) -> Result<Option<Manifest>, StorageError> {
+    let bytes = disk.read_file(&folder.join(MANIFEST), MANIFEST_BYTES_MAX)?;
+    Ok(bytes.and_then(|bytes| Manifest::decode(&bytes).ok()))
 }
 
 fn is_file_name(name: &str) -> bool {

@@ -70,7 +70,8 @@ use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
 use crate::snapshot::applied_mark::AppliedMark;
-use crate::snapshot::{self, SnapshotFiles, SnapshotImport};
+use crate::snapshot::import::SnapshotImport;
+use crate::snapshot::{self, SnapshotFiles};
 
 /// The state of one node. Clones share it.
 #[derive(Clone)]
@@ -185,6 +186,11 @@ impl StateStore {
     /// Index of the last applied entry; 0 on a new node. Takes no lock.
     pub fn applied_index(&self) -> u64 {
         self.0.applied.load(Ordering::Acquire)
+    }
+
+    /// Whether all members know the messages of [`feature_level::DISTANT_MEMBERS`].
+    pub fn supports_distant_members(&self) -> bool {
+        self.read(|view| view.state.feature_level()) >= feature_level::DISTANT_MEMBERS
     }
 
     /// The recent running digests; `None` below [`feature_level::STATE_DIGEST`].

@@ -1,5 +1,6 @@
 //! Implements openraft's traits over our storage and transport.
 
+pub(crate) mod catch_up;
 mod commit_sync;
 mod common_prefix;
 #[cfg(test)]

@@ -21,6 +21,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
 
+use super::catch_up::CatchUps;
 use super::common_prefix::CommonPrefix;
 use super::convert;
 use super::quorum::QuorumTracker;
@@ -58,6 +59,7 @@ pub(crate) struct Network {
     pub(crate) members: Arc<Members>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) quorum: Arc<QuorumTracker>,
+    pub(crate) catch_ups: Arc<CatchUps>,
     pub(crate) snapshot_stall: Duration,
     /// Called with what a peer has acknowledged as durable: its id, the vote's term, and the log id.
     pub(crate) acknowledged: Arc<dyn Fn(u64, u64, EngineLogId) + Send + Sync>,
@@ -75,6 +77,7 @@ pub(crate) struct PeerClient {
     transport: Arc<dyn Transport>,
     fence: Arc<Fence>,
     quorum: Arc<QuorumTracker>,
+    catch_ups: Arc<CatchUps>,
     snapshot_stall: Duration,
     acknowledged: Arc<dyn Fn(u64, u64, EngineLogId) + Send + Sync>,
     /// Reused by the next session if nothing is in flight on it.
@@ -97,6 +100,7 @@ impl Network {
             transport: Arc::clone(&self.transport),
             fence: Arc::clone(&self.fence),
             quorum: Arc::clone(&self.quorum),
+            catch_ups: Arc::clone(&self.catch_ups),
             snapshot_stall: self.snapshot_stall,
             acknowledged: Arc::clone(&self.acknowledged),
             pipe: None,
@@ -530,6 +534,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             &snapshot.meta,
             &snapshot.snapshot,
             self.snapshot_stall,
+            &self.catch_ups,
         );
         let sent = tokio::select! {
             biased;

@@ -4,20 +4,23 @@
 //!
 //! ```text
 //! sender                                    receiver
-//! header (vote, manifest)  ──▶              resumes an earlier import of the same snapshot
-//!                          ◀──  next (file, offset) or nothing
+//! offer (vote, manifest)   ──▶              reuses its own snapshot and earlier imports
+//!                          ◀──  missing (file, offset), …
 //! chunk, chunk, …          ──▶              full pipe: the sender waits
 //! done                     ──▶              verifies, installs
 //!                          ◀──  installed (vote), or refused
 //! ```
+//!
+//! Below feature level 28, the sender begins with a header, and sends everything from the offset that the receiver names.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_storage::{SnapshotFiles, StateStore, StorageError};
+use conclave_storage::{SnapshotFiles, SnapshotImport, StateStore, StorageError};
 use openraft::Snapshot;
 
+use super::catch_up::CatchUps;
 use super::convert;
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::{EngineSnapshotMeta, EngineVote, TypeConfig};
@@ -55,34 +58,54 @@ pub(crate) async fn send_snapshot(
     meta: &EngineSnapshotMeta,
     folder: &SnapshotHandle,
     stall: Duration,
+    catch_ups: &CatchUps,
 ) -> Result<EngineVote, CallError> {
     let files = &folder.0;
     tracing::info!(peer = %peer, %meta, bytes = files.manifest().total_bytes(), "sending a snapshot");
     let pipe = with_timeout(stall, peer, fence.open(peer, Lane::Snapshot)).await??;
     let mut sender = SnapshotSender { pipe, peer, stall };
     let manifest = Bytes::from(files.manifest().encode());
-    sender.send(&SnapshotFrame::Header { vote: convert::vote(vote), manifest }).await?;
-    let answer = sender.receive(stall).await?;
-    let SnapshotFrame::Next(mut next) = answer else { return sender.end(answer) };
-    while let Some((file, offset)) = next {
-        let Some(length) = files.manifest().files.get(file as usize).map(|file| file.len) else {
+    let (vote, listed) = (convert::vote(vote), &files.manifest().files);
+    let header = if fence.state.supports_distant_members() {
+        SnapshotFrame::Offer { vote, manifest }
+    } else {
+        SnapshotFrame::Header { vote, manifest }
+    };
+    let _transfer = catch_ups.begin(peer.id, files.mark().index);
+    sender.send(&header).await?;
+    // The receiver first hashes the files that it has.
+    let missing = match sender.receive(INSTALL_MAX).await? {
+        SnapshotFrame::Missing(missing) => missing,
+        SnapshotFrame::Next(None) => Vec::new(),
+        SnapshotFrame::Next(Some((first, offset))) => {
+            let later = (first..len_u32(listed.len())).skip(1).map(|file| (file, 0));
+            std::iter::once((first, offset)).chain(later).collect()
+        }
+        last @ (SnapshotFrame::Header { .. }
+        | SnapshotFrame::Offer { .. }
+        | SnapshotFrame::Chunk { .. }
+        | SnapshotFrame::Done
+        | SnapshotFrame::Installed(_)
+        | SnapshotFrame::Refused { .. }) => return sender.end(last),
+    };
+    for (file, mut offset) in missing {
+        let Some(length) = listed.get(file as usize).map(|file| file.len) else {
             return Err(
                 sender.malformed("the receiver requested a file that is not in the snapshot")
             );
         };
-        if offset >= length {
-            next =
-                Some((file + 1, 0)).filter(|_| (file as usize) + 1 < files.manifest().files.len());
-            continue;
+        while offset < length {
+            let reader = Arc::clone(files);
+            let chunk = run_blocking(move || {
+                reader.read_chunk(file as usize, offset, SNAPSHOT_CHUNK_BYTES)
+            })
+            .await
+            .map_err(|error| sender.broken(error.to_string()))?
+            .map_err(|fault| sender.broken(fault.to_string()))?;
+            let end = offset + chunk.len() as u64;
+            sender.send(&SnapshotFrame::Chunk { file, offset, bytes: chunk.into() }).await?;
+            offset = end;
         }
-        let reader = Arc::clone(files);
-        let chunk =
-            run_blocking(move || reader.read_chunk(file as usize, offset, SNAPSHOT_CHUNK_BYTES))
-                .await
-                .map_err(|error| sender.broken(error.to_string()))?
-                .map_err(|fault| sender.broken(fault.to_string()))?;
-        next = Some((file, offset + chunk.len() as u64));
-        sender.send(&SnapshotFrame::Chunk { file, offset, bytes: chunk.into() }).await?;
     }
     sender.send(&SnapshotFrame::Done).await?;
     // The receiver now verifies and installs all files, which may take long; if it dies, the stream
@@ -136,6 +159,8 @@ impl SnapshotSender<'_> {
                 Err(CallError::Refused { peer: self.peer.to_string(), reason: text })
             }
             SnapshotFrame::Header { .. }
+            | SnapshotFrame::Offer { .. }
+            | SnapshotFrame::Missing(_)
             | SnapshotFrame::Next(_)
             | SnapshotFrame::Chunk { .. }
             | SnapshotFrame::Done => Err(self.malformed("frames out of order")),
@@ -172,18 +197,32 @@ pub(crate) async fn receive_snapshot(
     stall: Duration,
     may_send: impl Fn(&EngineVote) -> bool,
 ) -> Result<(EngineVote, EngineSnapshot), SnapshotFrame> {
-    let Ok(SnapshotFrame::Header { vote, manifest }) = SnapshotFrame::decode(header) else {
-        return Err(refused_frame("the snapshot does not start with a header"));
+    let (vote, manifest, is_incremental) = match SnapshotFrame::decode(header) {
+        Ok(SnapshotFrame::Header { vote, manifest }) => (vote, manifest, false),
+        Ok(SnapshotFrame::Offer { vote, manifest }) => (vote, manifest, true),
+        _ => return Err(refused_frame("the snapshot does not start with a header")),
     };
     let vote = convert::engine_vote(vote);
     if !may_send(&vote) {
         let text = "the sender is not allowed to act as leader".to_owned();
         return Err(SnapshotFrame::Refused { refusal: Refusal::Forbidden, text });
     }
-    let importer = store.clone();
-    let mut import = run_disk_work(move || importer.import_snapshot(&manifest)).await?;
-    let next_chunk = import.next_chunk().map(|(file, offset)| (len_u32(file), offset));
-    if pipe.outgoing.send(SnapshotFrame::Next(next_chunk).encode()).await.is_err() {
+    let store = store.clone();
+    let mut import = run_disk_work(move || {
+        if !is_incremental {
+            return store.import_snapshot(&manifest);
+        }
+        let own = store.current_snapshot();
+        SnapshotImport::begin_incremental(store.datadir(), &manifest, own.as_deref())
+    })
+    .await?;
+    let missing: Vec<_> = import.missing().map(|(file, offset)| (len_u32(file), offset)).collect();
+    let reply = if is_incremental {
+        SnapshotFrame::Missing(missing)
+    } else {
+        SnapshotFrame::Next(missing.first().copied())
+    };
+    if pipe.outgoing.send(reply.encode()).await.is_err() {
         return Err(refused_frame("the sender has disconnected"));
     }
     loop {

@@ -132,7 +132,9 @@ impl RaftHandle {
         let site_state = SiteState::default();
         site_state.evidence.store(Arc::new(Evidence::load(&log)?));
         let members = Members::new(config.node_id, MemberList::from_known(&config.known_members));
+        let catch_ups = Arc::default();
         let network = Network {
+            catch_ups: Arc::clone(&catch_ups),
             members: Arc::clone(&members),
             fence: Arc::clone(&fence),
             node_id: config.node_id,
@@ -218,7 +220,7 @@ impl RaftHandle {
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));
         node.spawn(propose::run(weak(), Arc::clone(&node.proposals)));
-        node.spawn(retention::run(weak(), engine, cadence));
+        node.spawn(retention::run(weak(), engine, catch_ups, cadence));
         transport.serve(NodeServer::new(&node), Arc::clone(&node.members), own_disk_state);
         Ok(Self(node))
     }

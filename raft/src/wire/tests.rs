@@ -110,6 +110,11 @@ fn samples() -> Vec<(&'static str, Bytes)> {
             "snapshot.refused",
             SnapshotFrame::Refused { refusal: Refusal::Failed, text: "no".to_owned() }.encode(),
         ),
+        (
+            "snapshot.offer",
+            SnapshotFrame::Offer { vote: VOTE, manifest: bytes(b"manifest") }.encode(),
+        ),
+        ("snapshot.missing", SnapshotFrame::Missing(vec![(2, 4096), (5, 0)]).encode()),
         ("record.command", Payload::Command(bytes(b"command")).encode_record()),
         ("record.blank", Payload::Blank.encode_record()),
         ("node-info", info().encode().into()),

@@ -170,6 +170,10 @@ pub(crate) enum SnapshotFrame {
     Header { vote: Vote, manifest: Bytes },
     /// Receiver: the file and offset from which to start; `None` if it has everything.
     Next(Option<(u32, u64)>),
+    /// Sender, from feature level 28: as `Header`, from a sender that can skip files.
+    Offer { vote: Vote, manifest: Bytes },
+    /// Receiver, after an `Offer`: the files that it needs, each with the offset from which to start.
+    Missing(Vec<(u32, u64)>),
     /// Sender: bytes of one file.
     Chunk { file: u32, offset: u64, bytes: Bytes },
     /// Sender: the end of the snapshot.
@@ -432,6 +436,16 @@ impl SnapshotFrame {
             Self::Refused { refusal, text } => {
                 out.u8(6).u8(refusal.tag()).text(text);
             }
+            Self::Offer { vote, manifest } => {
+                put_vote(out.u8(7), vote);
+                out.bytes(manifest);
+            }
+            Self::Missing(files) => {
+                out.u8(8).u32(len_u32(files.len()));
+                for (file, offset) in files {
+                    out.u32(*file).u64(*offset);
+                }
+            }
         }
         out.finish()
     }
@@ -446,6 +460,12 @@ impl SnapshotFrame {
             4 => Self::Done,
             5 => Self::Installed(vote(&mut input)?),
             6 => Self::Refused { refusal: refusal(&mut input)?, text: input.text()? },
+            7 => Self::Offer { vote: vote(&mut input)?, manifest: input.bytes()? },
+            8 => {
+                let count = input.count("files", usize::MAX, 12)?;
+                let files = (0..count).map(|_| Ok((input.u32()?, input.u64()?)));
+                Self::Missing(files.collect::<Result<_, DecodeError>>()?)
+            }
             tag => return Err(DecodeError::Tag { what: "snapshot frame", tag }),
         };
         input.finish()?;

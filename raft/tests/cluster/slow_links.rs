@@ -141,6 +141,63 @@ async fn large_command_is_sent_once_over_slow_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_needs_one_snapshot_although_the_leader_builds_others_during_the_transfer() {
+    let mut cluster = TestCluster::start(1).await;
+    let leader = cluster.node(1).handle().clone();
+    for _ in 0..60 {
+        leader.propose(large_command(next_tag(), 10)).await.unwrap();
+    }
+    wait_until("the log is purged", || leader.status().purged.is_some()).await;
+    // The handshake and the transfer take several round trips each.
+    cluster.link = Some(Link::distant(300, 0));
+    let follower = cluster.next_node(NodeRole::Follower).await;
+    let points = follower.fail_points.clone();
+    let write = async {
+        let mut snapshots = std::collections::BTreeSet::new();
+        // Each snapshot purges the entries after the previous one.
+        while points.hits("snapshot.install.after") == 0 || snapshots.len() < 3 {
+            leader.propose(command(next_tag())).await.unwrap();
+            snapshots.insert(leader.status().snapshot);
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::join!(cluster.add_node(follower), write);
+    cluster.wait_converged().await;
+    assert_eq!(points.hits("snapshot.install.after"), 1);
+    wait_until("the log is purged again", || {
+        let status = leader.status();
+        status.purged >= status.snapshot.map(|index| index - 20)
+    })
+    .await;
+    drop(leader);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_barrier_does_not_wait_for_forwarded_proposals() {
+    let mut cluster =
+        TestCluster::start_with_link(1, Some(Link { rate: 300_000, ..Link::distant(20, 0) })).await;
+    let follower = cluster.add(NodeRole::Follower).await;
+    let (follower, relay) =
+        (cluster.node(follower).handle(), cluster.node(1).relay.as_ref().unwrap());
+    // Together they exceed the send buffer of a connection, and the link needs minutes for them.
+    let proposals = (0..4).map(|_| follower.propose(large_command(next_tag(), 12_000_000)));
+    let reads = async {
+        let before = relay.sent.load(Ordering::Relaxed);
+        wait_until("they are under way", || relay.sent.load(Ordering::Relaxed) > before + 300_000)
+            .await;
+        for _ in 0..5 {
+            follower.read_barrier().await.unwrap();
+        }
+    };
+    tokio::select! {
+        outcomes = futures::future::join_all(proposals) => panic!("{outcomes:?}"),
+        () = reads => {}
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_does_not_resend_the_log_to_a_member_that_has_it() {
     const BYTES: usize = 50_000;
     let mut cluster = TestCluster::start(2).await;

@@ -283,7 +283,7 @@ impl TestCluster {
         self.add_node(node).await
     }
 
-    async fn next_node(&self, role: NodeRole) -> TestNode {
+    pub(crate) async fn next_node(&self, role: NodeRole) -> TestNode {
         let mut node = TestNode::new(self.nodes.len() as u64 + 1, role);
         if let Some(line) = self.link {
             node.relay = Some(

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use conclave_domain::model::records::{Sealed, Version};
 use conclave_storage::disk::sim::SimDisk;
-use conclave_storage::{Datadir, LogStore, SnapshotImport, StateStore, StorageError};
+use conclave_storage::{
+    Datadir, LogStore, SnapshotFiles, SnapshotImport, StateStore, StorageError,
+};
 
 use crate::crash::copy_snapshot;
 use crate::fixtures::{
@@ -91,6 +93,63 @@ fn interrupted_snapshot_import_is_resumed() {
         assert!(matches!(import.finish(), Err(StorageError::InvalidOperation(_))));
         copy_snapshot(two, &snapshot, &manifest).unwrap();
     });
+}
+
+/// Sends at most this many chunks of what an incremental import lacks. Also returns the names of the tables among them.
+fn send_missing(
+    to: &StateStore,
+    snapshot: &SnapshotFiles,
+    chunks: usize,
+) -> (SnapshotImport, Vec<(String, u64)>) {
+    let (own, manifest) = (to.current_snapshot(), snapshot.manifest());
+    let mut import =
+        SnapshotImport::begin_incremental(to.datadir(), &manifest.encode(), own.as_deref())
+            .unwrap();
+    let missing =
+        import.missing().map(|(file, offset)| (manifest.files[file].name.clone(), offset));
+    let tables = missing.filter(|(name, _)| name.contains(".sst")).collect();
+    for _ in 0..chunks {
+        let Some((file, offset)) = import.next_chunk() else { break };
+        import.write_chunk(file, offset, &snapshot.read_chunk(file, offset, 100).unwrap()).unwrap();
+    }
+    (import, tables)
+}
+
+#[test]
+fn later_snapshot_reuses_the_intact_tables_of_an_import_and_of_the_installed_snapshot() {
+    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let leader = state_with_entries(&real_datadir(one.path()), 300);
+    let learner = StateStore::open(&real_datadir(two.path())).unwrap();
+    let snapshot = leader.build_snapshot().unwrap();
+    // A real earlier snapshot would share its tables only until the next compaction.
+    let mut earlier = snapshot.manifest().clone();
+    earlier.mark.index -= 1;
+    let mut import = SnapshotImport::begin(learner.datadir(), &earlier.encode()).unwrap();
+    let file = earlier.files.iter().position(|file| file.name.contains(".sst")).unwrap();
+    while let Some((next, offset)) = import.next_chunk().filter(|next| *next < (file, 300)) {
+        import.write_chunk(next, offset, &snapshot.read_chunk(next, offset, 100).unwrap()).unwrap();
+    }
+    let table = &earlier.files[file].name;
+
+    let (import, missing) = send_missing(&learner, &snapshot, usize::MAX);
+    assert_eq!(missing[0], (table.clone(), 300));
+    learner.install_snapshot(&import.finish().unwrap()).unwrap();
+    assert_eq!(learner.state_hash().unwrap(), leader.state_hash().unwrap());
+
+    // The new file leaves the database's own link intact.
+    let damaged = learner.current_snapshot().unwrap().dir().join("data").join(table);
+    let mut bytes = std::fs::read(&damaged).unwrap();
+    bytes[0] ^= 1;
+    std::fs::remove_file(&damaged).unwrap();
+    std::fs::write(&damaged, &bytes).unwrap();
+    let (import, again) = send_missing(&learner, &snapshot, 0);
+    assert_eq!(again, [(table.clone(), 0)]);
+    drop(import);
+    bytes[0] ^= 1;
+    std::fs::write(&damaged, &bytes).unwrap();
+    assert_eq!(send_missing(&learner, &snapshot, 0).1, []);
+    // An earlier version sends everything after the first gap.
+    copy_snapshot(learner.datadir(), &snapshot, &snapshot.manifest().encode()).unwrap();
 }
 
 #[test]
