@@ -66,6 +66,7 @@ pub struct Config {
 
 /// What only simulations change, including seeded bugs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is on or off by itself")]
 pub struct Tweaks {
     /// How long each sync of the log takes; `None` for no delay.
     pub fsync_delay: Option<Duration>,
@@ -75,6 +76,10 @@ pub struct Tweaks {
     pub phantom: Option<u64>,
     /// Seeded bug: a leader answers reads without confirming its leadership.
     pub stale_reads: bool,
+    /// Seeded bug: a leader takes the member that asks for a read index for the rest of a majority.
+    pub any_two_are_a_majority: bool,
+    /// Seeded bug: a member counts as up to date when the leader responds, although entries are still under way.
+    pub ignores_backlog: bool,
     /// Seeded bug: a node always reports that its state is up to date.
     pub always_level: bool,
     /// A seeded bug in [`crate::sites`].

@@ -29,13 +29,14 @@ use openraft::async_runtime::WatchReceiver;
 use crate::adapter::{Engine, convert, disk_state, receive_snapshot};
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::{EngineVote, TypeConfig};
+use crate::error::ReadError;
 use crate::node::RaftNode;
 use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
 use crate::transport::members::MemberList;
 use crate::transport::service::{
     SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_PREPARE, SERVICE_PREPARE_ALL,
-    SERVICE_RETIRE, SERVICE_TIMELINE,
+    SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
 };
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
@@ -196,13 +197,15 @@ impl RaftNode {
                 Ok(()) => self.handle_forwarded(hops_left, command).await,
                 Err(refusal) => refusal,
             },
-            Request::ReadIndex => match self.leader_read_index().await {
-                Ok(index) => Response::ReadIndex { index },
-                Err(_) => Response::refused(
-                    Refusal::NoLeader,
-                    "this node is not the leader or has no quorum",
-                ),
-            },
+            Request::ReadIndex => to_read_response(&self.leader_read_index().await),
+            Request::Service { kind: SERVICE_READ_INDEX, body } => {
+                to_read_response(&match (from.who, <[u8; 8]>::try_from(&body[..])) {
+                    (PeerKind::Member(id), Ok(term)) if !from.follower_certificate => {
+                        self.read_index_for(id, u64::from_be_bytes(term)).await
+                    }
+                    _ => self.leader_read_index().await,
+                })
+            }
             Request::Members => self.committed_members(),
             Request::Service { kind: SERVICE_CONFIRM_TERM, body } => {
                 self.handle_confirm_term(&body)
@@ -447,6 +450,15 @@ impl RaftNode {
         }
         if pipe.outgoing.send(last.encode()).await.is_err() {
             tracing::debug!(?from, "the sender of the snapshot has disconnected");
+        }
+    }
+}
+
+fn to_read_response(result: &Result<u64, ReadError>) -> Response {
+    match *result {
+        Ok(index) => Response::ReadIndex { index },
+        Err(_) => {
+            Response::refused(Refusal::NoLeader, "this node is not the leader or has no quorum")
         }
     }
 }

@@ -192,22 +192,27 @@ fn encoded(number: u128, body: Command) -> Vec<u8> {
     })
 }
 
-/// Checks that three voters with this round trip keep their leader under load, and elect a stable
-/// new one after it stops. Returns how long there was no leader.
-async fn run_failover(round_trip_ms: u64) -> Duration {
-    let round_trip = Duration::from_millis(round_trip_ms);
+async fn start_voters(count: u64, round_trip: Duration) -> Vec<RaftHandle> {
     let network = TestNetwork { round_trip, servers: Arc::default() };
     let mut nodes = vec![start(&network, 1, Vec::new()).await];
     nodes[0].initialize(info(1)).await.unwrap();
     let raise = encoded(u128::MAX, Command::RaiseLevel { level: NEWEST });
     leader(&nodes).await.propose(raise).await.unwrap();
-    for id in 2..=3 {
+    for id in 2..=count {
         let first = leader(&nodes).await;
         first.add_follower(id, info(id)).await.unwrap();
         let known = first.members().members.values().cloned().collect();
         nodes.push(start(&network, id, known).await);
         first.promote(id, Duration::from_secs(20)).await.unwrap();
     }
+    nodes
+}
+
+/// Checks that three voters with this round trip keep their leader under load, and elect a stable
+/// new one after it stops. Returns how long there was no leader.
+async fn run_failover(round_trip_ms: u64) -> Duration {
+    let round_trip = Duration::from_millis(round_trip_ms);
+    let mut nodes = start_voters(3, round_trip).await;
     let first = leader(&nodes).await;
     let leadership = first.leadership();
     for number in 0..15 {
@@ -244,6 +249,39 @@ async fn distant_voters_keep_their_leader_and_replace_a_lost_one() {
             let took = run_failover(round_trip).await;
             println!("{round_trip} ms apart, seed {seed}: without a leader for {took:?}");
             assert!(took < Duration::from_millis(most_ms), "{round_trip} ms apart: {took:?}");
+        }
+    }
+    sim::seed(None);
+}
+
+/// The longest of many overlapping barriers.
+async fn slowest_barrier(node: &RaftHandle) -> Duration {
+    let barriers = (0..100).map(async |number| {
+        sleep(Duration::from_millis(number)).await;
+        let started = Instant::now();
+        node.read_barrier().await.unwrap();
+        started.elapsed()
+    });
+    futures::future::join_all(barriers).await.into_iter().max().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn barriers_overlap_and_a_standby_of_three_voters_needs_one_round_trip() {
+    sim::seed(Some(1));
+    let round_trip = Duration::from_millis(30);
+    for (voters, at_standby) in [(3, 1), (5, 2)] {
+        let nodes = start_voters(voters, round_trip).await;
+        sleep(Duration::from_secs(1)).await;
+        for node in &nodes {
+            let least = round_trip * if node.is_leader() { 1 } else { at_standby };
+            let slowest = slowest_barrier(node).await;
+            assert!(
+                (least..least + round_trip / 3).contains(&slowest),
+                "{voters} voters: {slowest:?}"
+            );
+        }
+        for node in nodes {
+            node.shutdown().await;
         }
     }
     sim::seed(None);

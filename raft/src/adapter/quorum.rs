@@ -69,6 +69,18 @@ impl QuorumTracker {
         self.metrics.get().is_some_and(|metrics| is_only_voter(&metrics.borrow_watched()))
     }
 
+    /// Whether this node and one peer are a majority, also of the voters that a pending change replaces.
+    pub(crate) fn is_majority_with(&self, peer: u64) -> bool {
+        let Some(metrics) = self.metrics.get() else { return false };
+        let metrics = metrics.borrow_watched();
+        let is_majority = |voters: &BTreeSet<u64>| {
+            voters.iter().filter(|id| [metrics.id, peer].contains(*id)).count() > voters.len() / 2
+        };
+        [&metrics.membership_config, &metrics.committed_membership_config]
+            .iter()
+            .all(|stored| stored.membership().get_joint_config().iter().all(is_majority))
+    }
+
     /// The last applied entry, if this node is the only voter and leads in that entry's term.
     pub(crate) fn applied_by_only_voter(&self) -> Option<u64> {
         let metrics = self.metrics.get()?.borrow_watched();

@@ -3,6 +3,8 @@
 //!
 //! A voter saves its vote before it grants it. So if a majority still has this term in its saved
 //! votes, no later leader had been elected when the question was sent.
+//!
+//! A member that asks for a read index confirms its term in the same message. Of three voters, no other need be asked.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use tokio::time::Instant;
 use crate::adapter::convert;
 use crate::node::RaftNode;
 use crate::transport::Priority;
-use crate::transport::service::SERVICE_CONFIRM_TERM;
+use crate::transport::service::{SERVICE_CONFIRM_TERM, SERVICE_READ_INDEX};
 use crate::wire::latest::{Refusal, Request, Response};
 
 impl RaftNode {
@@ -34,6 +36,17 @@ impl RaftNode {
         });
         join_all(calls).await;
         self.quorum.has_quorum_since(term, since)
+    }
+
+    /// Asks for a read index. The body is this node's current term, if the leader can use it.
+    pub(super) fn read_index_request(&self) -> Request {
+        match self.saved_vote().filter(|_| self.state.supports_distant_members()) {
+            Some(vote) => {
+                let body = Bytes::copy_from_slice(&convert::term(&vote).to_be_bytes());
+                Request::Service { kind: SERVICE_READ_INDEX, body }
+            }
+            None => Request::ReadIndex,
+        }
     }
 
     /// Answers [`RaftNode::confirm_term`] of a leader.

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::cadence::Cadence;
 use crate::node::RaftNode;
-use crate::transport::Priority;
 
 /// The staleness of a member that is in sync reaches this, plus a round trip.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
@@ -30,7 +29,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
         let is_urgent = checks.is_empty() && node.staleness.contact_age().is_none();
         let leader = node.leader().filter(|id| has_heard && *id != node.config.node_id);
         checks.extend(leader.map(move |leader| async move {
-            node.ask_read_index(leader, Priority::High, CHECK_TIMEOUT).await;
+            node.ask_read_index(leader, CHECK_TIMEOUT).await;
         }));
         let interval = if is_urgent { FIRST_CHECK_INTERVAL } else { CHECK_INTERVAL };
         let mut round = pin!(cadence.next_round(interval));

@@ -17,6 +17,8 @@ pub(crate) const SERVICE_ENDORSEMENTS: u8 = 17;
 pub(crate) const SERVICE_PREPARE_ALL: u8 = 19;
 /// Asks one member to prepare it.
 pub(crate) const SERVICE_PREPARE: u8 = 20;
+/// Asks the leader for a read index, and confirms its term.
+pub(crate) const SERVICE_READ_INDEX: u8 = 22;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -127,8 +127,13 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
     let actor = Actor::Role(call.caller()?.role.clone());
-    for _ in attempts(&call.services) {
-        call.linearizable_barrier().await?;
+    for attempt in attempts(&call.services) {
+        // The barrier of the beginning covers the first plan, and the log checks what that plan reads.
+        if attempt == 0 && call.is_in_sync() {
+            call.refresh_view();
+        } else {
+            call.linearizable_barrier().await?;
+        }
         let cipher = call.services.cipher()?;
         // Only success is final: a retry after an error is planned again, since the cause may be
         // gone.
@@ -237,7 +242,9 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
 
 /// The last entry before the client's first attempt.
 async fn beginning(call: &mut RequestContext) -> Result<LogIndex, ApiError> {
-    call.linearizable_barrier().await?;
+    if !call.is_view_confirmed() {
+        call.linearizable_barrier().await?;
+    }
     let newest = call.version().view().applied;
     let Some(value) = call.headers.get(RETRY_SINCE_HEADER) else { return Ok(newest) };
     let index = value.to_str().ok().and_then(|text| text.parse().ok()).map(LogIndex);
