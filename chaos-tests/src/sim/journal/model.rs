@@ -14,6 +14,7 @@ use conclave_domain::model::event::Event;
 use conclave_domain::model::feature_level;
 use conclave_domain::model::journal::JournalCommand;
 use conclave_domain::model::outcome::{self, Rejection};
+use conclave_domain::model::precondition::Precondition;
 use conclave_domain::state::State;
 use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::{LogIndex, Timestamp};
@@ -195,11 +196,14 @@ impl Model {
     ) -> Result<Vec<Event>, String> {
         let all = self.context.iter().chain(rows.iter()).cloned().chain([Row::Level(self.level)]);
         let mut state = State::from_rows(all.collect());
-        // The model has no revisions.
+        // The model has no revisions and no journal. It keeps the reads, which determine what a replacement removes.
         if let Command::LoadPolicy { policy, based_on, .. } = &mut envelope.body
             && let Some(account) = state.account(policy.account())
         {
-            *based_on = account.revision.into();
+            match based_on {
+                Precondition::Reads(reads) => reads.since = None,
+                Precondition::Revision(revision) => *revision = account.revision,
+            }
         }
         // Without a row for the retention, the archive is never read.
         let (execution, _) = apply::apply(&mut state, &view.journal(), index, envelope)
