@@ -35,7 +35,7 @@ enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
     /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed,
-    /// company, growth.
+    /// company, growth, distance.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
     Sim(SimArgs),
@@ -53,7 +53,7 @@ struct DrillArgs {
     /// Random seed: the same seed plans the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Duration of the drills calm, company and all-routes, and of the faults of mixed, in seconds. Default: 600 for
+    /// Duration of the drills calm, company, distance and all-routes, and of the faults of mixed, in seconds. Default: 600 for
     /// all-routes, otherwise 60.
     #[arg(long)]
     seconds: Option<u64>,
@@ -88,7 +88,7 @@ struct DrillArgs {
     /// so that the nodes are only restarted.
     #[arg(long, value_name = "PATH")]
     old_binary: Option<PathBuf>,
-    /// Path of the `conclave` that the drills mixed, company and growth test, such as a release build.
+    /// Path of the `conclave` that the drills mixed, company, growth and distance test, such as a release build.
     /// Default: this version.
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,

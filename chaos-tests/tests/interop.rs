@@ -90,6 +90,12 @@ fn database_users_match_leases_after_kills_and_a_database_switchover() {
 }
 
 #[test]
+fn distant_follower_keeps_up_with_reads_and_large_values() {
+    let report = drill("distance", &["--seconds", "10", "--slow-elections"]);
+    assert_eq!(report["distance"].as_array().map(Vec::len), Some(8), "{report:#}");
+}
+
+#[test]
 fn no_team_of_a_company_fails_because_of_another_or_a_failover() {
     let report = drill(
         "company",

@@ -19,6 +19,7 @@ pub mod converge;
 pub mod cpu_times;
 mod credentials;
 pub mod disk_faults;
+mod distance;
 pub mod failover;
 pub mod fault;
 mod fault_trials;
@@ -51,7 +52,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 26] = [
+pub const DRILL_NAMES: [&str; 27] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -78,6 +79,7 @@ pub const DRILL_NAMES: [&str; 26] = [
     "mixed",
     "company",
     "growth",
+    "distance",
 ];
 
 /// Runs a drill. Errors of the harness make the verdict unknown.
@@ -100,9 +102,9 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
     if !options.scenarios.is_empty() && name != "sites" {
         return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
     }
-    if options.server.is_some() && !matches!(name, "mixed" | "company" | "growth") {
+    if options.server.is_some() && !matches!(name, "mixed" | "company" | "growth" | "distance") {
         return Err(HarnessError(format!(
-            "{name} does not support --server; only mixed, company and growth do"
+            "{name} does not support --server; only mixed, company, growth and distance do"
         )));
     }
     let is_mixed = options.mixed_logins;
@@ -136,6 +138,7 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         "mixed" => Box::pin(mixed::run(&options, &mut report)).await,
         "company" => Box::pin(company::run(&options, &mut report)).await,
         "growth" => Box::pin(all_routes::growth::run(&options, &mut report)).await,
+        "distance" => Box::pin(distance::run(&options, &mut report)).await,
         "jobs" => jobs::run(&options, &mut report).await,
         "upgrade" => upgrade::run(&options, &mut report).await,
         _ => {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::policy_changes::PolicyChangeResult;
 use super::results::{
     AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, Growth, JobResult,
-    LoginStats, Percentiles, RoutesResult, UpgradeResult, WorkResult,
+    LoginStats, Measurement, Percentiles, RoutesResult, UpgradeResult, WorkResult,
 };
 use super::site_results::SiteResults;
 use crate::checker::{CheckResult, Violation};
@@ -150,6 +150,9 @@ pub struct DrillReport {
     /// The results of the drill `growth`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub growth: Vec<Growth>,
+    /// The results of the drill `distance`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub distance: Vec<Measurement>,
     /// Duration in seconds.
     pub seconds: u64,
     /// The tested commit.
@@ -208,6 +211,7 @@ impl DrillReport {
             processors_busy: None,
             company: Vec::new(),
             growth: Vec::new(),
+            distance: Vec::new(),
             seconds: 0,
             commit: commit(),
             verdict: Verdict::Valid,
@@ -275,6 +279,7 @@ impl DrillReport {
         );
         text.extend(self.company.iter().map(|one| format!("{one}\n")));
         text.extend(self.growth.iter().map(|one| format!("{one}\n")));
+        text.extend(self.distance.iter().map(|one| format!("{one}\n")));
         if let Some(recovery) = self.recovery_ms {
             text += &format!(
                 "recovery    p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms\n",

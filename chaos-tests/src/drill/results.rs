@@ -60,6 +60,24 @@ impl fmt::Display for WorkResult {
     }
 }
 
+/// One figure of the drill `distance`.
+#[derive(Debug, Clone, Serialize)]
+pub struct Measurement {
+    /// What was measured, with its unit.
+    pub name: String,
+    /// The result.
+    pub value: f64,
+    /// The values that are accepted.
+    pub accepted: std::ops::Range<f64>,
+}
+
+impl fmt::Display for Measurement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, value, accepted } = self;
+        write!(f, "{name:64} {value:8.2} (accepted: {} to {})", accepted.start, accepted.end)
+    }
+}
+
 /// The cost of a request without and with unrelated data or work.
 #[derive(Debug, Clone, Serialize)]
 pub struct Growth {

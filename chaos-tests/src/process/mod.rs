@@ -24,6 +24,6 @@ pub mod node;
 pub(crate) mod poll;
 pub(crate) mod postgres;
 pub(crate) mod postgres_pair;
-mod regions;
+pub(crate) mod regions;
 mod setup;
 pub(crate) mod wan;

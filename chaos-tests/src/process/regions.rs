@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use conclave_server::membership::seed::SeedRole;
 use conclave_toolbox::relay::{Link, Relay};
@@ -12,13 +12,14 @@ use super::node::{NodeProcess, PEER_PORT};
 /// The port that the nodes advertise to their peers.
 pub(super) const RELAY_PORT: u16 = 7444;
 const LOCAL: Link = Link::distant(0, 0);
-const BETWEEN_VOTERS: Link = Link::distant(30, 0);
-const TO_FOLLOWER: Link = Link { rate: 12_500_000, ..Link::distant(150, 10) };
+pub(crate) const BETWEEN_VOTERS: Link = Link::distant(30, 0);
+const TO_FOLLOWER: Link = Link::distant(150, 10);
 
 /// The links between the nodes. They have no delay until [`Self::set_distant`] is called.
 #[derive(Default)]
 pub(crate) struct Regions {
-    is_distant: Arc<AtomicBool>,
+    /// The bytes per second of a follower's links; 0 while there is no delay.
+    follower_rate: Arc<AtomicU64>,
     relays: Vec<Relay>,
 }
 
@@ -27,12 +28,13 @@ impl Regions {
         let followers = nodes.iter().filter(|node| node.spec.role == SeedRole::Follower);
         let followers: Vec<IpAddr> = followers.map(|node| node.spec.address).collect();
         for address in nodes.iter().map(|node| node.spec.address) {
-            let (is_distant, followers) = (Arc::clone(&self.is_distant), followers.clone());
+            let (rate, followers) = (Arc::clone(&self.follower_rate), followers.clone());
             let link = move |caller| {
-                if !is_distant.load(Ordering::Relaxed) {
+                let rate = rate.load(Ordering::Relaxed);
+                if rate == 0 {
                     LOCAL
                 } else if followers.contains(&caller) || followers.contains(&address) {
-                    TO_FOLLOWER
+                    Link { rate, ..TO_FOLLOWER }
                 } else {
                     BETWEEN_VOTERS
                 }
@@ -43,7 +45,12 @@ impl Regions {
         Ok(())
     }
 
-    pub(crate) fn set_distant(&self, is_distant: bool) {
-        self.is_distant.store(is_distant, Ordering::Relaxed);
+    /// Adds the delays, and limits the links of followers to this many bytes per second.
+    pub(crate) fn set_distant(&self, follower_rate: u64) {
+        self.follower_rate.store(follower_rate, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_local(&self) {
+        self.set_distant(0);
     }
 }

@@ -14,6 +14,10 @@ pub enum Bug {
     Storage(SeededBug),
     /// A leader serves reads without confirming its leadership with a quorum.
     StaleLeaderRead,
+    /// A leader and the member that asks for a read index are always taken for a majority.
+    AnyTwoAreAMajority,
+    /// A member counts as up to date when the leader responds, although entries are still under way.
+    StalenessIgnoresBacklog,
     /// The vote or acknowledgement of one peer is assumed.
     QuorumOffByOne,
     /// A follower serves reads from its disk before it has caught up after a start.
@@ -40,12 +44,14 @@ pub enum JobBug {
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 28] = [
+pub const NAMES: [&str; 30] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
     "applied-index-in-separate-write",
     "stale-leader-read",
+    "any-two-are-a-majority",
+    "staleness-ignores-backlog",
     "quorum-off-by-one",
     "answer-before-level",
     "progress-ahead-of-scan",
@@ -82,6 +88,8 @@ impl Bug {
                 Self::Storage(SeededBug::AppliedIndexInSeparateWrite)
             }
             "stale-leader-read" => Self::StaleLeaderRead,
+            "any-two-are-a-majority" => Self::AnyTwoAreAMajority,
+            "staleness-ignores-backlog" => Self::StalenessIgnoresBacklog,
             "quorum-off-by-one" => Self::QuorumOffByOne,
             "answer-before-level" => Self::AnswerBeforeCaughtUp,
             "progress-ahead-of-scan" => Self::Storage(SeededBug::ProgressAheadOfScan),

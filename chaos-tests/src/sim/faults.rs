@@ -79,6 +79,7 @@ impl Faults {
         // Start without faults, so that there is some data to lose.
         sleep(workload.scaled(self.rng.between(200, 1_000))).await;
         self.network.set_conditions(mood.conditions);
+        self.narrow_a_link();
         self.simulation.observe_fault();
         mood.crashes |= self.simulation.fault_levels.awaits_upgrade();
         let end = Instant::now() + workload.scaled(mood.duration_ms);
@@ -107,6 +108,17 @@ impl Faults {
             sample_terms(&self.simulation, &self.network, terms);
         }
         violations
+    }
+
+    /// In some runs, one node cannot keep up with the log, although it hears the leader.
+    fn narrow_a_link(&mut self) {
+        let mut rng = self.rng.fork("narrow link");
+        if rng.chance(300) {
+            let node = rng.between(1, self.simulation.machines.borrow().len() as u64);
+            let rate = rng.between(10_000, 100_000);
+            self.note("narrow link", &[node, rate]);
+            self.network.set_narrow_link(Some((node, rate)));
+        }
     }
 
     /// Whether to inject another round of faults after the planned ones, because none has followed the upgrade yet.

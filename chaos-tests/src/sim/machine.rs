@@ -97,6 +97,8 @@ impl Machine {
         match bug {
             Some(Bug::Storage(bug)) => points.seed_bug(bug),
             Some(Bug::StaleLeaderRead) => tweaks.stale_reads = true,
+            Some(Bug::AnyTwoAreAMajority) => tweaks.any_two_are_a_majority = true,
+            Some(Bug::StalenessIgnoresBacklog) => tweaks.ignores_backlog = true,
             Some(Bug::AnswerBeforeCaughtUp) => tweaks.always_level = true,
             // Each node assumes the vote of the next voter.
             Some(Bug::QuorumOffByOne) => tweaks.phantom = Some(id % voters + 1),

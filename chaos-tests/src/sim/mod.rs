@@ -39,6 +39,7 @@ mod replay;
 mod setup;
 mod sites;
 mod staging;
+mod staleness;
 mod tenant;
 mod terms;
 pub mod trace;
@@ -401,7 +402,9 @@ async fn run_phases(
     let (watched, seen, over) = (Rc::clone(&simulation), Rc::clone(&terms), Rc::clone(&stop));
     let line = network.clone();
     tasks.push(tokio::task::spawn_local(async move {
+        let mut staleness = staleness::StalenessChecker::default();
         while !*over.borrow() {
+            staleness.sample(&watched);
             sample_terms(&watched, &line, &seen);
             sleep(SAMPLE_INTERVAL).await;
         }
@@ -412,6 +415,7 @@ async fn run_phases(
     let mut violations = faults.run(&terms).await;
     network.heal();
     network.set_conditions(NetworkConditions::GOOD);
+    network.set_narrow_link(None);
     faults.disarm();
     violations.extend(faults.restart_all().await);
     // Keep the load running for a while, so that recovery happens under load.

@@ -1,4 +1,4 @@
-//! The simulated network: delay, loss, duplication, and cuts in one or both directions, all chosen by
+//! The simulated network: delay, loss, duplication, narrow links, and cuts in one or both directions, all chosen by
 //! the seed.
 //!
 //! Like QUIC it carries requests with a response, and ordered pipes. On a pipe, loss only delays
@@ -63,6 +63,8 @@ struct NetworkState {
     conditions: NetworkConditions,
     /// Cut links, as (from, to).
     cut: BTreeSet<(u64, u64)>,
+    /// A node that receives entries and snapshots at this many bytes per second.
+    narrow_link: Option<(u64, u64)>,
     /// The nodes at the second site, and the additional delay between the sites; `None` while that link is down.
     far: (BTreeSet<u64>, Option<Duration>),
     /// By node and timeline number: when it last received a vote request or a pipe to which it then responded.
@@ -94,6 +96,7 @@ impl SimNetwork {
             rng,
             conditions: NetworkConditions::GOOD,
             cut: BTreeSet::new(),
+            narrow_link: None,
             far: (BTreeSet::new(), None),
             responses: BTreeMap::new(),
             attached: BTreeMap::new(),
@@ -119,6 +122,19 @@ impl SimNetwork {
     /// Changes the network conditions.
     pub fn set_conditions(&self, weather: NetworkConditions) {
         self.lock().conditions = weather;
+    }
+
+    /// Limits the bytes per second of the entries and snapshots for one node. As in QUIC, its other messages overtake them.
+    pub(super) fn set_narrow_link(&self, node_and_rate: Option<(u64, u64)>) {
+        self.lock().narrow_link = node_and_rate;
+    }
+
+    /// How long a frame occupies the link to a node.
+    fn transfer_time(&self, to: u64, lane: Lane, frame: &Bytes) -> Duration {
+        let link = self.lock().narrow_link.filter(|(node, _)| *node == to && lane != Lane::Control);
+        link.map_or(Duration::ZERO, |(_, rate)| {
+            Duration::from_micros(frame.len() as u64 * 1_000_000 / rate)
+        })
     }
 
     /// Cuts the link in one direction.
@@ -489,7 +505,8 @@ async fn send_frames(
             }
             sleep(RETRANSMIT_INTERVAL).await;
         };
-        last = last.max(Instant::now() + delay);
+        last =
+            last.max(Instant::now() + delay) + network.transfer_time(to.0, promises.lane, &frame);
         if stamped.send((last, frame)).await.is_err() {
             return;
         }

@@ -30,6 +30,7 @@ const LARGE_LOADS: &str = "large loads";
 const LOGIN_FLOOD: &str = "flood of logins";
 const VALUE_FLOOD: &str = "flood of values";
 
+const FOLLOWER_BYTES_PER_SECOND: u64 = 12_500_000;
 const REVOCATION_P99_MS_MAX: f64 = 1_000.0;
 const SLOWDOWN_MAX: f64 = 10.0;
 const FAULT_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,11 +80,11 @@ async fn run_on(
     let watchers = members
         .iter()
         .map(|(name, target)| company.watch_revocations(&recorder, name, &target.client));
-    cluster.regions.set_distant(true);
+    cluster.regions.set_distant(FOLLOWER_BYTES_PER_SECOND);
     let phases = async {
         let result = run_phases(cluster, &company, &recorder, options, report).await;
         recorder.end();
-        cluster.regions.set_distant(false);
+        cluster.regions.set_local();
         result
     };
     let (result, (), _) =
