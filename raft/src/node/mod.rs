@@ -37,6 +37,7 @@ use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
 use crate::config::{Config, SiteBug, Tweaks};
 use crate::engine::types::{EngineVote, TypeConfig};
 use crate::error::CallError;
+use crate::requests::backpressure::Backpressure;
 use crate::timeline::fence::Fence;
 use crate::transport::members::{MemberList, Members};
 use crate::transport::service::{Service, ServiceError};
@@ -94,6 +95,7 @@ pub(crate) struct RaftNode {
     pub(crate) quorum: Arc<QuorumTracker>,
     /// Limits the bytes of proposals in flight.
     pub(crate) budget: Arc<Semaphore>,
+    pub(crate) backpressure: Backpressure,
     pub(crate) proposals: Arc<WaitingList<PendingProposal>>,
     pub(crate) reads: Arc<WaitingList<PendingRead>>,
     pub(crate) failure: OnceLock<String>,

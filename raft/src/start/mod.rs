@@ -25,6 +25,7 @@ use crate::node::resume::{Host, MarkFile, Suspensions};
 use crate::node::site_state::SiteState;
 use crate::node::staleness::Staleness;
 use crate::node::{CommandCheck, RaftNode};
+use crate::requests::backpressure::Backpressure;
 use crate::requests::{propose, read_barrier};
 use crate::server::NodeServer;
 use crate::sites;
@@ -185,6 +186,7 @@ impl RaftHandle {
             transport: Arc::clone(&transport),
             flusher,
             quorum,
+            backpressure: Backpressure::default(),
             proposals: Arc::default(),
             reads: Arc::default(),
             failure: OnceLock::new(),
