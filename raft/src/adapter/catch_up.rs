@@ -54,6 +54,11 @@ impl CatchUps {
         all.values().map(|catch_up| catch_up.index).collect()
     }
 
+    /// Whether a member that is catching up has yet to receive this entry.
+    pub(crate) fn lack(&self, index: u64) -> bool {
+        self.lock().values().any(|catch_up| catch_up.index < index)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, CatchUp>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -48,6 +48,17 @@ impl QuorumTracker {
         self.new_acks.notify_waiters();
     }
 
+    /// Whether this node leads, and a peer that has responded within `silence_max` has yet to acknowledge this entry.
+    pub(crate) fn has_live_peer_before(&self, index: u64, silence_max: Duration) -> bool {
+        let Some(metrics) = self.metrics.get() else { return false };
+        let metrics = metrics.borrow_watched();
+        let acknowledged = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        metrics.replication.iter().flatten().any(|(peer, matched)| {
+            matched.is_some_and(|id| to_log_index(id.index) < index)
+                && acknowledged.get(peer).is_some_and(|(_, at)| at.elapsed() < silence_max)
+        })
+    }
+
     /// Records that a peer has not confirmed the term.
     pub(crate) fn record_failure(&self, peer: u64) {
         self.failed.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, Instant::now());

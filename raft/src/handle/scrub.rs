@@ -14,6 +14,8 @@ use crate::engine::runtime::run_blocking;
 use crate::engine::types::to_log_index;
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
+/// A scrub does not wait for a member that has been silent for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// How long a scrub waits for readers, backups and snapshot transfers to release the old files.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
@@ -54,6 +56,14 @@ impl RaftHandle {
             engine()?.trigger().snapshot().await.map_err(|_| ScrubError::Closed)?;
             wait.pause().await?;
         }
+
+        // They would otherwise need a snapshot, in which the rewritten files are all new. None can prevent the scrub.
+        let wait = Wait::new("members that are catching up");
+        while (node.catch_ups.lack(applied)
+            || node.quorum.has_live_peer_before(applied, SILENCE_MAX))
+            && engine()?.metrics().borrow_watched().state.is_leader()
+            && wait.pause().await.is_ok()
+        {}
 
         let wait = Wait::new("the log to be purged");
         while node.log.last_purged().map_or(0, |(index, _)| index) < applied

@@ -32,6 +32,7 @@ use self::resume::{MarkFile, Suspensions};
 use self::site_state::SiteState;
 use self::staleness::Staleness;
 use self::waiting::{PendingProposal, PendingRead, WaitingList};
+use crate::adapter::catch_up::CatchUps;
 use crate::adapter::quorum::QuorumTracker;
 use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
 use crate::config::{Config, SiteBug, Tweaks};
@@ -96,6 +97,7 @@ pub(crate) struct RaftNode {
     /// Limits the bytes of proposals in flight.
     pub(crate) budget: Arc<Semaphore>,
     pub(crate) backpressure: Backpressure,
+    pub(crate) catch_ups: Arc<CatchUps>,
     pub(crate) proposals: Arc<WaitingList<PendingProposal>>,
     pub(crate) reads: Arc<WaitingList<PendingRead>>,
     pub(crate) failure: OnceLock<String>,

@@ -187,6 +187,7 @@ impl RaftHandle {
             flusher,
             quorum,
             backpressure: Backpressure::default(),
+            catch_ups,
             proposals: Arc::default(),
             reads: Arc::default(),
             failure: OnceLock::new(),
@@ -222,7 +223,7 @@ impl RaftHandle {
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));
         node.spawn(propose::run(weak(), Arc::clone(&node.proposals)));
-        node.spawn(retention::run(weak(), engine, catch_ups, cadence));
+        node.spawn(retention::run(weak(), engine, cadence));
         transport.serve(NodeServer::new(&node), Arc::clone(&node.members), own_disk_state);
         Ok(Self(node))
     }

@@ -7,7 +7,7 @@
 //! A snapshot flushes the state and hashes its new files. Each node uses a different interval, because one
 //! busy voter delays no write, but a busy majority does.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -15,7 +15,6 @@ use openraft::errors::Fatal;
 
 use super::cadence::Cadence;
 use crate::adapter::Engine;
-use crate::adapter::catch_up::CatchUps;
 use crate::engine::types::{TypeConfig, to_log_index};
 use crate::node::RaftNode;
 
@@ -25,12 +24,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const CATCH_UP_FACTOR: u64 = 4;
 
 /// Builds snapshots and purges the log until the node stops.
-pub(crate) async fn run(
-    node: Weak<RaftNode>,
-    raft: Engine,
-    catch_ups: Arc<CatchUps>,
-    cadence: Cadence,
-) {
+pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine, cadence: Cadence) {
     let mut purged_for = (0, false);
     loop {
         cadence.next_round(LOOK_EVERY).await;
@@ -46,7 +40,7 @@ pub(crate) async fn run(
                 raft.trigger().snapshot().await?;
             }
             let in_sync = last_to_purge(&node, applied);
-            let positions = catch_ups.positions(|member| matched(&raft, member), in_sync);
+            let positions = node.catch_ups.positions(|member| matched(&raft, member), in_sync);
             let needed = oldest_needed(&node, snapshot, positions);
             if purged_for != (snapshot, needed.is_some()) {
                 purge(&node, &raft, snapshot, needed).await?;
