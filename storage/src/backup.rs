@@ -6,20 +6,25 @@
 //! header   = "CVBK" | version | length (u32) | body | crc32c    plaintext, authenticated by every chunk
 //! body     = cluster (16) | made at (i64, ms) | node name | key of the chunks, sealed by the master key
 //!            | since version 2: where that node gets its master key from (not secret)
-//! chunks   = length (u32) | contents | each file of the snapshot, in the manifest's order
+//! chunks   = length (u32) | contents | each file of the snapshot, in the manifest's order | each audit segment
 //! contents = version | node id (u64) | program | root key, sealed by the master key | manifest
+//!            | in version 2, which only backups with segments have: their count, bytes and missing records (u64 each)
 //! ```
 //! Integers are big-endian; texts and bytes are prefixed with their length (u32).
 
+mod source;
+
 use std::io::{self, Read};
-use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use conclave_domain::types::time::Timestamp;
 
+pub use self::source::{BackupSource, SegmentSummary};
+use crate::audit::SealedSegment;
+use crate::audit::files::SegmentFiles;
 use crate::error::StorageError;
 use crate::seal::{CHUNK_BYTES, ChunkCipher, MasterKey, OpenedChunk, RootKey, Secret, TAG_BYTES};
-use crate::snapshot::{MANIFEST_BYTES_MAX, Manifest, SnapshotFiles};
+use crate::snapshot::{MANIFEST_BYTES_MAX, Manifest};
 use crate::state::StateStore;
 use crate::util::encoding::{Reader, put_bytes, put_checksum, verify_checksum};
 
@@ -27,7 +32,8 @@ const MAGIC: &[u8; 4] = b"CVBK";
 const VERSION: u8 = 2;
 /// Version 1 did not record where the master key comes from.
 const VERSION_1: u8 = 1;
-const CONTENTS_VERSION: u8 = 1;
+const CONTENTS_VERSION: u8 = 2;
+const CONTENTS_WITHOUT_SEGMENTS: u8 = 1;
 /// Maximum length of the header's body.
 const HEADER_BODY_BYTES_MAX: usize = 4096;
 /// Maximum length of the contents: the manifest and a little more.
@@ -188,6 +194,8 @@ pub struct BackupContents {
     pub root_key: RootKey,
     /// The snapshot in it.
     pub manifest: Manifest,
+    /// The audit segments that follow it.
+    pub segments: SegmentSummary,
 }
 
 /// Metadata for a new backup.
@@ -241,10 +249,10 @@ impl BackupKeys {
 pub struct BackupWriter {
     header: Option<Vec<u8>>,
     key: ChunkCipher,
-    /// The bytes before the snapshot's files.
-    preamble: Vec<u8>,
-    preamble_read: usize,
-    snapshot: Arc<SnapshotFiles>,
+    /// The contents, and after the snapshot's files the current segment.
+    buffer: Vec<u8>,
+    buffer_read: usize,
+    source: BackupSource,
     position: (usize, u64),
     /// Of the current file, up to the position.
     hash: Context,
@@ -260,7 +268,7 @@ impl BackupWriter {
     /// [`StorageError::Key`].
     pub fn new(
         origin: BackupOrigin,
-        snapshot: Arc<SnapshotFiles>,
+        source: BackupSource,
         keys: &BackupKeys,
         master: &MasterKey,
     ) -> Result<Self, StorageError> {
@@ -273,22 +281,29 @@ impl BackupWriter {
             master_key_source: origin.master_key_source,
         };
         let header = header.encode();
-        let mut contents = vec![CONTENTS_VERSION];
+        let (snapshot, segments) = (&source.snapshot, source.segments());
+        let SegmentSummary { count, bytes: segment_bytes, missing_records } = segments;
+        let has_segments = segments != SegmentSummary::default();
+        let mut contents =
+            vec![if has_segments { CONTENTS_VERSION } else { CONTENTS_WITHOUT_SEGMENTS }];
         contents.extend_from_slice(&origin.node_id.to_be_bytes());
         put_bytes(&mut contents, origin.program_version.as_bytes());
         put_bytes(&mut contents, &root_key.wrap(master)?);
         put_bytes(&mut contents, &snapshot.manifest().encode());
+        if has_segments {
+            contents.extend([count, segment_bytes, missing_records].map(u64::to_be_bytes).concat());
+        }
         let mut preamble = Vec::with_capacity(contents.len() + 4);
         put_bytes(&mut preamble, &contents);
-        let left = preamble.len() as u64 + snapshot.manifest().total_bytes();
+        let left = preamble.len() as u64 + snapshot.manifest().total_bytes() + segment_bytes;
         let chunks = left.div_ceil(CHUNK_BYTES as u64);
         Ok(Self {
             bytes: header.len() as u64 + left + chunks * TAG_BYTES as u64,
             key: ChunkCipher::new(key, header.clone())?,
             header: Some(header),
-            preamble,
-            preamble_read: 0,
-            snapshot,
+            buffer: preamble,
+            buffer_read: 0,
+            source,
             position: (0, 0),
             hash: Context::new(&SHA256),
             bytes_left: left,
@@ -307,7 +322,7 @@ impl BackupWriter {
     /// [`StorageError::Io`].
     pub fn next_block(&mut self) -> Result<Option<Vec<u8>>, StorageError> {
         if let Some(header) = self.header.take() {
-            self.snapshot.verify_if_inherited()?;
+            self.source.snapshot.verify_if_inherited()?;
             return Ok(Some(header));
         }
         if self.bytes_left == 0 {
@@ -315,19 +330,25 @@ impl BackupWriter {
         }
         let mut chunk = Vec::with_capacity(CHUNK_BYTES + TAG_BYTES);
         let room = usize::try_from(self.bytes_left).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-        let rest = &self.preamble[self.preamble_read..];
-        let taken = rest.len().min(room);
-        chunk.extend_from_slice(&rest[..taken]);
-        self.preamble_read += taken;
         while chunk.len() < room {
-            let (file, offset) = self.position;
-            let piece = self.snapshot.read_chunk(file, offset, room - chunk.len())?;
-            let listed = &self.snapshot.manifest().files[file];
+            let ((file, offset), rest) = (self.position, &self.buffer[self.buffer_read..]);
+            if !rest.is_empty() {
+                let taken = rest.len().min(room - chunk.len());
+                chunk.extend_from_slice(&rest[..taken]);
+                self.buffer_read += taken;
+                continue;
+            }
+            if file == self.source.snapshot.manifest().files.len() {
+                (self.buffer, self.buffer_read) = (self.source.next_segment()?, 0);
+                continue;
+            }
+            let piece = self.source.snapshot.read_chunk(file, offset, room - chunk.len())?;
+            let listed = &self.source.snapshot.manifest().files[file];
             self.hash.update(&piece);
             self.position.1 += piece.len() as u64;
             if self.position.1 == listed.len {
                 let hash = std::mem::replace(&mut self.hash, Context::new(&SHA256));
-                self.snapshot.check_hash(listed, hash)?;
+                self.source.snapshot.check_hash(listed, hash)?;
                 self.position = (file + 1, 0);
             }
             chunk.extend_from_slice(&piece);
@@ -404,7 +425,7 @@ impl<R: Read> BackupReader<R> {
         &self.contents
     }
 
-    /// Reads the snapshot's files to the end of the backup. `take` gets the number of the file in the
+    /// Reads the snapshot's files. `take` gets the number of the file in the
     /// manifest, the offset in it, and the bytes.
     ///
     /// # Errors
@@ -425,6 +446,22 @@ impl<R: Read> BackupReader<R> {
                 offset += piece.len() as u64;
             }
         }
+        Ok(())
+    }
+
+    /// Reads the audit segments, which follow the snapshot's files, to the end of the backup.
+    fn read_segments(
+        &mut self,
+        mut take: impl FnMut(&SealedSegment, &[u8]) -> Result<(), StorageError>,
+    ) -> Result<(), BackupError> {
+        let (mut header, mut file) = ([0; source::HEADER_BYTES], Vec::new());
+        for _ in 0..self.contents.segments.count {
+            self.chunks.read_exact(&mut header)?;
+            let (segment, len) = source::parse_header(&header).map_err(BackupError::in_contents)?;
+            file.resize(len, 0);
+            self.chunks.read_exact(&mut file)?;
+            take(&segment, &file)?;
+        }
         if self.chunks.read_some(1)?.is_empty() {
             Ok(())
         } else {
@@ -444,6 +481,10 @@ impl<R: Read> BackupReader<R> {
         self.read_files(|file, _, bytes| {
             sums[file].update(bytes);
             read(bytes.len());
+            Ok(())
+        })?;
+        self.read_segments(|_, file| {
+            read(file.len());
             Ok(())
         })?;
         for (file, sum) in files.iter().zip(sums) {
@@ -468,6 +509,11 @@ impl<R: Read> BackupReader<R> {
         self.read_files(|file, offset, bytes| {
             read(bytes.len());
             import.write_chunk(file, offset, bytes)
+        })?;
+        let files = SegmentFiles::new(state.datadir());
+        self.read_segments(|segment, file| {
+            read(file.len());
+            files.write(segment, file)
         })?;
         let installed = import.finish().and_then(|snapshot| state.install_snapshot(&snapshot));
         installed.map_err(BackupError::in_contents)?;
@@ -561,13 +607,22 @@ fn parse_contents(
 ) -> Result<BackupContents, BackupError> {
     const WHAT: &str = "a backup's contents";
     let mut reader = Reader::new(bytes, WHAT);
-    reader.version(CONTENTS_VERSION)?;
+    let version = reader.version(CONTENTS_VERSION)?;
     let node_id = reader.u64()?;
     let program = text(reader.bytes()?)?;
     let root_key = root_key(reader.bytes()?)?;
     let manifest = Manifest::decode(reader.bytes()?)?;
+    let segments = if version == CONTENTS_WITHOUT_SEGMENTS {
+        SegmentSummary::default()
+    } else {
+        SegmentSummary {
+            count: reader.u64()?,
+            bytes: reader.u64()?,
+            missing_records: reader.u64()?,
+        }
+    };
     reader.expect_end()?;
-    Ok(BackupContents { node_id, program_version: program, root_key, manifest })
+    Ok(BackupContents { node_id, program_version: program, root_key, manifest, segments })
 }
 
 fn text(bytes: &[u8]) -> Result<String, StorageError> {

@@ -181,6 +181,11 @@ impl Datadir {
         self.0.root.join("snapshots")
     }
 
+    /// `segments/`: the sealed segments of the audit chain.
+    pub fn segments_dir(&self) -> PathBuf {
+        self.0.root.join("segments")
+    }
+
     /// `marker`: see [`crate::datadir::marker`].
     pub fn marker_path(&self) -> PathBuf {
         self.0.root.join("marker")

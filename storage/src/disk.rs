@@ -6,12 +6,13 @@ pub mod sim;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::engine::rocks::RocksEngine;
-use crate::engine::{Engine, Profile};
+use crate::engine::{Engine, Profile, RowVisitor};
 use crate::error::StorageError;
 
 /// Bytes read at a time when a whole file is read.
@@ -35,11 +36,16 @@ pub trait Disk: Send + Sync + 'static {
     fn open_engine(&self, folder: &Path, profile: Profile)
     -> Result<Arc<dyn Engine>, StorageError>;
 
-    /// Reads one key of the database in a directory without changing the database.
+    /// Visits a range of the rows of the database in a directory without changing the database.
     ///
     /// # Errors
-    /// As [`Disk::open_engine`].
-    fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+    /// As [`Disk::open_engine`], and those of `visit`.
+    fn scan_database(
+        &self,
+        folder: &Path,
+        keys: Range<&[u8]>,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError>;
 
     /// Verifies the checksum of every block of rows in the tables of a database that is not open for writing.
     ///
@@ -137,6 +143,20 @@ pub trait DiskFile: Send + Sync {
 }
 
 impl dyn Disk {
+    /// Reads one row as [`Disk::scan_database`] does.
+    pub(crate) fn read_key(
+        &self,
+        folder: &Path,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, StorageError> {
+        let (end, mut found) = ([key, &[0]].concat(), None);
+        self.scan_database(folder, key..&end[..], &mut |_, value| {
+            found = Some(value.to_vec());
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
+    }
+
     /// Fails if a directory that is in use is missing or empty.
     pub(crate) fn ensure_not_deleted(&self, folder: &Path) -> Result<(), StorageError> {
         if self.list_dir(folder)?.is_empty() { Err(StorageError::deleted(folder)) } else { Ok(()) }
@@ -235,8 +255,13 @@ impl Disk for RealDisk {
         Ok(Arc::new(RocksEngine::open(folder, profile)?))
     }
 
-    fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        crate::engine::rocks::read_key(folder, key)
+    fn scan_database(
+        &self,
+        folder: &Path,
+        keys: Range<&[u8]>,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        crate::engine::rocks::scan_read_only(folder, keys, visit)
     }
 
     fn verify_tables(&self, folder: &Path, tables: Tables<'_>) -> Result<(), StorageError> {

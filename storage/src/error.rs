@@ -48,6 +48,23 @@ pub enum StorageError {
         /// What is wrong with it.
         detail: String,
     },
+    /// This member lacks the file of these records. The store remains usable.
+    #[error(
+        "this member does not have the audit records {first} to {last}{}",
+        if *.is_unavailable {
+            ", and no reachable member has them; see `conclave cluster status`"
+        } else {
+            " yet, and is fetching them; try again later, or use another member"
+        }
+    )]
+    AuditRecordsMissing {
+        /// The first of them.
+        first: u64,
+        /// The last.
+        last: u64,
+        /// Whether no member could supply them at the last attempt.
+        is_unavailable: bool,
+    },
     /// The snapshot is damaged, but the databases are not.
     #[error(
         "snapshot {path} is damaged: {detail}. The databases have passed verification: check the \

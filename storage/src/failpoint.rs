@@ -74,11 +74,13 @@ pub enum SeededBug {
     PreparationIgnoresWrites,
     /// The events of an entry are not written to the history.
     HistoryEntryLost,
+    /// The rows of an audit segment are deleted although its file is not durable.
+    SegmentNotSynced,
 }
 
 impl SeededBug {
     /// Every bug, in order.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::SkipVoteSync,
         Self::SkipLogSync,
         Self::AckBeforeFlush,
@@ -96,6 +98,7 @@ impl SeededBug {
         Self::PreparedRowsWritten,
         Self::PreparationIgnoresWrites,
         Self::HistoryEntryLost,
+        Self::SegmentNotSynced,
     ];
 
     /// Its name in a spec.
@@ -118,6 +121,7 @@ impl SeededBug {
             Self::PreparedRowsWritten => "prepared_rows_written",
             Self::PreparationIgnoresWrites => "preparation_ignores_writes",
             Self::HistoryEntryLost => "history_entry_lost",
+            Self::SegmentNotSynced => "segment_not_synced",
         }
     }
 }
@@ -155,6 +159,7 @@ mod enabled {
     struct Registry {
         armed: Mutex<BTreeMap<String, ArmedPoint>>,
         bugs: AtomicU32,
+        segment_records: AtomicU32,
         hits: Mutex<BTreeMap<String, u64>>,
     }
 
@@ -215,6 +220,16 @@ mod enabled {
         /// Whether a seeded bug is on.
         pub fn has_bug(&self, bug: SeededBug) -> bool {
             self.0.bugs.load(Ordering::Relaxed) & (1 << bug as u8) != 0
+        }
+
+        /// Makes audit segments this short, so that a simulation has many.
+        pub fn set_segment_records(&self, records: u32) {
+            self.0.segment_records.store(records, Ordering::Relaxed);
+        }
+
+        pub(crate) fn segment_records(&self) -> Option<u64> {
+            Some(self.0.segment_records.load(Ordering::Relaxed).into())
+                .filter(|records| *records > 0)
         }
 
         /// How often a point was hit.
@@ -294,6 +309,12 @@ mod unarmed {
         #[inline]
         pub fn has_bug(&self, _bug: SeededBug) -> bool {
             false
+        }
+
+        /// Always `None`.
+        #[inline]
+        pub fn segment_records(&self) -> Option<u64> {
+            None
         }
 
         /// Does nothing.

@@ -1,11 +1,68 @@
 //! Checks of a whole data directory, for damage that ordinary reads would not find.
 
+use std::ops::ControlFlow;
+
 use crate::datadir::Datadir;
 use crate::disk::Tables;
 use crate::error::StorageError;
 use crate::snapshot;
 use crate::state::StateStore;
 use crate::state::generation::{generation_folder, read_current_generation};
+
+/// The bytes that one step of a [`Verification`] reads.
+const STEP_BYTES: usize = 2 << 20;
+
+/// A position in the verification of all rows and audit segments of a running node. A damaged row stops the node, and a
+/// damaged segment is replaced.
+#[derive(Debug, Clone)]
+pub enum Verification {
+    /// At this key.
+    Rows(Vec<u8>),
+    /// At this audit record.
+    Segments(u64),
+}
+
+impl Default for Verification {
+    fn default() -> Self {
+        Self::Rows(Vec::new())
+    }
+}
+
+impl Verification {
+    /// Reads a little, and returns the next position; `None` at the end.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn step(&self, state: &StateStore) -> Result<Option<Self>, StorageError> {
+        let (version, mut bytes, mut next) = (state.current(), 0, None);
+        let view = version.view();
+        let chain = view.audit_chain();
+        match self {
+            Self::Rows(from) => {
+                chain.rows.scan(from, &[0xff], &mut |key, value| {
+                    if bytes >= STEP_BYTES {
+                        next = Some(Self::Rows(key.to_vec()));
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    bytes += key.len() + value.len();
+                    Ok(ControlFlow::Continue(()))
+                })?;
+                Ok(next.or(Some(Self::Segments(0))))
+            }
+            Self::Segments(from) => {
+                chain.for_each_sealed(*from, |segment| {
+                    if bytes >= STEP_BYTES {
+                        next = Some(Self::Segments(segment.first));
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    bytes += chain.check_file(&segment);
+                    Ok(ControlFlow::Continue(()))
+                })?;
+                Ok(next)
+            }
+        }
+    }
+}
 
 /// If an earlier run has found damage, verifies every block of the databases and the snapshot. The stores must not
 /// be open yet. A node whose disk has only failed temporarily can therefore start again, and no other.

@@ -23,6 +23,7 @@ use conclave_domain::types::digest::sha256;
 use self::applied_mark::AppliedMark;
 use crate::datadir::Datadir;
 use crate::disk::{Disk, DiskFile, Tables};
+use crate::engine::RowVisitor;
 use crate::error::StorageError;
 use crate::util::background::at_low_priority;
 use crate::util::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
@@ -207,6 +208,15 @@ impl SnapshotFiles {
         read: Context,
     ) -> Result<(), StorageError> {
         self.access(|_, data| check_hash(data, file, read.finish().as_ref()))
+    }
+
+    pub(crate) fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        self.access(|disk, data| disk.scan_database(data, from..to, visit))
     }
 
     pub(crate) fn ensure_not_deleted(&self) -> Result<(), StorageError> {

@@ -14,6 +14,7 @@
 //! memory equals the rows of the active generation, except for secret values.
 
 mod apply;
+pub mod audit;
 mod digest;
 pub(crate) mod generation;
 mod hash;
@@ -35,7 +36,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 use conclave_domain::journal::reads_archive;
-use conclave_domain::model::audit::AuditRecord;
 use conclave_domain::model::command::Envelope;
 use conclave_domain::model::feature_level;
 use conclave_domain::model::outcome;
@@ -59,7 +59,7 @@ use self::hash::hash_state;
 pub use self::history::HistoryEntry;
 use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
-use self::load::{load_and_check, load_state};
+use self::load::load_state;
 pub use self::staging::Readiness;
 use self::staging::{Committed, Missed, Preparation, to_follow};
 pub use self::version::{StateVersion, View};
@@ -91,6 +91,8 @@ struct Inner {
     /// Held while a snapshot is built.
     build_lock: Mutex<()>,
     snapshots_built: AtomicU64,
+    /// Held while the audit chain is compacted, or the files of its segments are listed or changed.
+    audit_lock: Mutex<()>,
     /// See [`StateVersion::epoch`].
     past_epochs: Mutex<Vec<Weak<u64>>>,
     stopped: AtomicBool,
@@ -144,7 +146,7 @@ impl StateStore {
         let generation = Generation::open(datadir, number)?;
         disk.sync_dir(&datadir.state_dir())?;
         disk.sync_dir(datadir.root())?;
-        let (state, mark, digest) = load_and_check(&**generation.engine())?;
+        let (state, mark, digest) = load_state(&**generation.engine())?;
         let snapshot = snapshot::newest(datadir)?.map(Arc::new);
         let applied = mark.as_ref().map_or(0, |mark| mark.index);
         snapshot::remove_stale_imports(datadir, applied)?;
@@ -167,6 +169,7 @@ impl StateStore {
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
             snapshots_built: AtomicU64::new(0),
+            audit_lock: Mutex::new(()),
             past_epochs: Mutex::default(),
             stopped: AtomicBool::new(false),
             long_steps: AtomicUsize::new(0),
@@ -538,8 +541,9 @@ impl StateStore {
         let writer = self.writer();
         let (version, rows) = (self.current(), self.engine().snapshot());
         drop(writer);
-        let chain = AuditChain { head: version.state.audit_head(), rows: &*rows };
-        hash_state(chain, skips_secret_values)
+        let view = version.view();
+        let chain = AuditChain { rows: &*rows, ..view.audit_chain() };
+        hash_state(chain, version.state.feature_level(), skips_secret_values)
     }
 
     /// History from entry `from` on, at most `limit` entries. Entries without events are not in it.
@@ -608,58 +612,6 @@ impl StateStore {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(count)
-    }
-
-    /// [`AuditChain::records`] of the newest version.
-    pub fn audit_records(
-        &self,
-        from: u64,
-        limit: usize,
-        bytes: usize,
-    ) -> Result<Vec<(u64, AuditRecord)>, StorageError> {
-        self.read(|view| view.audit_chain().records(from, limit, bytes))
-    }
-
-    /// Performs one step of [audit compaction](crate::audit), and returns whether one was due. Entries are applied
-    /// meanwhile.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn compact_audit_chain(&self) -> Result<bool, StorageError> {
-        let planned_on = self.current();
-        if planned_on.state.feature_level() < feature_level::AUDIT_SEGMENTS {
-            return Ok(false);
-        }
-        let Some(batch) = planned_on.view().audit_chain().plan_compaction()? else {
-            return Ok(false);
-        };
-        let _writer = self.writer();
-        self.check_running()?;
-        let current = self.current();
-        // Only an installed snapshot or another step can invalidate the plan.
-        let position = |version: &StateVersion| {
-            version
-                .view()
-                .audit_chain()
-                .progress()
-                .map(|progress| (version.generation.number, progress))
-        };
-        if position(&current)? == position(&planned_on)?
-            && let Some(mark) = current.mark.clone()
-        {
-            let _long = self.long_step();
-            self.write_and_republish(&current, &batch, mark)?;
-        }
-        Ok(true)
-    }
-
-    /// Releases the disk space of compacted audit blocks now, instead of when the database next rewrites their files.
-    ///
-    /// # Errors
-    /// [`StorageError::Database`].
-    pub fn release_audit_blocks(&self) -> Result<(), StorageError> {
-        let (from, to) = Table::AuditBlock.bounds();
-        self.engine().rewrite(&from[..]..&to[..]).map(drop)
     }
 
     /// Makes everything durable that has been applied, so that the next start need not replay it.

@@ -11,6 +11,7 @@ use conclave_domain::model::outcome::Rejection;
 use conclave_domain::types::budget::Exhausted;
 use conclave_domain::types::id::{AccountName, Id, IdError, ResourceId, RoleId};
 use conclave_outbound::rehearsal::Blocked;
+use conclave_storage::StorageError;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -266,6 +267,17 @@ impl ApiError {
     /// Refuses the caller's credential.
     pub fn credential(response: Self, reason: impl Into<Cow<'static, str>>) -> Self {
         Self::Credential { response: Box::new(response), reason: reason.into() }
+    }
+
+    /// The audit chain cannot be read. If this member merely lacks a part of it, another may succeed.
+    pub fn unreadable_chain(fault: &StorageError) -> Self {
+        if let StorageError::AuditRecordsMissing { is_unavailable, .. } = fault {
+            return Self::Unavailable {
+                reason: fault.to_string().into(),
+                needs_operator: *is_unavailable,
+            };
+        }
+        Self::Internal(format!("cannot read the audit chain: {fault}"))
     }
 
     /// Temporarily unavailable; clients may retry.

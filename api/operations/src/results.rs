@@ -398,7 +398,7 @@ pub struct BackupInfo {
     pub index: u64,
     /// When it was started, by that node's clock.
     pub made_at: String,
-    /// Size of the state in it, in bytes.
+    /// Size of the state and the audit trail in it, in bytes.
     pub state_bytes: u64,
     /// Number of state files in it.
     pub files: usize,
@@ -420,6 +420,9 @@ pub struct BackupInfo {
     /// The ID of the recovery shares that also open it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery_set: Option<String>,
+    /// The number of audit records that it lacks because no reachable member had them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_audit_records: Option<u64>,
 }
 
 /// A part of the history.

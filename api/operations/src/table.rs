@@ -154,9 +154,15 @@ operations! {
     RemoveMember {
         /// Its name or ID.
         member: String,
+        /// Whether to remove it even if it may have the last copy of audit records.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        lose_audit_records: bool,
     } -> Done {
         Spec::new("remove").https(Operate, "/cluster/members/remove"),
-        audit "remove-member" => Description::new(format!("removed {member}")).with("name", member),
+        audit "remove-member" => {
+            let loss = if *lose_audit_records { ", accepting the loss of audit records" } else { "" };
+            Description::new(format!("removed {member}{loss}")).with("name", member)
+        },
     }
 
     /// Transfer leadership to another voter

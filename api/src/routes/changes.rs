@@ -122,7 +122,7 @@ async fn has_new_records(
     let is_any_new = call.cancellable_scan(Lane::Watchers, move |_| {
         let records = state
             .audit_records(known + 1, RECORDS_READ_MAX.into(), usize::MAX)
-            .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))?;
+            .map_err(|fault| ApiError::unreadable_chain(&fault))?;
         let mut records =
             records.iter().filter_map(|(_, record)| StoredRecord::from_text(&record.text));
         Ok(records.any(|record| record.msgid != "audit" && record.concerns(&account)))

@@ -44,7 +44,7 @@ pub enum JobBug {
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 30] = [
+pub const NAMES: [&str; 31] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -75,6 +75,7 @@ pub const NAMES: [&str; 30] = [
     "stopgap-not-used",
     "postdated-certificate-kept",
     "member-diverges",
+    "segment-not-synced",
 ];
 
 impl Bug {
@@ -113,6 +114,7 @@ impl Bug {
             "stopgap-not-used" => Self::Job(JobBug::StopgapNotUsed),
             "postdated-certificate-kept" => Self::Job(JobBug::PostdatedCertificateKept),
             "member-diverges" => Self::Job(JobBug::MemberDiverges),
+            "segment-not-synced" => Self::Storage(SeededBug::SegmentNotSynced),
             _ => return None,
         })
     }
@@ -140,7 +142,7 @@ impl Bug {
             Workload::Staged
         } else if matches!(self, Self::Site(_)) {
             Workload::Sites
-        } else if self.of_jobs().is_some() {
+        } else if self.of_jobs().is_some() || self == Self::Storage(SeededBug::SegmentNotSynced) {
             Workload::Jobs
         } else {
             Workload::Secrets

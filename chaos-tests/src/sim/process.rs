@@ -11,6 +11,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Host, SERVICE_TIME, Supervisor};
 use conclave_domain::types::time::Timestamp;
 use conclave_raft::{NodeRole, PeerIdentity, PeerKind, RaftHandle, Service, ServiceError};
+use conclave_server::cluster::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use conclave_server::cluster::certificates::{SERVICE_CERTIFICATES, receive_report};
 use conclave_server::cluster::divergence::{Divergence, SERVICE_DIVERGENCE};
 use conclave_server::cluster::member_monitor::MemberMonitor;
@@ -144,9 +145,13 @@ impl Process {
         let names = installation.jobs;
         let rows = member_jobs(&(process.clone() as Arc<dyn Member>)).into_iter();
         let rows = rows.filter(|row| names.is_empty() || names.contains(&row.name())).map(|row| {
-            // Only a scrub changes the disk without going through its handles.
+            // Only these change the disk without going through its handles.
             let state = state.clone();
-            if row.name() == "scrub" { row.only_while(move || has_power(&state)) } else { row }
+            if ["scrub", "audit-compaction", "audit-repair"].contains(&row.name()) {
+                row.only_while(move || has_power(&state))
+            } else {
+                row
+            }
         });
         let supervisor = Supervisor::start(&process.control, rows);
         (process, supervisor)
@@ -284,6 +289,7 @@ impl Service for Responder {
                     receive_report(control, reports, id, &body)
                 }
                 (SERVICE_DIVERGENCE, PeerKind::Member(id)) => divergence.receive(id, &body).await,
+                (SERVICE_AUDIT_SEGMENTS, _) => audit_segments::respond(control, &body).await,
                 (SERVICE_STATUS, _) => {
                     let level = installation.config.cluster.level_max;
                     let settings = Some(installation.config.file_values());

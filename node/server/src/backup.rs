@@ -19,7 +19,7 @@ use conclave_operations::socket::{encode_refusal, encode_response};
 use conclave_operations::{Operation, StreamBackup};
 use conclave_storage::StorageError;
 use conclave_storage::backup::{
-    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,
+    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupSource, BackupWriter,
 };
 use conclave_storage::seal::MasterKey;
 use tempfile::NamedTempFile;
@@ -31,7 +31,7 @@ use crate::admin::client;
 pub use crate::admin::protocol::BackupInfo;
 use crate::admin::refusal::from_failure;
 use conclave_common::clock::format_time;
-use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::exit::{Context, Exit, Failure, error_chain};
 
 use crate::audit::events::ClusterAuditEvent;
 use crate::config::UnsealConfig;
@@ -119,7 +119,7 @@ pub(crate) async fn prepare(
 ) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
     let root_key = node.core.keys.current()?.root;
     let current_set = || node.core.state.read(|view| view.state.recovery_record().cloned());
-    let recovery = current_set();
+    let (recovery, hold) = (current_set(), node.core.state.hold_audit_records());
     node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
     let snapshot = node.core.state.current_snapshot();
     let snapshot =
@@ -141,6 +141,15 @@ pub(crate) async fn prepare(
     let program = env!("CARGO_PKG_VERSION");
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();
+    let list = move || {
+        BackupSource::new(snapshot, hold).map_err(|error| {
+            let is_missing = matches!(error, StorageError::AuditRecordsMissing { .. });
+            let exit = if is_missing { Exit::Unavailable } else { Exit::Fault };
+            Failure::new(exit, format!("backup: {}", error_chain(&error)))
+        })
+    };
+    let source = node.core.control.blocking(list).await?;
+    let segments = source.segments();
     let keys = BackupKeys::generate(&root_key).context(Exit::Fault, "backup")?;
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
@@ -167,7 +176,7 @@ pub(crate) async fn prepare(
             program_version: program.to_owned(),
             master_key_source: Some(text),
         };
-        let writer = BackupWriter::new(origin, snapshot, &keys, master);
+        let writer = BackupWriter::new(origin, source, &keys, master);
         Ok::<_, Failure>((master.id(), sealing, writer.context(Exit::Fault, "backup")?))
     })?;
     let description = BackupInfo {
@@ -176,7 +185,7 @@ pub(crate) async fn prepare(
         node_id: node.identity.node_id,
         index,
         made_at: format_time(made_at),
-        state_bytes,
+        state_bytes: state_bytes + segments.bytes,
         files,
         master_key,
         unseal: sealing.by().to_owned(),
@@ -184,6 +193,7 @@ pub(crate) async fn prepare(
         program: program.to_owned(),
         bytes: writer.total_bytes(),
         is_current: Some(is_current),
+        missing_audit_records: Some(segments.missing_records).filter(|count| *count > 0),
         recovery_set: sealing.recovery_set().map(|set| set.id()),
     };
     Ok((made_at, description, writer))
@@ -358,7 +368,7 @@ fn describe(
         node_id: contents.node_id,
         index: contents.manifest.mark.index,
         made_at: format_time(header.made_at),
-        state_bytes: contents.manifest.total_bytes(),
+        state_bytes: contents.manifest.total_bytes().saturating_add(contents.segments.bytes),
         files: contents.manifest.files.len(),
         master_key: MasterKey::id_of(&header.sealed_key).unwrap_or_default(),
         unseal: seal_config_in(header).map_or("unknown", |sealing| sealing.by()).to_owned(),
@@ -366,6 +376,7 @@ fn describe(
         program: contents.program_version.clone(),
         bytes: 0,
         is_current: None,
+        missing_audit_records: Some(contents.segments.missing_records).filter(|count| *count > 0),
         recovery_set: seal_config_in(header).ok().and_then(|one| Some(one.recovery_set()?.id())),
     }
 }
@@ -425,5 +436,5 @@ pub fn backup_failure(path: &Path, error: &BackupError) -> Failure {
         | BackupError::WrongMasterKey { .. }
         | BackupError::Io(_) => Exit::Configuration,
     };
-    Failure::new(exit, format!("{}: {}", path.display(), conclave_common::exit::error_chain(error)))
+    Failure::new(exit, format!("{}: {}", path.display(), error_chain(error)))
 }

@@ -426,6 +426,9 @@ fn info_text(info: &BackupInfo) -> Text {
         format!("root key    {}", info.root_key),
     ])
     .then(Text::lines(info.recovery_set.iter().map(|id| format!("shares      set {id}"))))
+    .then(Text::lines(info.missing_audit_records.iter().map(|count| {
+        format!("incomplete  it lacks {count} audit records that no reachable member had")
+    })))
 }
 
 /// Runs `conclave backup …`.

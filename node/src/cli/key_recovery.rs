@@ -48,7 +48,19 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     }
     confirm(&removed, &kept, args.yes)?;
     for member in removed {
-        connection.send(&RemoveMember { member: member.name.clone() }).await?;
+        let removal =
+            |lose_audit_records| RemoveMember { member: member.name.clone(), lose_audit_records };
+        // An intruder must not be able to keep a member in the cluster by withholding audit records.
+        if let Err(refusal) = connection.send(&removal(false)).await {
+            if refusal.exit != Exit::Refused {
+                return Err(refusal);
+            }
+            connection.send(&removal(true)).await?;
+            print_note(format_args!(
+                "{} may have had the last copy of audit records; see `conclave cluster status`.",
+                member.name
+            ));
+        }
         print_note(format_args!("Removed {}.", member.name));
     }
     let members = kept.iter().map(|member| member.id).collect();

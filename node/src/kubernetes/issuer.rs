@@ -91,7 +91,9 @@ impl Issuer<'_> {
                 );
                 return Err(Failure::new(Exit::Refused, text));
             }
-            client::send(self.data, &RemoveMember { member: member.id.to_string() }).await?;
+            // Its volume is empty, so it has no records to lose.
+            let removal = RemoveMember { member: member.id.to_string(), lose_audit_records: true };
+            client::send(self.data, &removal).await?;
             tracing::info!(name, node_id = member.id, "kubernetes.member_replaced");
         }
         let request = IssueSeed {

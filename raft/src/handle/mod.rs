@@ -307,8 +307,33 @@ impl RaftHandle {
         body: Vec<u8>,
         within: Duration,
     ) -> Result<Vec<u8>, CallError> {
+        self.call_service(peer, Priority::Low, kind, body, within).await
+    }
+
+    /// As [`Self::call`], for a long response, which must delay neither heartbeats nor entries.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn call_bulk(
+        &self,
+        id: u64,
+        kind: u8,
+        body: Vec<u8>,
+        within: Duration,
+    ) -> Result<Vec<u8>, CallError> {
+        self.call_service(&self.0.peer(id)?, Priority::Bulk, kind, body, within).await
+    }
+
+    async fn call_service(
+        &self,
+        peer: &Peer,
+        priority: Priority,
+        kind: u8,
+        body: Vec<u8>,
+        within: Duration,
+    ) -> Result<Vec<u8>, CallError> {
         let request = Request::Service { kind, body: body.into() };
-        let answer = self.0.call_peer(peer, Priority::Low, &request, within).await?;
+        let answer = self.0.call_peer(peer, priority, &request, within).await?;
         answer
             .into_service()
             .map_err(|reason| CallError::Refused { peer: peer.to_string(), reason })

@@ -11,7 +11,7 @@ pub enum Lane {
     Control,
     /// Log entries, and long proposals and service calls.
     Append,
-    /// Snapshots.
+    /// Snapshots and audit segments.
     Snapshot,
     /// Requests of a node that is not a member yet and may only join.
     Join,
@@ -37,6 +37,8 @@ impl Lane {
 /// The priority of a call within its lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
+    /// Service calls with long responses, which use the connection for snapshots.
+    Bulk,
     /// Service calls: joining, audit batches.
     Low,
     /// Proposals forwarded to the leader.
@@ -48,6 +50,7 @@ pub enum Priority {
 impl Priority {
     pub(crate) fn stream_priority(self) -> i32 {
         match self {
+            Self::Bulk => -20,
             Self::Low => -10,
             Self::Normal => 0,
             Self::High => 10,

@@ -85,6 +85,11 @@ pub(super) struct IndexWriter {
 }
 
 impl IndexWriter {
+    /// For a segment whose first records have expired.
+    pub(super) fn skipping(records: u64) -> Self {
+        Self { offset: u32::try_from(records).unwrap_or(OFFSETS), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, record: &AuditRecord) {
         match serde_json::from_str(&record.text) {
             Ok(fields) => self.add_fields(&fields),
@@ -112,20 +117,22 @@ impl IndexWriter {
     }
 
     pub(super) fn finish(
-        self,
+        mut self,
         batch: &mut Batch,
         first: u64,
         last: u64,
     ) -> Result<(), StorageError> {
-        for (shard, mut postings) in (0..).zip(self.shards) {
+        self.put_shards(batch, last)?;
+        let row = SegmentRow { first, last, ..self.segment };
+        put_row(batch, &audit_key(Table::AuditSegment, last), &row)
+    }
+
+    pub(super) fn put_shards(&mut self, batch: &mut Batch, last: u64) -> Result<(), StorageError> {
+        for (shard, postings) in (0..).zip(&mut self.shards) {
             postings.sort_unstable();
-            let bytes: Vec<u8> = postings.into_iter().flat_map(u32::to_be_bytes).collect();
+            let bytes: Vec<u8> = postings.iter().copied().flat_map(u32::to_be_bytes).collect();
             put_row(batch, &index_key(last, shard), &IndexRow { postings: &bytes })?;
         }
-        put_row(
-            batch,
-            &audit_key(Table::AuditSegment, last),
-            &SegmentRow { first, last, ..self.segment },
-        )
+        Ok(())
     }
 }

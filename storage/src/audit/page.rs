@@ -3,13 +3,13 @@
 //! Hashes do not compress, so a page stores only the first and recomputes the others. It also stores two bytes of
 //! each, so that verification fails at the record that was altered instead of at the next page.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use conclave_domain::model::audit::{AuditRecord, BATCH_BYTES_MAX, chain_hash};
 use conclave_domain::types::digest::Digest;
 use zstd::bulk::{Compressor, decompress};
 
-use crate::engine::Batch;
+use crate::engine::{Batch, EngineSnapshot};
 use crate::error::StorageError;
 use crate::keys::audit::{PageRow, Run, decode_row, number_of, put_row};
 use crate::keys::{Table, audit_key};
@@ -89,10 +89,23 @@ struct Entry {
 }
 
 impl Page {
+    /// The page that contains this record.
+    pub(super) fn read(rows: &dyn EngineSnapshot, number: u64) -> Result<Self, StorageError> {
+        let (from, mut page) = (audit_key(Table::AuditPage, number), None);
+        rows.scan(&from, &Table::AuditPage.bounds().1, &mut |key, value| {
+            page = Some(Self::decode(key, value)?);
+            Ok(ControlFlow::Break(()))
+        })?;
+        page.ok_or_else(|| missing(number))
+    }
+
     pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<Self, StorageError> {
         let row: PageRow<'_> = decode_row(Table::AuditPage, value)?;
         let capacity = (row.uncompressed_len as usize).min(PAGE_BYTES + BATCH_BYTES_MAX);
         let texts = decompress(row.texts, capacity).map_err(damaged)?;
+        if row.hash_prefixes.len() > texts.len() {
+            return Err(damaged("it has too few records"));
+        }
         let mut origins = row.runs.iter().flat_map(|run| {
             (0..run.len).map(|offset| (run.node, run.sequence.wrapping_add(offset.into())))
         });

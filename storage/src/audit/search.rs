@@ -8,6 +8,7 @@ use conclave_domain::model::audit::AuditRecord;
 use super::chain::AuditChain;
 use super::index::{IdField, Term};
 use super::page::{Page, missing};
+use crate::engine::EngineSnapshot;
 use crate::error::StorageError;
 use crate::keys::Table;
 use crate::keys::audit::{SegmentRow, decode_row};
@@ -62,6 +63,7 @@ impl AuditChain<'_> {
         let remaining = numbers.start.max(self.head.first)..numbers.end.min(self.head.last + 1);
         let mut search = Search {
             chain: self,
+            sealed_end: self.sealed_end()?,
             query,
             terms: query.ids.iter().map(|(fields, id)| Term::of_search(fields, id)).collect(),
             order,
@@ -77,6 +79,7 @@ impl AuditChain<'_> {
 
 struct Search<'a> {
     chain: &'a AuditChain<'a>,
+    sealed_end: u64,
     query: &'a AuditQuery<'a>,
     /// A record must contain one term of each set.
     terms: Vec<BTreeSet<Term>>,
@@ -137,16 +140,16 @@ impl Search<'_> {
     }
 
     fn search_segment(&mut self, segment: SegmentRow) -> Result<(), StorageError> {
-        let mut candidates = self.candidates(&segment)?;
-        candidates.retain(|number| self.progress.remaining.contains(number));
-        let mut current: Option<Page> = None;
-        for number in self.in_order(candidates) {
-            let page = match &mut current {
-                Some(page) if page.numbers.contains(&number) => page,
-                other => other.insert(self.page(number)?),
+        let chain = self.chain;
+        if !self.is_outside_times(&segment) {
+            let flow = if segment.last < self.sealed_end {
+                let sealed = chain.sealed_segment_ending(segment.last)?;
+                let sealed = sealed.ok_or_else(|| missing(segment.last))?;
+                chain.files.read(&sealed, chain.head.first, |file| self.read(file, &segment))?
+            } else {
+                self.read(chain.rows, &segment)?
             };
-            self.emit(number, page.record(number)?);
-            if self.is_over() {
+            if flow.is_break() {
                 return Ok(());
             }
         }
@@ -157,39 +160,67 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Whether the times alone exclude all its records, so that its file is not needed.
+    fn is_outside_times(&self, segment: &SegmentRow) -> bool {
+        let is_before = |(_, latest): &(String, String)| {
+            self.query.since.is_some_and(|since| latest.as_str() < since)
+        };
+        segment.times.as_ref().is_some_and(is_before)
+            || self.is_after_end(segment) && segment.gaps.is_empty()
+    }
+
+    fn is_after_end(&self, segment: &SegmentRow) -> bool {
+        let times = segment.times.as_ref().zip(self.query.until);
+        times.is_some_and(|((earliest, _), until)| earliest.as_str() >= until)
+    }
+
+    /// Visits the candidates of a segment, whose pages and index are in `rows`.
+    fn read(
+        &mut self,
+        rows: &dyn EngineSnapshot,
+        segment: &SegmentRow,
+    ) -> Result<ControlFlow<()>, StorageError> {
+        let mut candidates = self.candidates(rows, segment)?;
+        candidates.retain(|number| self.progress.remaining.contains(number));
+        let mut current: Option<Page> = None;
+        for number in self.in_order(candidates) {
+            let page = match &mut current {
+                Some(page) if page.numbers.contains(&number) => page,
+                other => {
+                    self.reads += 1;
+                    other.insert(Page::read(rows, number)?)
+                }
+            };
+            self.emit(number, page.record(number)?);
+            if self.is_over() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
     /// The numbers of the segment's records that must be visited, in ascending order.
-    fn candidates(&mut self, segment: &SegmentRow) -> Result<Vec<u64>, StorageError> {
+    fn candidates(
+        &mut self,
+        rows: &dyn EngineSnapshot,
+        segment: &SegmentRow,
+    ) -> Result<Vec<u64>, StorageError> {
         let gaps = segment.gaps.iter().map(|offset| segment.first + u64::from(*offset));
-        if let Some((earliest, latest)) = &segment.times {
-            if self.query.since.is_some_and(|since| latest.as_str() < since) {
-                return Ok(Vec::new());
-            }
-            // A gap is recorded later than the records that were lost.
-            if self.query.until.is_some_and(|until| earliest.as_str() >= until) {
-                return Ok(gaps.collect());
-            }
+        // A gap is recorded later than the records that were lost.
+        if self.is_after_end(segment) {
+            return Ok(gaps.collect());
         }
         let mut with_all: Option<BTreeSet<u64>> = None;
         for terms in &self.terms {
             self.reads += 1;
             let mut numbers: BTreeSet<u64> = gaps.clone().collect();
             for term in terms {
-                numbers.extend(term.look_up(self.chain.rows, segment)?);
+                numbers.extend(term.look_up(rows, segment)?);
             }
             numbers.retain(|number| with_all.as_ref().is_none_or(|all| all.contains(number)));
             with_all = Some(numbers);
         }
         Ok(with_all.map_or_else(|| (segment.first..=segment.last).collect(), Vec::from_iter))
-    }
-
-    fn page(&mut self, number: u64) -> Result<Page, StorageError> {
-        let mut page = None;
-        self.reads += 1;
-        self.chain.scan(Table::AuditPage, number, &mut |key, value| {
-            page = Some(Page::decode(key, value)?);
-            Ok(ControlFlow::Break(()))
-        })?;
-        page.ok_or_else(|| missing(number))
     }
 
     fn emit(&mut self, number: u64, record: AuditRecord) {

@@ -218,12 +218,20 @@ impl Disk for SimDisk {
         Ok(Arc::new(SimEngine { disk: self.clone(), folder: folder.to_owned(), epoch }))
     }
 
-    fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let disk = self.lock();
-        let Some(bytes) = disk.live.files.get(&folder.join(CHECKPOINT_FILE)) else {
-            return Ok(None);
-        };
-        Ok(read_rows(bytes)?.get(key).cloned())
+    fn scan_database(
+        &self,
+        folder: &Path,
+        keys: std::ops::Range<&[u8]>,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        let path = folder.join(CHECKPOINT_FILE);
+        let rows = self.lock().live.files.get(&path).map(|bytes| read_rows(bytes)).transpose()?;
+        for (key, value) in rows.iter().flatten().filter(|(key, _)| keys.contains(&&key[..])) {
+            if visit(key, value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// A simulated database has no table files.

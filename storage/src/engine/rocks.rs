@@ -149,22 +149,11 @@ impl EngineSnapshot for RocksSnapshot {
 impl RocksEngine {
     fn scan_with(
         &self,
-        mut options: ReadOptions,
+        options: ReadOptions,
         keys: Range<&[u8]>,
         visit: &mut RowVisitor<'_>,
     ) -> Result<(), StorageError> {
-        options.set_iterate_upper_bound(keys.end);
-        // A scan must not push secret values out of the cache.
-        options.fill_cache(false);
-        let mut rows = self.db.raw_iterator_opt(options);
-        rows.seek(keys.start);
-        while let Some((key, value)) = rows.item() {
-            if visit(key, value)? == ControlFlow::Break(()) {
-                return Ok(());
-            }
-            rows.next();
-        }
-        rows.status().map_err(|error| read_error(&self.folder, &error))
+        scan(&self.db, options, keys, visit)?.map_err(|error| read_error(&self.folder, &error))
     }
 }
 
@@ -279,12 +268,37 @@ impl Engine for RocksEngine {
     }
 }
 
-/// Reads one key of the database in a directory, which is opened read-only.
-pub(crate) fn read_key(folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+/// Scans the database in a directory, which is opened read-only.
+pub(crate) fn scan_read_only(
+    folder: &Path,
+    keys: Range<&[u8]>,
+    visit: &mut RowVisitor<'_>,
+) -> Result<(), StorageError> {
     let fault = |error| storage_error(folder, &error);
     let options = options(Profile::State).map_err(fault)?;
     let db = DB::open_for_read_only(&options, folder, false).map_err(fault)?;
-    db.get(key).map_err(fault)
+    scan(&db, ReadOptions::default(), keys, visit)?.map_err(fault)
+}
+
+/// The outer error is that of `visit`.
+fn scan(
+    db: &DB,
+    mut options: ReadOptions,
+    keys: Range<&[u8]>,
+    visit: &mut RowVisitor<'_>,
+) -> Result<Result<(), rocksdb::Error>, StorageError> {
+    options.set_iterate_upper_bound(keys.end);
+    // A scan must not push secret values out of the cache.
+    options.fill_cache(false);
+    let mut rows = db.raw_iterator_opt(options);
+    rows.seek(keys.start);
+    while let Some((key, value)) = rows.item() {
+        if visit(key, value)? == ControlFlow::Break(()) {
+            return Ok(Ok(()));
+        }
+        rows.next();
+    }
+    Ok(rows.status())
 }
 
 /// Starts the threads that flush and compact for all databases of the process, unless they run.

@@ -1,5 +1,7 @@
 //! The rows of the compacted audit chain.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Table, audit_key};
@@ -59,7 +61,26 @@ pub(crate) struct ProgressRow {
     pub(crate) end: u64,
 }
 
+/// A segment whose pages and index are in a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealedSegment {
+    /// Its first record.
+    pub first: u64,
+    /// Its last record.
+    pub last: u64,
+    /// The hash of that record.
+    pub hash: [u8; 32],
+}
+
+impl SealedSegment {
+    pub(crate) fn numbers(&self) -> Range<u64> {
+        self.first..self.last + 1
+    }
+}
+
 pub(crate) const PROGRESS_KEY: [u8; 1] = [Table::AuditProgress as u8];
+/// Has the number of the record after the last sealed segment.
+pub(crate) const SEALED_END_KEY: [u8; 2] = [Table::AuditProgress as u8, 0];
 
 pub(crate) fn index_key(last: u64, shard: u8) -> Vec<u8> {
     [&audit_key(Table::AuditIndex, last)[..], &[shard]].concat()

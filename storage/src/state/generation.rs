@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::write_behind::WriteBehind;
+use crate::audit::files::SegmentFiles;
 use crate::datadir::Datadir;
 use crate::datadir::watched_engine::watched;
 use crate::engine::Profile;
@@ -18,6 +19,7 @@ pub(super) struct Generation {
     pub(super) number: u64,
     /// The files of the last snapshot built from it. Other databases use the same names for other files.
     pub(super) hashed_files: Mutex<Vec<ManifestFile>>,
+    pub(super) segments: SegmentFiles,
     engine: Option<Arc<WriteBehind>>,
     folder: PathBuf,
     datadir: Datadir,
@@ -43,8 +45,16 @@ impl Generation {
         let engine = watched(datadir.disk().open_engine(&folder, Profile::State)?, datadir.alarm());
         let engine = Some(Arc::new(WriteBehind::new(engine, &folder)));
         let obsolete = AtomicBool::new(false);
-        let hashed_files = Mutex::default();
-        Ok(Self { number, hashed_files, engine, folder, datadir: datadir.clone(), obsolete })
+        let (hashed_files, segments) = (Mutex::default(), SegmentFiles::new(datadir));
+        Ok(Self {
+            number,
+            hashed_files,
+            segments,
+            engine,
+            folder,
+            datadir: datadir.clone(),
+            obsolete,
+        })
     }
 
     #[expect(clippy::expect_used, reason = "the engine is taken out in drop only")]

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use conclave_domain::model::feature_level;
 
 use crate::audit::AuditChain;
 use crate::error::StorageError;
@@ -19,10 +20,11 @@ pub struct StateHash {
     pub hash: [u8; 32],
 }
 
-/// Digest of every row of every table, including history and applied mark. The audit chain is hashed record by
-/// record, because members differ in how they store it.
+/// Digest of every row of every table, including history and applied mark. Members differ in how they store audit
+/// records, and may lack some, so the head of the chain stands for them. At older feature levels, each record is hashed.
 pub(super) fn hash_state(
     chain: AuditChain<'_>,
+    level: u32,
     skips_secret_values: bool,
 ) -> Result<StateHash, StorageError> {
     let mut context = Context::new(&SHA256);
@@ -43,7 +45,7 @@ pub(super) fn hash_state(
             return Ok(ControlFlow::Continue(()));
         }
         // The records take the place of the blocks, which precede the head.
-        if key == [Table::AuditHead as u8] {
+        if key == [Table::AuditHead as u8] && level < feature_level::SEALED_SEGMENTS {
             add_audit_records(&mut context, chain)?;
         }
         add(&mut context, key);

@@ -25,25 +25,6 @@ const CHUNKS_WAITING: usize = 16;
 
 pub(super) type Loaded = (State, Option<AppliedMark>, RunningDigest);
 
-/// As [`load_state`], and reads all other rows once, so that damage is found at start and not by the
-/// first request for it.
-pub(super) fn load_and_check(engine: &dyn Engine) -> Result<Loaded, StorageError> {
-    in_parallel(|| check_rows_on_disk(engine), || load_state(engine))?
-}
-
-fn check_rows_on_disk(engine: &dyn Engine) -> Result<(), StorageError> {
-    let mut loaded: Vec<_> = tables_in_memory().map(Table::bounds).collect();
-    loaded.sort_unstable();
-    let mut from = [0];
-    for (start, end) in loaded.into_iter().chain([([0xff], [0xff])]) {
-        if from < start {
-            engine.scan(&from, &start, &mut |_, _| Ok(ControlFlow::Continue(())))?;
-        }
-        from = end;
-    }
-    Ok(())
-}
-
 fn tables_in_memory() -> impl Iterator<Item = Table> {
     Table::ROWS.into_iter().filter(|table| table.is_in_memory())
 }

@@ -13,6 +13,7 @@ use conclave_domain::types::time::{LogIndex, Timestamp};
 use super::generation::Generation;
 use super::journal::Journal;
 use crate::audit::AuditChain;
+use crate::audit::files::SegmentFiles;
 use crate::engine::{Engine, EngineSnapshot};
 use crate::error::StorageError;
 use crate::keys;
@@ -25,12 +26,13 @@ pub struct View<'a> {
     /// The last entry applied.
     pub applied: LogIndex,
     engine: &'a dyn EngineSnapshot,
+    segments: &'a SegmentFiles,
 }
 
 impl View<'_> {
     /// This view with a copy of its state, such as a [recording](State::recording).
     pub fn with_state<'s>(&'s self, state: &'s State) -> View<'s> {
-        View { state, applied: self.applied, engine: self.engine }
+        View { state, applied: self.applied, engine: self.engine, segments: self.segments }
     }
 
     /// The encrypted value of a version of a secret; `None` if that version is deleted or no longer kept. Whatever
@@ -90,7 +92,7 @@ impl View<'_> {
 
     /// The audit records.
     pub fn audit_chain(&self) -> AuditChain<'_> {
-        AuditChain { head: self.state.audit_head(), rows: self.engine }
+        AuditChain { head: self.state.audit_head(), rows: self.engine, files: self.segments }
     }
 
     /// A certificate that a service CA issued, as DER; `None` if it is not in the inventory.
@@ -122,6 +124,8 @@ pub struct StateVersion {
     pub(super) generation: Arc<Generation>,
     /// The last entry that destroyed a value. Versions share it, so that a scrub can tell when all older ones are gone.
     pub(super) epoch: Arc<u64>,
+    /// The first audit record. Versions share it, so that no file is removed while one of them can be read.
+    pub(super) audit_hold: Arc<u64>,
     /// The last result of [`Self::at`], with the number of memberships that it lacks.
     without_expired: Mutex<Option<(usize, Arc<StateVersion>)>>,
 }
@@ -139,7 +143,11 @@ impl StateVersion {
             Some(previous) if *previous.epoch == last_destroy => Arc::clone(&previous.epoch),
             _ => Arc::new(last_destroy),
         };
-        Self { state, mark, rows, generation, epoch, without_expired: Mutex::default() }
+        let first = state.audit_head().first;
+        let audit_hold = previous
+            .filter(|one| *one.audit_hold == first && one.generation.number == generation.number)
+            .map_or_else(|| generation.segments.hold(first), |one| Arc::clone(&one.audit_hold));
+        Self { state, mark, rows, generation, epoch, audit_hold, without_expired: Mutex::default() }
     }
 
     /// This version without the temporary memberships that have expired by a time. A member enforces their expiry in
@@ -160,6 +168,7 @@ impl StateVersion {
             rows: Arc::clone(&self.rows),
             generation: Arc::clone(&self.generation),
             epoch: Arc::clone(&self.epoch),
+            audit_hold: Arc::clone(&self.audit_hold),
             without_expired: Mutex::default(),
         });
         *cached = Some((count, Arc::clone(&version)));
@@ -177,6 +186,11 @@ impl StateVersion {
     /// Reads this version.
     pub fn view(&self) -> View<'_> {
         let applied = LogIndex(self.mark.as_ref().map_or(0, |mark| mark.index));
-        View { state: &self.state, applied, engine: &*self.rows }
+        View {
+            state: &self.state,
+            applied,
+            engine: &*self.rows,
+            segments: &self.generation.segments,
+        }
     }
 }

@@ -149,7 +149,7 @@ fn compaction_changes_neither_the_records_nor_the_state_hash() {
     assert_eq!(compact(&store), 2);
     assert!(earlier.view().audit_chain().records(0, usize::MAX, usize::MAX).unwrap() == records);
     drop(earlier);
-    store.release_audit_blocks().unwrap();
+    store.release_audit_rows().unwrap();
     let store =
         reopen(store, &datadir, |engine, _| assert_eq!(rows(engine, Table::AuditBlock).len(), 7));
     assert!(all_records(&store) == records);

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use conclave_domain::types::time::Timestamp;
 use conclave_storage::StateStore;
 use conclave_storage::backup::{
-    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupWriter,
+    BackupError, BackupHeader, BackupKeys, BackupOrigin, BackupReader, BackupSource, BackupWriter,
 };
 use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::seal::{MasterKey, RootKey, Secret};
@@ -44,10 +44,11 @@ fn make_backup(store: &StateStore) -> TestBackup {
 }
 
 fn make_backup_as(store: &StateStore, origin: BackupOrigin) -> TestBackup {
-    let snapshot = store.build_snapshot().unwrap();
+    let hold = store.hold_audit_records();
+    let source = BackupSource::new(store.build_snapshot().unwrap(), hold).unwrap();
     let root = RootKey::from_secret(&Secret::new(vec![9; 32])).unwrap();
     let mut writer =
-        BackupWriter::new(origin, snapshot, &BackupKeys::generate(&root).unwrap(), &master(1))
+        BackupWriter::new(origin, source, &BackupKeys::generate(&root).unwrap(), &master(1))
             .unwrap();
     let promised = writer.total_bytes();
     let mut bytes = writer.next_block().unwrap().unwrap();

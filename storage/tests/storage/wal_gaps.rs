@@ -96,8 +96,13 @@ impl Disk for SharedEngineDisk {
         *self.0.lock().unwrap() = Some(Arc::clone(&engine));
         Ok(engine)
     }
-    fn read_key(&self, folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        RealDisk.read_key(folder, key)
+    fn scan_database(
+        &self,
+        folder: &Path,
+        keys: std::ops::Range<&[u8]>,
+        visit: &mut conclave_storage::engine::RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        RealDisk.scan_database(folder, keys, visit)
     }
     fn open_file(&self, path: &Path) -> Result<Option<Box<dyn DiskFile>>, StorageError> {
         RealDisk.open_file(path)

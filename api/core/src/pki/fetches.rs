@@ -67,7 +67,17 @@ impl FetchLog {
         let first = head.last.saturating_sub(READ_MAX).max(head.first);
         let mut next = (progress.position + 1).max(first);
         while next <= head.last {
-            let records = state.audit_records(next, PAGE, usize::MAX)?;
+            let records = match state.audit_records(next, PAGE, usize::MAX) {
+                // They are as unknown as those that have expired.
+                Err(StorageError::AuditRecordsMissing { first, last, is_unavailable: true }) => {
+                    if first <= next {
+                        next = last + 1;
+                        continue;
+                    }
+                    state.audit_records(next, (next..first).count(), usize::MAX)?
+                }
+                records => records?,
+            };
             let Some((last, _)) = records.last() else { break };
             next = last + 1;
             for (_, record) in &records {

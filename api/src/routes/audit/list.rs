@@ -47,7 +47,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let page = access.search(call, move |view, budget| {
         let found =
             search.run(view.audit_chain(), first_own_record(view, &account, budget)?, budget);
-        response(found.map_err(|fault| request::unreadable_chain(&fault))?, is_paged)
+        response(found.map_err(|fault| ApiError::unreadable_chain(&fault))?, is_paged)
     });
     page.await
 }

@@ -10,8 +10,6 @@ use conclave_domain::types::id::AccountName;
 use conclave_storage::View;
 use conclave_storage::audit::{AuditQuery, IdField, Order};
 
-use super::request::unreadable_chain;
-
 /// The number of the record of the account's last creation, or the one after that of its last deletion, whichever is
 /// later; 0 if the chain has neither. Unlike a time, it does not depend on a clock.
 pub(super) fn first_own_record(
@@ -33,7 +31,7 @@ pub(super) fn first_own_record(
             if first.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let progress = view.audit_chain().search(&query, remaining, Order::NewestFirst, visit);
-        remaining = progress.map_err(|fault| unreadable_chain(&fault))?.remaining;
+        remaining = progress.map_err(|fault| ApiError::unreadable_chain(&fault))?.remaining;
     }
     Ok(first.unwrap_or(0))
 }

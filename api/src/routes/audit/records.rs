@@ -6,7 +6,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 
 use super::predecessor::first_own_record;
-use super::request::{add_audit_event, authorize, common_filter, number, text, unreadable_chain};
+use super::request::{add_audit_event, authorize, common_filter, number, text};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "audit records");
@@ -25,7 +25,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let page = access.search(call, move |view, budget| {
         filter.from = filter.from.max(first_own_record(view, &account, budget)?);
         let page = filter.search(view.audit_chain(), Some(&account), budget);
-        Ok(ApiResponse::json(&page.map_err(|fault| unreadable_chain(&fault))?))
+        Ok(ApiResponse::json(&page.map_err(|fault| ApiError::unreadable_chain(&fault))?))
     });
     page.await
 }

@@ -16,7 +16,7 @@ use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
 use conclave_domain::access::rbac::{Permit, audit_resource, is_allowed, root_policy};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::ResourceId;
-use conclave_storage::{StateVersion, StorageError, View};
+use conclave_storage::{StateVersion, View};
 use http::StatusCode;
 
 use crate::routes::resources::words::distinct_words;
@@ -58,10 +58,6 @@ impl Access {
     ) -> Result<ApiResponse, ApiError> {
         call.cancellable_scan(Lane::Audit, move |budget| search(&self.version.view(), budget)).await
     }
-}
-
-pub(super) fn unreadable_chain(fault: &StorageError) -> ApiError {
-    ApiError::Internal(format!("cannot read the audit chain: {fault}"))
 }
 
 pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {

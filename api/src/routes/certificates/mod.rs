@@ -18,7 +18,7 @@ async fn update_fetches(services: Arc<Services>) -> Result<Arc<Fetches>, ApiErro
     let updating = move || services.fetches.update(&services.state);
     let updated = tokio::task::spawn_blocking(updating).await;
     let updated = updated.map_err(|error| ApiError::Internal(error.to_string()))?;
-    updated.map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))
+    updated.map_err(|fault| ApiError::unreadable_chain(&fault))
 }
 
 /// What a certificate is for, as it says itself: policy may have changed since.

@@ -165,8 +165,7 @@ pub(super) fn fetched(
             ControlFlow::Continue(())
         }
     };
-    let unreadable =
-        |fault: StorageError| ApiError::Internal(format!("cannot read the audit trail: {fault}"));
+    let unreadable = |fault: StorageError| ApiError::unreadable_chain(&fault);
     let remaining = chain
         .search(&filter.query(), 0..u64::MAX, Order::NewestFirst, visit)
         .map_err(unreadable)?

@@ -28,6 +28,7 @@ use crate::sim::workload::Workload;
 
 /// Six hours in a second.
 const SPEED: u32 = 21_600;
+const SEGMENT_RECORDS: u32 = 3;
 const SETTINGS: &str =
     "[history]\nretention_days = 2\nundo_days = 1\n[audit]\nretention_days = 2\n";
 pub(super) const RETENTION: Duration = Duration::from_hours(48);
@@ -89,6 +90,10 @@ impl Cluster {
                 bug: bug.and_then(Bug::of_jobs),
                 ..Installation::new(&[], &settings, clock, Rng::new(rng.next_u64()))?
             });
+            machine.points.set_segment_records(SEGMENT_RECORDS);
+            if let Some(Bug::Storage(bug)) = bug {
+                machine.points.seed_bug(bug);
+            }
             machine.install(installation.clone());
             by_id.insert(machine.id, installation);
         }

@@ -1,13 +1,14 @@
-//! The jobs workload, which checks the invariants J1 to J3 of `node/docs/reference/security.md`.
+//! The jobs workload, which checks the invariants J1 to J4 of `node/docs/reference/security.md`.
 //!
 //! The members of a `cluster` run the server's own jobs, whose time passes much faster than Raft's. A `client` writes data
 //! that expires within seconds. The `nemesis` sets clocks wrong, and switches machines off for up to years. The `observer`
-//! checks each deletion against the true time, and the certificates after the faults.
+//! checks each deletion against the true time, and the certificates after the faults. The audit chain has very short `segments`.
 
 mod client;
 mod cluster;
 mod nemesis;
 mod observer;
+mod segments;
 
 use std::rc::Rc;
 use std::time::Duration;

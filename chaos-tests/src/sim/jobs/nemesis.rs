@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::cluster::Cluster;
 use super::observer::Observer;
+use super::segments;
 use crate::rng::Rng;
 use crate::sim::faults::Faults;
 
@@ -23,6 +24,7 @@ pub(super) struct Nemesis {
     observer: Rc<Observer>,
     faults: Faults,
     rng: Rng,
+    damage: Rng,
     /// The machines whose clocks go wrong, all in the same way.
     victims: Vec<usize>,
     has_had_downtime: bool,
@@ -43,7 +45,8 @@ impl Nemesis {
             cluster.network.clone(),
             rng.fork("machines"),
         );
-        Self { cluster, observer, faults, rng, victims, has_had_downtime: false }
+        let damage = rng.fork("damage");
+        Self { cluster, observer, faults, rng, damage, victims, has_had_downtime: false }
     }
 
     pub(super) fn injected(&self) -> u64 {
@@ -56,6 +59,8 @@ impl Nemesis {
         while planned.next().is_some() || self.faults.prolong_for_upgrade() {
             sleep(Duration::from_millis(self.rng.between(200, 3_000))).await;
             self.observer.sample();
+            self.observer.check_records();
+            segments::damage(&self.cluster, &mut self.damage);
             match self.rng.below(12) {
                 0..=3 => self.jump(),
                 4 => self.drift(),
@@ -126,5 +131,6 @@ impl Nemesis {
         for violation in self.faults.restart_all().await {
             self.cluster.findings.report(violation.invariant, violation.detail);
         }
+        self.observer.check_records();
     }
 }

@@ -12,6 +12,7 @@ use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, RETENTION, UNDO_PERIOD};
+use super::segments::KnownRecords;
 use crate::sim::digests;
 
 pub(super) const DELETION: &str = "J1 nothing is deleted early";
@@ -36,12 +37,13 @@ pub(super) struct Observer {
     is_majority_wrong: Cell<bool>,
     /// The last deleted position of each kind of data.
     deleted: Cell<[u64; 4]>,
+    records: KnownRecords,
 }
 
 impl Observer {
     pub(super) fn new(cluster: Rc<Cluster>) -> Self {
-        let (samples, is_majority_wrong, deleted) = Default::default();
-        Self { cluster, samples, is_majority_wrong, deleted }
+        let (samples, is_majority_wrong, deleted, records) = Default::default();
+        Self { cluster, samples, is_majority_wrong, deleted, records }
     }
 
     pub(super) fn expect_wrong_majority(&self) {
@@ -74,6 +76,11 @@ impl Observer {
         if let Some(violation) = digests::reported(&self.cluster.simulation) {
             self.cluster.findings.report(violation.invariant, violation.detail);
         }
+    }
+
+    pub(super) fn check_records(&self) {
+        let [.., deleted] = self.deleted.get();
+        self.records.check(&self.cluster, deleted + 1);
     }
 
     /// The last acknowledged load that has left the history, the journal and the trash, and the last deleted audit record.
@@ -161,6 +168,11 @@ impl Observer {
                 jobs.find(|job| job.is_retrying && job.condition != Condition::Inactive)
             {
                 Some(format!("node {id}: the job {} fails: {:?}", job.spec.name, job.last_error))
+            } else if control
+                .state()
+                .read(|view| !matches!(view.audit_chain().verify_sealed(), Ok(0)))
+            {
+                Some(format!("node {id} lacks an audit segment"))
             } else if process.has_stopgap() {
                 Some(format!("node {id} still has a stopgap"))
             } else if self.last_deleted(control.state())[0] < last_load

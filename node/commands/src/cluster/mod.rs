@@ -126,6 +126,9 @@ pub struct RemoveArgs {
     config: ConfigArg,
     /// Name or ID of the member.
     member: String,
+    /// Remove the member even if no other reachable member has all of its audit records.
+    #[arg(long)]
+    lose_audit_records: bool,
 }
 
 /// Arguments of `cluster confirm-time`.
@@ -242,7 +245,8 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
             })
         }
         ClusterCommand::Remove(args) => {
-            send(&args.config, &RemoveMember { member: args.member.clone() }).await?;
+            let (member, lose_audit_records) = (args.member.clone(), args.lose_audit_records);
+            send(&args.config, &RemoveMember { member, lose_audit_records }).await?;
             output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
         }
         ClusterCommand::Unfence(UnfenceArgs { config, confirm, force }) => {

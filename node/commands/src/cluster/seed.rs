@@ -102,7 +102,9 @@ pub(crate) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
             let text = format!("another member is named {}; nothing was changed", args.name);
             return Err(Failure::new(Exit::Refused, text));
         }
-        connection.send(&RemoveMember { member: member.clone() }).await?;
+        connection
+            .send(&RemoveMember { member: member.clone(), lose_audit_records: false })
+            .await?;
     }
     let from = args.cidr.join(", ");
     let request = IssueSeed {

@@ -7,6 +7,7 @@ use conclave_domain::model::audit::{AuditRecord, TRIM_RECORDS_MAX};
 use conclave_domain::model::records::Digest;
 use conclave_domain::model::retention_time::Cutoff;
 use conclave_domain::types::time::Timestamp;
+use conclave_storage::StorageError;
 use conclave_storage::audit::AuditChain;
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -81,7 +82,23 @@ pub(crate) fn select_batch(
     Ok(trims)
 }
 
-/// Stops before the record that the newest checkpoint signs, because that one must stay.
+/// The oldest segment and the time of its latest record, if no member can supply it.
+pub(crate) fn unavailable(chain: AuditChain<'_>) -> Result<Option<(Trim, Timestamp)>, Failure> {
+    let read = || {
+        let Err(StorageError::AuditRecordsMissing { last, is_unavailable: true, .. }) =
+            chain.records(chain.head.first, 1, 0)
+        else {
+            return Ok(None);
+        };
+        let segment = chain.sealed_segment(last)?;
+        let time = chain.latest_time(&segment)?.filter(|_| last < chain.head.last_checkpointed);
+        let trim = Trim { last, hash: Digest(segment.hash) };
+        Ok::<_, StorageError>(time.and_then(|time| Some((trim, parse_time(&time)?))))
+    };
+    read().context(Exit::Fault, "cannot read the audit chain")
+}
+
+/// Stops before the record that the newest checkpoint signs, because that one must stay, and before a missing segment.
 fn visit_while(
     chain: AuditChain<'_>,
     mut visit: impl FnMut(u64, &AuditRecord) -> bool,
@@ -90,7 +107,10 @@ fn visit_while(
         let continues = number < chain.head.last_checkpointed && visit(number, &record);
         if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    visited.context(Exit::Fault, "cannot read the audit chain")
+    match visited {
+        Err(StorageError::AuditRecordsMissing { first, .. }) if first > chain.head.first => Ok(()),
+        visited => visited.context(Exit::Fault, "cannot read the audit chain"),
+    }
 }
 
 #[derive(Deserialize)]
@@ -112,9 +132,13 @@ impl<'a> Fields<'a> {
     }
 
     fn time(&self) -> Option<Timestamp> {
-        let nanos = OffsetDateTime::parse(self.at, &Rfc3339).ok()?.unix_timestamp_nanos();
-        i64::try_from(nanos / 1_000_000).ok().map(Timestamp)
+        parse_time(self.at)
     }
+}
+
+fn parse_time(text: &str) -> Option<Timestamp> {
+    let nanos = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos();
+    i64::try_from(nanos / 1_000_000).ok().map(Timestamp)
 }
 
 #[cfg(test)]

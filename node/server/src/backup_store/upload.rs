@@ -121,6 +121,13 @@ pub(crate) async fn back_up(
     }
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
     let (config, retention) = (config.clone(), retention_of(node, config).await);
+    let retention = match info.missing_audit_records {
+        None => retention,
+        Some(count) => Err(Failure::new(
+            Exit::Unavailable,
+            format!("the new backup lacks {count} audit records, which older ones may have"),
+        )),
+    };
     let node = node.config().node.clone();
     let upload = move || {
         let catalog = Catalog::open(&config.store)?;

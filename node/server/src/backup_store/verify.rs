@@ -1,5 +1,6 @@
 //! Checks that a backup can be restored, by unpacking it.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use conclave_common::exit::{Context, Exit, Failure};
@@ -30,7 +31,7 @@ pub fn verify(
     let state = StateStore::open(&datadir).context(Exit::Fault, &what)?;
     let failed = |error| backup_failure(&path, &error);
     let bytes = reader.install(&state, |bytes| on_progress(&info, bytes)).map_err(failed)?;
-    let read = read_everything(&state, &reader.contents().root_key);
+    let read = read_everything(&state, &reader.contents().root_key, info.missing_audit_records);
     read.map_err(BackupError::in_contents).map_err(failed)?;
     Ok(BackupInfo { bytes, ..info })
 }
@@ -39,9 +40,18 @@ pub fn verify(
 pub(crate) fn read_everything(
     state: &StateStore,
     root: &RootKey,
+    missing_audit_records: Option<u64>,
 ) -> Result<(Cipher, usize), StorageError> {
-    // This decodes the audit chain.
     state.state_hash()?;
+    let missing = state.read(|view| {
+        let chain = view.audit_chain();
+        chain.for_each(chain.sealed_end()?, |_, _| ControlFlow::Continue(()))?;
+        chain.verify_sealed()
+    })?;
+    if missing > missing_audit_records.unwrap_or(0) {
+        let detail = format!("{missing} records are missing or altered");
+        return Err(StorageError::corrupt("the audit chain", detail));
+    }
     let mut next = 0;
     while let Some(last) = state.history(next, HISTORY_PAGE)?.last() {
         next = last.index + 1;

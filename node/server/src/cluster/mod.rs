@@ -2,6 +2,7 @@
 //! reports of their health.
 
 pub(crate) mod audit_groups;
+pub mod audit_segments;
 pub(crate) mod backup_progress;
 pub mod certificates;
 pub(crate) mod control_host;

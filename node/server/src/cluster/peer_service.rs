@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::audit_groups::{AuditGroups, Urgency};
+use super::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
@@ -372,6 +373,9 @@ impl Service for PeerService {
                 }
                 (SERVICE_AUDIT_GROUPED, PeerKind::Member(caller)) => {
                     self.append_audit(from, caller, &body, Urgency::NextGroup).await
+                }
+                (SERVICE_AUDIT_SEGMENTS, PeerKind::Member(_)) => {
+                    audit_segments::respond(&self.control, &body).await
                 }
                 (SERVICE_CERTIFICATES, PeerKind::Member(id)) => {
                     receive_report(&self.control, &self.certificate_reports, id, &body)

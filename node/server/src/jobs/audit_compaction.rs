@@ -1,4 +1,4 @@
-//! Compresses and indexes this member's copy of the audit chain; see [`conclave_storage::audit`].
+//! Compresses, indexes and seals this member's copy of the audit chain; see [`conclave_storage::audit`].
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use metrics::gauge;
 use crate::process::metrics::AUDIT_UNINDEXED;
 
 const ACTION: &str = "cannot compact the audit chain";
-/// The blocks of a backlog of this many segments, as after an upgrade, are in files that the database rarely rewrites.
-const BACKLOG_STEPS: usize = 32;
+/// The rows of a backlog of this many steps, as after an upgrade, are in files that the database rarely rewrites.
+const BACKLOG_STEPS: usize = 64;
 
 #[derive(Default)]
 pub(super) struct AuditCompaction {
@@ -45,7 +45,7 @@ impl Job for AuditCompaction {
         if self.steps >= BACKLOG_STEPS {
             let state = control.state().clone();
             control
-                .blocking(move || state.release_audit_blocks().context(Exit::Fault, ACTION))
+                .blocking(move || state.release_audit_rows().context(Exit::Fault, ACTION))
                 .await?;
         }
         *self = Self { compacted_at: applied, steps: 0 };
@@ -56,5 +56,9 @@ impl Job for AuditCompaction {
 fn step(state: &StateStore) -> Result<bool, StorageError> {
     let unindexed = state.read(|view| view.audit_chain().tail())?.count();
     gauge!(AUDIT_UNINDEXED).set(u32::try_from(unindexed).unwrap_or(u32::MAX));
-    state.compact_audit_chain()
+    let was_due = state.compact_audit_chain()?;
+    if !was_due {
+        state.remove_unused_segments()?;
+    }
+    Ok(was_due)
 }

@@ -81,6 +81,17 @@ impl Job for AuditRetention {
             return Ok(Next::After(TRIM_PAUSE));
         }
         let state = control.state().clone();
+        let find = move || state.read(|view| expiry::unavailable(view.audit_chain()));
+        // An archive must not get a hole while a member that is down may still have the records.
+        if let Some((trim, latest)) = control.blocking(find).await?.filter(|_| store.is_none()) {
+            let cutoff = control.clock().retention().await?.cutoff(period);
+            if !cutoff.covers_record(trim.last, Some(latest)) {
+                return Ok(Next::Idle);
+            }
+            self.trims = vec![trim];
+            return Ok(Next::After(Duration::ZERO));
+        }
+        let state = control.state().clone();
         let oldest =
             control.blocking(move || state.read(|view| expiry::oldest(view.audit_chain())));
         let Some((number, at)) = oldest.await? else { return Ok(Next::After(UNTIL_CHECKPOINT)) };

@@ -18,6 +18,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::audit::events::{self, ClusterAuditEvent};
+use crate::cluster::audit_segments;
 use crate::cluster::peer_service::PeerStatus;
 use crate::config::ClusterConfig;
 use crate::running_node::member::Member;
@@ -223,6 +224,10 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
     }
     let Some(config) = retention_config(node, control, "cluster")? else { return Ok(()) };
     let Some(dead) = member_to_remove(&members, &config.cluster) else { return Ok(()) };
+    let checked = audit_segments::check_removal(control, dead.id).await;
+    checked.map_err(|refusal| {
+        Failure::new(refusal.exit, format!("cannot remove {}: {refusal}", dead.name))
+    })?;
     let event = ClusterAuditEvent {
         operation: "remove-dead",
         subject: vec![("node", dead.id.to_string()), ("name", dead.name.clone())],

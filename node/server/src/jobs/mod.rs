@@ -13,6 +13,7 @@ mod audit_groups;
 mod audit_marks;
 mod audit_output;
 mod audit_outputs;
+mod audit_repair;
 mod audit_retention;
 mod audit_shipping;
 mod audit_sink;
@@ -48,6 +49,7 @@ mod stage_expiry;
 mod stored_settings;
 mod token_expiry;
 mod unseal_check;
+mod verification;
 
 use std::sync::Arc;
 
@@ -72,6 +74,8 @@ pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
         row(member, |_| access_expiry::AccessExpiry),
         row(member, history_retention::HistoryRetention),
         row(member, journal_expiry::JournalExpiry),
+        row(member, |_| audit_compaction::AuditCompaction::default()),
+        row(member, |_| audit_repair::AuditRepair),
         row(member, audit_retention::AuditRetention::new),
         row(member, certificate_loading::CertificateLoading::new),
         row(member, certificate_renewal::CertificateRenewal),
@@ -86,7 +90,6 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, addresses::Addresses::new),
         row(node, audit_checkpoints::AuditCheckpoints::new),
         row(node, audit_collector::AuditCollector::new),
-        row(node, |_| audit_compaction::AuditCompaction::default()),
         row(node, audit_groups::AuditGroups),
         row(node, audit_outputs::AuditOutputs::new),
         row(node, audit_shipping::AuditShipping::new),
@@ -111,6 +114,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, rotation::Rotation::new),
         row(node, stored_settings::StoredSettings),
         row(node, unseal_check::UnsealCheck::new),
+        row(node, |_| verification::VerifyStorage::default()),
     ];
     table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));
     table.extend(conclave_pki::job::jobs(&(node.clone() as Arc<conclave_pki::port::Node>), cas));

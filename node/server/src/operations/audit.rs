@@ -2,15 +2,21 @@
 
 use conclave_api_core::audit::filter::{AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_common::clock::SystemClock;
-use conclave_common::exit::{Context, Exit};
+use conclave_common::exit::{Exit, Failure, error_chain};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::time::Clock;
 use conclave_operations::{ReadAudit, SearchAudit};
+use conclave_storage::StorageError;
 
 use super::call::{Call, Outcome, Perform};
 use crate::audit::page::AuditPage;
 
-const UNREADABLE: &str = "cannot read the audit chain";
+fn unreadable(fault: StorageError) -> Failure {
+    if matches!(fault, StorageError::AuditRecordsMissing { .. }) {
+        return Failure::new(Exit::Unavailable, fault);
+    }
+    Failure::new(Exit::Fault, format!("cannot read the audit chain: {}", error_chain(&fault)))
+}
 
 impl Perform for ReadAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
@@ -19,9 +25,7 @@ impl Perform for ReadAudit {
         let head = state.read(|view| view.state.audit_head());
         let keys = node.core.keys.current()?;
         let read = move || {
-            state
-                .audit_records(self.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX)
-                .context(Exit::Fault, UNREADABLE)
+            state.audit_records(self.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX).map_err(unreadable)
         };
         let page = AuditPage {
             cluster_id: node.identity.cluster_id.clone(),
@@ -39,7 +43,7 @@ impl Perform for SearchAudit {
         let version = call.node.core.state.current();
         let search = move || {
             let page = self.filter.search(version.view().audit_chain(), None, Budget::UNLIMITED);
-            page.context(Exit::Fault, UNREADABLE)
+            page.map_err(unreadable)
         };
         call.node.core.control.blocking(search).await
     }

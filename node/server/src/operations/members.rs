@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::call::{Call, Outcome, Perform};
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
 use super::sites;
+use crate::cluster::audit_segments;
 use crate::running_node::{RunningNode, peer_client};
 
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
@@ -78,6 +79,9 @@ impl Perform for RemoveMember {
         }
         sites::check_removal(node, id).await?;
         check_majority_remains(node, id).await?;
+        if !self.lose_audit_records {
+            audit_segments::check_removal(&node.core.control, id).await?;
+        }
         call.commit(Command::RemoveMemberNode { node: id }).await?;
         // A removed member gets no more messages, so it cannot wait for its own removal.
         if id == node.identity.node_id {

@@ -40,6 +40,8 @@ pub const CERTIFICATE_NOT_LOADED: &str = "conclave_certificate_not_loaded";
 pub const CLOCK_AHEAD: &str = "conclave_clock_ahead_seconds";
 /// Records of the audit chain that this member has not compressed and indexed yet.
 pub const AUDIT_UNINDEXED: &str = "conclave_audit_unindexed_records";
+/// Records of the audit chain whose file this member lacks.
+pub const AUDIT_MISSING: &str = "conclave_audit_missing_records";
 /// Groups of audit batches that this node has proposed as the leader.
 pub const AUDIT_GROUPS: &str = "conclave_audit_groups_total";
 /// Records of the audit chain that an output has not processed yet.
@@ -164,6 +166,7 @@ fn describe() {
         "Time until the first certificate that Conclave cannot renew expires, by kind"
     );
     describe_gauge!(AUDIT_UNINDEXED, Unit::Count, "Audit records not yet compressed and indexed");
+    describe_gauge!(AUDIT_MISSING, Unit::Count, "Audit records that this member has yet to fetch");
     describe_counter!(AUDIT_GROUPS, Unit::Count, "Groups of audit batches proposed as the leader");
     describe_gauge!(AUDIT_OUTPUT_LAG, Unit::Count, "Audit records not yet delivered, by output");
     describe_gauge!(

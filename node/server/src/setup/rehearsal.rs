@@ -38,7 +38,7 @@ pub fn examine(config: &Config, passphrase: &Secret) -> Result<Contents, Failure
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
     let datadir = datadir.context(Exit::Fault, "data directory")?;
     let store = StateStore::open(&datadir).context(Exit::Fault, "storage")?;
-    let read = read_everything(&store, &root_key).map_err(BackupError::in_contents);
+    let read = read_everything(&store, &root_key, None).map_err(BackupError::in_contents);
     let (cipher, values) = read.context(Exit::Failed, DAMAGED)?;
     store.read(|view| {
         let mut contents = Contents { values, accounts: 0, logins: Vec::new() };

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use conclave_domain::types::digest::sha256;
 use conclave_server::backup_store::load_key;
-use conclave_storage::backup::{BackupKeys, BackupOrigin, BackupReader, BackupWriter};
+use conclave_storage::backup::{
+    BackupKeys, BackupOrigin, BackupReader, BackupSource, BackupWriter,
+};
 use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::seal::MasterKey;
-use conclave_storage::{Datadir, FailPoints, SnapshotImport};
+use conclave_storage::{Datadir, FailPoints, StateStore};
 use serde_json::Value;
 
 use super::{
@@ -37,7 +39,8 @@ fn damage_contents(file: &Path, key: &MasterKey) {
     // A simulated disk does not look into the files.
     let datadir =
         Datadir::on_disk(Arc::new(SimDisk::new(1)), Path::new("/node"), FailPoints::new());
-    let mut import = SnapshotImport::begin(&datadir.unwrap(), &manifest.encode()).unwrap();
+    let state = StateStore::open(&datadir.unwrap()).unwrap();
+    let mut import = state.import_snapshot(&manifest.encode()).unwrap();
     while let Some((number, offset)) = import.next_chunk() {
         import.write_chunk(number, offset, &contents[number]).unwrap();
     }
@@ -51,7 +54,8 @@ fn damage_contents(file: &Path, key: &MasterKey) {
         master_key_source: header.master_key_source,
     };
     let keys = BackupKeys::generate(&reader.contents().root_key).unwrap();
-    let mut writer = BackupWriter::new(origin, import.finish().unwrap(), &keys, key).unwrap();
+    let source = BackupSource::new(import.finish().unwrap(), state.hold_audit_records()).unwrap();
+    let mut writer = BackupWriter::new(origin, source, &keys, key).unwrap();
     let blocks: Vec<_> = std::iter::from_fn(|| writer.next_block().unwrap()).collect();
     fs::write(file, blocks.concat()).unwrap();
 }

@@ -84,7 +84,11 @@ impl Transport for Quic {
         request: Bytes,
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
-        let lane = if request.len() > CONTROL_BYTES_MAX { Lane::Append } else { Lane::Control };
+        let lane = match priority {
+            Priority::Bulk => Lane::Snapshot,
+            _ if request.len() > CONTROL_BYTES_MAX => Lane::Append,
+            Priority::Low | Priority::Normal | Priority::High => Lane::Control,
+        };
         Box::pin(Arc::clone(&self.0).call(to.clone(), lane, priority, request, within))
     }
 

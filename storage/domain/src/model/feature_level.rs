@@ -156,6 +156,9 @@ pub const DISTANT_MEMBERS: u32 = 28;
 /// The state records how far the cluster's collector has received the audit chain.
 pub const AUDIT_COLLECTOR: u32 = 28;
 
+/// Members move audit segments into files, which snapshots and the state hash do not include.
+pub const SEALED_SEGMENTS: u32 = 28;
+
 /// The feature level from which a role can be disabled and enabled.
 pub fn of_disabling(role: &ResourceId) -> u32 {
     if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }

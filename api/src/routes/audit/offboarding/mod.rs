@@ -49,7 +49,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (since, now, cipher) = (access.since(None), call.now, call.services.cipher()?);
     let caller = call.caller()?.clone();
     let page = access.search(call, move |view, budget| {
-        let unreadable = |fault| request::unreadable_chain(&fault);
+        let unreadable = |fault| ApiError::unreadable_chain(&fault);
         let first = first_own_record(view, user.account(), budget)?;
         let disabled_at = disabled_at(view, &user, budget).map_err(unreadable)?;
         let leaver = Leaver { view, user: &user, disabled_at, now };
@@ -313,7 +313,7 @@ impl Leaver<'_> {
                     hosts.extend(stored.and_then(|one| self.enrolled_host(&one, tokens)));
                     ControlFlow::Continue(())
                 });
-            numbers = progress.map_err(|fault| request::unreadable_chain(&fault))?.remaining;
+            numbers = progress.map_err(|fault| ApiError::unreadable_chain(&fault))?.remaining;
         }
         Ok(hosts)
     }

@@ -32,6 +32,8 @@ const VERSION: u8 = 1;
 pub const RECORD_BYTES_MAX: usize = 256 << 10;
 /// Most records that one command deletes.
 pub const TRIM_RECORDS_MAX: u64 = 4096;
+/// Most records in a segment. One command can also delete a whole segment, because only its last hash is known if it is lost.
+pub const SEGMENT_RECORDS_MAX: u64 = 1 << 14;
 /// How many records a checkpoint may lag behind the end of the chain.
 pub const CHECKPOINT_LAG_MAX: usize = 65_536;
 

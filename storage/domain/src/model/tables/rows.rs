@@ -71,6 +71,8 @@ rows! {
         0x26 AuditIndex,
         /// The progress of audit compaction.
         0x27 AuditProgress,
+        /// The hash that names the file of a sealed segment.
+        0x28 AuditSeal,
     }
 
     /// One record with its key. The parts of the key come first.
@@ -429,11 +431,12 @@ key_parts! {
 
 impl Table {
     /// Tables that store the audit records. Members with the same records can have different rows in them.
-    pub const AUDIT_STORAGE: [Self; 5] = [
+    pub const AUDIT_STORAGE: [Self; 6] = [
         Self::AuditBlock,
         Self::AuditPage,
         Self::AuditSegment,
         Self::AuditIndex,
         Self::AuditProgress,
+        Self::AuditSeal,
     ];
 }

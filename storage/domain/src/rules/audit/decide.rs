@@ -2,9 +2,10 @@
 
 use crate::model::audit::{
     AuditCheckpoint, AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, CHECKPOINT_LAG_MAX,
-    TRIM_RECORDS_MAX, job_source,
+    SEGMENT_RECORDS_MAX, TRIM_RECORDS_MAX, job_source,
 };
 use crate::model::event::Event;
+use crate::model::feature_level;
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::model::records::Digest;
 use crate::rules::context::{Decision, DecisionContext, done, single_event};
@@ -87,7 +88,9 @@ impl DecisionContext<'_> {
         // Keep the newest checkpoint, so that the remaining records are still covered by a
         // signature.
         let is_kept = first <= head.last_checkpointed;
-        if first <= head.first || first - head.first > TRIM_RECORDS_MAX || !is_kept {
+        let is_sealing = self.state.feature_level() >= feature_level::SEALED_SEGMENTS;
+        let count_max = if is_sealing { SEGMENT_RECORDS_MAX } else { TRIM_RECORDS_MAX };
+        if first <= head.first || first - head.first > count_max || !is_kept {
             return Err(Rejection::Invalid(reason::trim_out_of_range(
                 head.first,
                 head.last,
