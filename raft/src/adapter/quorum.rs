@@ -48,15 +48,17 @@ impl QuorumTracker {
         self.new_acks.notify_waiters();
     }
 
-    /// Whether this node leads, and a peer that has responded within `silence_max` has yet to acknowledge this entry.
-    pub(crate) fn has_live_peer_before(&self, index: u64, silence_max: Duration) -> bool {
-        let Some(metrics) = self.metrics.get() else { return false };
+    /// The last entries of the peers that have responded within `silence_max`, and have yet to acknowledge this entry.
+    pub(crate) fn live_positions_before(&self, index: u64, silence_max: Duration) -> Vec<u64> {
+        let Some(metrics) = self.metrics.get() else { return Vec::new() };
         let metrics = metrics.borrow_watched();
         let acknowledged = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
-        metrics.replication.iter().flatten().any(|(peer, matched)| {
-            matched.is_some_and(|id| to_log_index(id.index) < index)
-                && acknowledged.get(peer).is_some_and(|(_, at)| at.elapsed() < silence_max)
-        })
+        let is_live =
+            |peer| acknowledged.get(peer).is_some_and(|(_, at)| at.elapsed() < silence_max);
+        let live = metrics.replication.iter().flatten().filter(|(peer, _)| is_live(*peer));
+        live.filter_map(|(_, matched)| Some(to_log_index((*matched)?.index)))
+            .filter(|last| *last < index)
+            .collect()
     }
 
     /// Records that a peer has not confirmed the term.

@@ -363,6 +363,11 @@ impl RaftHandle {
         self.0.is_full.store(is_full, Ordering::Release);
     }
 
+    /// What [`Self::set_disk_full`] has set.
+    pub fn is_disk_full(&self) -> bool {
+        self.0.is_disk_full()
+    }
+
     /// Why this node has failed, if it has.
     pub fn failure(&self) -> Option<String> {
         self.0.failure()

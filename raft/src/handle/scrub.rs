@@ -16,6 +16,8 @@ use crate::engine::types::to_log_index;
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// A scrub does not wait for a member that has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Nor for one that acknowledges no entry for this long, as on a full disk.
+const STALL_MAX: Duration = Duration::from_secs(5);
 /// How long a scrub waits for readers, backups and snapshot transfers to release the old files.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
@@ -59,11 +61,17 @@ impl RaftHandle {
 
         // They would otherwise need a snapshot, in which the rewritten files are all new. None can prevent the scrub.
         let wait = Wait::new("members that are catching up");
-        while (node.catch_ups.lack(applied)
-            || node.quorum.has_live_peer_before(applied, SILENCE_MAX))
-            && engine()?.metrics().borrow_watched().state.is_leader()
-            && wait.pause().await.is_ok()
-        {}
+        let (mut positions, mut progressed_at) = (Vec::new(), Instant::now());
+        while engine()?.metrics().borrow_watched().state.is_leader() {
+            let current = node.quorum.live_positions_before(applied, SILENCE_MAX);
+            if current != positions {
+                (positions, progressed_at) = (current, Instant::now());
+            }
+            let is_progressing = !positions.is_empty() && progressed_at.elapsed() < STALL_MAX;
+            if !(is_progressing || node.catch_ups.lack(applied)) || wait.pause().await.is_err() {
+                break;
+            }
+        }
 
         let wait = Wait::new("the log to be purged");
         while node.log.last_purged().map_or(0, |(index, _)| index) < applied

@@ -1,5 +1,6 @@
 //! The state of a running member. Its handle, its background tasks and the server for its peers share it.
 
+pub(crate) mod backpressure;
 mod isolation;
 pub mod metrics;
 pub(crate) mod removal;
@@ -26,6 +27,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use self::backpressure::Backpressure;
 use self::removal::Removal;
 use self::reservation::Reservations;
 use self::resume::{MarkFile, Suspensions};
@@ -38,7 +40,6 @@ use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
 use crate::config::{Config, SiteBug, Tweaks};
 use crate::engine::types::{EngineVote, TypeConfig};
 use crate::error::CallError;
-use crate::requests::backpressure::Backpressure;
 use crate::timeline::fence::Fence;
 use crate::transport::members::{MemberList, Members};
 use crate::transport::service::{Service, ServiceError};

@@ -1,6 +1,6 @@
 //! Proposals and read barriers: how they are grouped, forwarded to the leader and confirmed by a majority.
 
-pub(crate) mod backpressure;
+mod backpressure;
 pub(crate) mod confirmation;
 mod pacer;
 pub(crate) mod proposal_group;

@@ -289,3 +289,20 @@ async fn isolated_follower_finds_voters_at_known_addresses() {
     assert_eq!(answers[0].0[..3], [1, 7, 6]);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scrub_keeps_the_entries_that_are_on_their_way_to_a_member() {
+    let mut cluster = TestCluster::start(1).await;
+    cluster.link = Some(Link { rate: 200_000, ..Link::distant(20, 0) });
+    let follower = cluster.add(NodeRole::Follower).await;
+    let leader = cluster.node(1).handle();
+    for _ in 0..30 {
+        leader.propose(large_command(next_tag(), 20_000)).await.unwrap();
+    }
+    let last = leader.applied_index();
+    leader.scrub().await.unwrap();
+    assert!(cluster.node(follower).handle().status().last_log >= Some(last));
+    cluster.wait_converged().await;
+    assert_eq!(cluster.node(follower).fail_points.hits("snapshot.install.after"), 0);
+    cluster.stop().await;
+}
