@@ -1,4 +1,4 @@
-//! Fills the audit trail of one node by reading secrets, and measures searches and disk space.
+//! Fills the audit trail of one node by reading secrets, and measures searches, restarts and disk space.
 
 use std::path::Path;
 use std::slice;
@@ -11,7 +11,7 @@ use conclave_domain::types::time::Clock;
 use rustix::process::Signal;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::readers::{Read, ReaderSizes, Readers};
 use crate::error::BenchError;
@@ -24,6 +24,8 @@ use crate::util::scratch::ScratchDir;
 
 /// Reads between two chances to renew the tokens.
 const READS_PER_STEP: usize = 250_000;
+const RESTARTS: usize = 5;
+const RESTART_TIMEOUT: Duration = Duration::from_mins(10);
 const MONTH: Duration = Duration::from_hours(30 * 24);
 
 /// How much is measured.
@@ -102,9 +104,7 @@ pub async fn run(
     let (cluster, node) = start_node(server, scratch).await?;
     let mut readers = Readers::create(&cluster, &node, sizes.readers).await?;
     let before = Stored::after_stopping(&cluster).await?;
-    cluster.launch(0).map_err(|error| server_error(&error))?;
-    wait::until("restart", async || Ok(node.log_in("admin", cluster.admin_key()).await.is_ok()))
-        .await?;
+    let short_trail_ms = restart_times(&cluster, &node).await?;
 
     let (reads, began) = (sizes.records as usize, Instant::now());
     for first in (0..reads).step_by(READS_PER_STEP) {
@@ -133,12 +133,43 @@ pub async fn run(
     let after = Stored::after_stopping(&cluster).await?;
     let records = after.records - before.records;
     let state = (after.state_bytes - before.state_bytes) / records;
+    let segments = (after.segment_bytes - before.segment_bytes) / records;
     let data = (after.data_bytes - before.data_bytes) / records;
     figures.extend([
-        Figure::single("disk per record, state directory (bytes)", state).below(150.0),
+        Figure::single("disk per record, state and segments (bytes)", state + segments)
+            .below(150.0),
+        Figure::single("disk per record, state directory (bytes)", state),
         Figure::single("disk per record, whole data directory (bytes)", data),
+        Figure::median("restart before the reads (ms)", short_trail_ms),
+        Figure::median("restart after the reads (ms)", restart_times(&cluster, &node).await?),
     ]);
     Ok(figures)
+}
+
+/// Starts the stopped node several times, and returns how long each first login took. The node keeps running.
+async fn restart_times(cluster: &DevCluster, node: &ApiClient) -> Result<Vec<f64>, BenchError> {
+    let mut times = Vec::new();
+    for round in 0..RESTARTS {
+        if round > 0 {
+            stop(cluster).await?;
+        }
+        let began = Instant::now();
+        cluster.launch(0).map_err(|error| server_error(&error))?;
+        while let Err(error) = node.log_in("admin", cluster.admin_key()).await {
+            if began.elapsed() > RESTART_TIMEOUT {
+                return Err(error);
+            }
+            sleep(Duration::from_millis(5)).await;
+        }
+        times.push(to_millis(began.elapsed()));
+    }
+    Ok(times)
+}
+
+/// Stops the node cleanly, which flushes its database.
+async fn stop(cluster: &DevCluster) -> Result<(), BenchError> {
+    cluster.signal(0, Signal::TERM).map_err(|error| server_error(&error))?;
+    wait::until("stop", async || Ok(cluster.pid(0).is_none())).await
 }
 
 impl Search {
@@ -178,19 +209,20 @@ impl Search {
 struct Stored {
     records: f64,
     state_bytes: f64,
+    segment_bytes: f64,
     data_bytes: f64,
 }
 
 impl Stored {
-    /// Stops the node cleanly, which flushes its database.
     async fn after_stopping(cluster: &DevCluster) -> Result<Self, BenchError> {
         let records = wait::for_records(cluster).await?;
-        cluster.signal(0, Signal::TERM).map_err(|error| server_error(&error))?;
-        wait::until("stop", async || Ok(cluster.pid(0).is_none())).await?;
+        stop(cluster).await?;
         let data = cluster.data_dir(0);
         let bytes = |path: &Path| directory_bytes(path).map_err(BenchError::path("measure", path));
+        let segments = data.join("segments");
         Ok(Self {
             records,
+            segment_bytes: if segments.exists() { bytes(&segments)? as f64 } else { 0.0 },
             state_bytes: bytes(&data.join("state"))? as f64,
             data_bytes: bytes(&data)? as f64,
         })
