@@ -49,21 +49,14 @@ pub enum StorageError {
         detail: String,
     },
     /// This member lacks the file of these records. The store remains usable.
-    #[error(
-        "this member does not have the audit records {first} to {last}{}",
-        if *.is_unavailable {
-            ", and no reachable member has them; see `conclave cluster status`"
-        } else {
-            " yet, and is fetching them; try again later, or use another member"
-        }
-    )]
+    #[error("this member does not have the audit records {first} to {last}{}", status.explanation())]
     AuditRecordsMissing {
         /// The first of them.
         first: u64,
         /// The last.
         last: u64,
-        /// Whether no member could supply them at the last attempt.
-        is_unavailable: bool,
+        /// Whether it can expect to get them.
+        status: MissingStatus,
     },
     /// The snapshot is damaged, but the databases are not.
     #[error(
@@ -144,6 +137,29 @@ pub enum StorageError {
     /// Injected by a fail point.
     #[error("injected at fail point {0}")]
     Injected(String),
+}
+
+/// Whether a member can expect to get the audit records that it lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MissingStatus {
+    /// Another member probably has them.
+    Fetching,
+    /// No reachable member has them.
+    Unavailable,
+    /// All members have lacked them for so long that nothing waits for them any more.
+    Lost,
+}
+
+impl MissingStatus {
+    fn explanation(self) -> &'static str {
+        match self {
+            Self::Fetching => " yet, and is fetching them; try again later, or use another member",
+            Self::Unavailable => {
+                ", and no reachable member has them; see `conclave cluster status`"
+            }
+            Self::Lost => ", and no other member has them; see `conclave cluster status`",
+        }
+    }
 }
 
 impl StorageError {

@@ -41,7 +41,7 @@ pub mod state;
 mod util;
 
 pub use datadir::Datadir;
-pub use error::StorageError;
+pub use error::{MissingStatus, StorageError};
 pub use failpoint::{FailPoints, SeededBug};
 pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::applied_mark::AppliedMark;

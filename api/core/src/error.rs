@@ -271,10 +271,10 @@ impl ApiError {
 
     /// The audit chain cannot be read. If this member merely lacks a part of it, another may succeed.
     pub fn unreadable_chain(fault: &StorageError) -> Self {
-        if let StorageError::AuditRecordsMissing { is_unavailable, .. } = fault {
+        if let StorageError::AuditRecordsMissing { status, .. } = fault {
             return Self::Unavailable {
                 reason: fault.to_string().into(),
-                needs_operator: *is_unavailable,
+                needs_operator: *status != conclave_storage::MissingStatus::Fetching,
             };
         }
         Self::Internal(format!("cannot read the audit chain: {fault}"))

@@ -460,6 +460,9 @@ operations! {
     ReadAudit {
         /// The number of the first record.
         from: u64,
+        /// Describe the chain as if it began with this record.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        first: Option<u64>,
     } -> AuditResponse {
         Spec::new("audit").answer("audit").https(Audit, "/cluster/audit").scan(),
     }

@@ -257,7 +257,7 @@ async fn count_records(
     let mut counts = HashMap::new();
     let (mut from, mut records) = (1, 0);
     loop {
-        let page = AuditPage::try_from(send(data, &ReadAudit { from }).await?)?;
+        let page = AuditPage::try_from(send(data, &ReadAudit { from, first: None }).await?)?;
         let Some((last, _)) = page.records.last() else { return Ok((counts, records)) };
         from = last + 1;
         for (_, record) in &page.records {

@@ -86,16 +86,24 @@ pub(super) async fn run(
         let Some(location) = flip_bit(&data, &mut rng)? else {
             return Err(HarnessError::new("there is no file to flip a bit in"));
         };
-        let mut has_served = false;
+        let (mut has_served, log_start) = (false, log_length(&cluster, victim));
         match restart(&mut cluster, victim).await? {
             RestartOutcome::Refused(words) => {
                 refusals += 1;
                 check_refusal(&words, &DAMAGE, &location, report);
             }
-            // The bit may have been in unused space. Then the state must be unchanged.
+            // The state hash reads every row. If the bit was in unused space, the state must be unchanged.
             RestartOutcome::Serves => {
                 has_served = true;
-                report.add_violations(convergence::check(&cluster.node_states().await?));
+                match cluster.node_states().await {
+                    Ok(states) => report.add_violations(convergence::check(&states)),
+                    Err(error) => {
+                        let words = wait_for_exit(&mut cluster, victim, log_start).await?;
+                        refusals += 1;
+                        check_refusal(&words.ok_or(error)?, &DAMAGE, &location, report);
+                        cluster.rebuild(victim).await?;
+                    }
+                }
             }
             RestartOutcome::Hangs => {
                 report.add_violations([violation(format!(
@@ -249,22 +257,50 @@ async fn standby(cluster: &Cluster) -> Result<usize, HarnessError> {
         .ok_or_else(|| HarnessError::new("there is no standby"))
 }
 
+fn log_length(cluster: &Cluster, node: usize) -> usize {
+    let metadata = std::fs::metadata(cluster.nodes[node].spec.log());
+    metadata.map_or(0, |metadata| usize::try_from(metadata.len()).unwrap_or(0))
+}
+
+/// The end of a node's log, if it has exited.
+async fn last_words(
+    cluster: &mut Cluster,
+    node: usize,
+    log_start: usize,
+) -> Result<Option<String>, HarnessError> {
+    if cluster.nodes[node].has_ended().is_none() {
+        return Ok(None);
+    }
+    cluster.nodes[node].reap().await?;
+    let text = std::fs::read(cluster.nodes[node].spec.log())?;
+    let new = String::from_utf8_lossy(text.get(log_start..).unwrap_or_default());
+    let last_lines: Vec<&str> = new.lines().rev().take(4).collect();
+    Ok(Some(last_lines.into_iter().rev().collect::<Vec<_>>().join(" | ")))
+}
+
+async fn wait_for_exit(
+    cluster: &mut Cluster,
+    node: usize,
+    log_start: usize,
+) -> Result<Option<String>, HarnessError> {
+    let start = Instant::now();
+    loop {
+        let words = last_words(cluster, node, log_start).await?;
+        if words.is_some() || start.elapsed() > REFUSAL_TIMEOUT {
+            return Ok(words);
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// Starts a node and waits until it exits or has caught up.
 async fn restart(cluster: &mut Cluster, victim: usize) -> Result<RestartOutcome, HarnessError> {
-    let log = cluster.nodes[victim].spec.log();
-    let before = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
+    let log_start = log_length(cluster, victim);
     cluster.nodes[victim].start()?;
     let start = Instant::now();
     while start.elapsed() < REFUSAL_TIMEOUT {
-        if cluster.nodes[victim].has_ended().is_some() {
-            cluster.nodes[victim].reap().await?;
-            let text = std::fs::read(&log)?;
-            let new = text.get(usize::try_from(before).unwrap_or(0)..).unwrap_or_default();
-            let new = String::from_utf8_lossy(new);
-            let last_lines: Vec<&str> = new.lines().rev().take(4).collect();
-            return Ok(RestartOutcome::Refused(
-                last_lines.into_iter().rev().collect::<Vec<_>>().join(" | "),
-            ));
+        if let Some(words) = last_words(cluster, victim, log_start).await? {
+            return Ok(RestartOutcome::Refused(words));
         }
         let leader = cluster.wait_leader(None).await?;
         let leader = status(cluster.nodes[leader].spec.data()).await;

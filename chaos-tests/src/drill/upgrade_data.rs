@@ -159,7 +159,8 @@ pub(super) async fn read_audit_chain(
     let mut records: Vec<(u64, AuditRecord)> = Vec::new();
     loop {
         let from = records.last().map_or(1, |(number, _)| number + 1);
-        let page = AuditPage::try_from(send(&node.data(), &ReadAudit { from }).await?)?;
+        let page =
+            AuditPage::try_from(send(&node.data(), &ReadAudit { from, first: None }).await?)?;
         if page.records.is_empty() {
             return Ok(records);
         }

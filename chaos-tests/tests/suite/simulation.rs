@@ -15,7 +15,7 @@ const SEEDS_MAX: u64 = 60;
 /// The number of coverage counters of the journal workload.
 const JOURNAL_SITUATIONS: usize = 33;
 /// The same for the jobs workload.
-const JOB_SITUATIONS: usize = 13;
+const JOB_SITUATIONS: usize = 15;
 
 /// Each bug of sites, its invariant, and the seed at which the search starts because its scenario suits the bug.
 const SITE_BUGS: [(&str, &str, u64); 10] = [
@@ -32,12 +32,13 @@ const SITE_BUGS: [(&str, &str, u64); 10] = [
 ];
 
 /// The same for the bugs of jobs.
-const JOB_BUGS: [(&str, &str, u64); 5] = [
+const JOB_BUGS: [(&str, &str, u64); 6] = [
     ("own-clock-confirms", "J1 ", 1),
     ("uptime-from-wall-clock", "J1 ", 1),
     ("stopgap-not-used", "J2 ", 1),
     ("postdated-certificate-kept", "J2 ", 1),
     ("member-diverges", "J3 ", 1),
+    ("segment-not-synced", "J4 ", 1),
 ];
 
 const JOURNAL_BUGS: [(&str, &str, u64); 4] = [

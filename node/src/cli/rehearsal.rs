@@ -182,7 +182,7 @@ pub(super) async fn test_in(
     let host = certificate_name(production);
     let config = node_config(directory, &host)?;
     let secret = Secret::new(passphrase.expose().as_bytes().to_vec());
-    let contents = block_in_place(|| examine(&config, &secret))?;
+    let contents = block_in_place(|| examine(&config, &secret, backup.missing_audit_records))?;
 
     let mut server = Box::pin(lifecycle::serve(&config, false));
     let tested = tokio::select! {
@@ -304,7 +304,8 @@ async fn test_node(
         let checked = client.check_login(role.account().as_str(), &role.to_login(), key).await;
         checked.context(Exit::Failed, format!("cannot log in as {role}"))?;
     }
-    let chain = verify_node(&mut Connection::Socket(data.clone()), None).await?;
+    let chain =
+        verify_node(&mut Connection::Socket(data.clone()), None, contents.audit_start).await?;
     let broken =
         |error| Failure::new(Exit::Failed, format!("the audit chain is not intact: {error}"));
     Ok((start, chain.map_err(broken)?))

@@ -19,7 +19,7 @@ import urllib.error
 import urllib.parse
 
 import machines
-from machines import ACCOUNT, WORK, Machine, found, intact, leads, level, run, until
+from machines import ACCOUNT, WORK, Machine, client, found, intact, leads, level, run, until
 
 TODAY, EARLIER = sys.argv[1], sys.argv[3]
 
@@ -114,13 +114,6 @@ def issue(admin, host, machine):
     issued = pki(host, machine, "internal/issue/web", {"common_name": "shop.corp.example"})["data"]
     assert pki(admin, machine, "agent/connect/ca/leaf/web")["CertPEM"]
     return issued, (issued["ca_chain"], pki(admin, machine, "connect/ca/roots")["ActiveRootID"])
-
-
-def client(program, server, admin, *words):
-    environment = dict(
-        os.environ, HOME=str(WORK), CONJUR_APPLIANCE_URL=server.url, CONJUR_ACCOUNT=ACCOUNT,
-        CONJUR_CERT_FILE=str(WORK / "root.pem"), CONJUR_AUTHN_LOGIN="admin", CONJUR_AUTHN_API_KEY=admin.key)
-    return subprocess.run([program, *words], env=environment, check=True, capture_output=True, text=True).stdout
 
 
 def all_access(admin, machine):

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import pathlib
 import signal
 import ssl
@@ -67,10 +68,13 @@ class Machine:
         assert run.returncode == code, f"{words}: {run.returncode}, not {code}: {error}"
         return json.loads(run.stdout) if run.stdout.strip() else None, error
 
-    def start(self):
+    def launch(self):
         log = open(self.home / "server.log", "ab")
         command = [CONCLAVE, "server", "--end-with-stdin", "--config", self.config]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log, env=self.environment)
+
+    def start(self):
+        self.launch()
         until(f"{self.name}'s start", lambda: (self.status() or {}).get("sealed") is False)
         return self
 
@@ -129,8 +133,8 @@ class Client:
         self.tls = ssl.create_default_context(cafile=root)
         self.login, self.key = login, key
 
-    def ask(self, url, path, body=None, token=None):
-        ask = urllib.request.Request(url + path, data=body)
+    def ask(self, url, path, body=None, token=None, method=None):
+        ask = urllib.request.Request(url + path, data=body, method=method)
         if token is not None:
             ask.add_header("Authorization", f'Token token="{base64.b64encode(token).decode()}"')
         with urllib.request.urlopen(ask, context=self.tls, timeout=20) as answer:
@@ -156,6 +160,13 @@ class Client:
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(0.2)
+
+
+def client(program, server, admin, *words):
+    environment = dict(
+        os.environ, HOME=str(WORK), CONJUR_APPLIANCE_URL=server.url, CONJUR_ACCOUNT=ACCOUNT,
+        CONJUR_CERT_FILE=str(WORK / "root.pem"), CONJUR_AUTHN_LOGIN="admin", CONJUR_AUTHN_API_KEY=admin.key)
+    return subprocess.run([program, *words], env=environment, check=True, capture_output=True, text=True).stdout
 
 
 def found(name):

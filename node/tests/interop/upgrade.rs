@@ -27,6 +27,11 @@ fn data_directory_backup_seed_and_audit_export_of_the_first_release_stay_usable(
 }
 
 #[test]
+fn audit_trail_of_the_previous_release_moves_into_files_and_stays_complete() {
+    run_script("python3", "audit_segments.py", "previous");
+}
+
+#[test]
 fn directory_users_of_the_previous_release_keep_their_access_and_gain_none() {
     run_script("python3", "earlier_directory.py", "previous");
 }

@@ -4,6 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditRecord};
 use conclave_domain::model::effect::Row;
+use conclave_domain::types::digest::Digest;
 
 use super::files::SegmentFiles;
 use super::page::{Page, missing};
@@ -91,6 +92,34 @@ impl AuditChain<'_> {
         Ok(records)
     }
 
+    /// As [`Self::records`], but fails only if the first record is missing, and otherwise ends before the missing ones.
+    pub fn records_until_missing(
+        &self,
+        from: u64,
+        limit: usize,
+        bytes: usize,
+    ) -> Result<Vec<(u64, AuditRecord)>, StorageError> {
+        let from = from.max(self.head.first);
+        match self.records(from, limit, bytes) {
+            Err(StorageError::AuditRecordsMissing { first, .. }) if first > from => {
+                self.records(from, (from..first).count().min(limit), bytes)
+            }
+            records => records,
+        }
+    }
+
+    /// The head that the chain would have if the records before `first` had expired. `first` must be in the chain.
+    pub fn head_from(&self, first: u64) -> Result<AuditHead, StorageError> {
+        if first <= self.head.first {
+            return Ok(self.head);
+        }
+        let base = match self.sealed_segment_ending(first - 1)? {
+            Some(segment) => Digest(segment.hash),
+            None => self.records(first - 1, 1, 0)?.pop().ok_or_else(|| missing(first - 1))?.1.hash,
+        };
+        Ok(AuditHead { first, base, ..self.head })
+    }
+
     /// The numbers of the records that have not been compacted yet.
     pub fn tail(&self) -> Result<Range<u64>, StorageError> {
         Ok(self.progress()?.end.max(self.head.first)..self.head.last + 1)
@@ -121,15 +150,18 @@ impl AuditChain<'_> {
         Ok(row.times.map(|(_, latest)| latest))
     }
 
-    /// Verifies the records of all sealed segments, and returns how many of them are missing or damaged.
+    /// Decodes the records of all sealed segments, and returns how many of them are missing or damaged.
     pub fn verify_sealed(&self) -> Result<u64, StorageError> {
         let mut count = 0;
         self.for_each_sealed(0, |segment| {
-            match self.verify_file(&segment) {
-                Err(StorageError::AuditRecordsMissing { first, last, .. }) => {
-                    count += last + 1 - first;
-                }
-                result => result?,
+            let mut next = segment.first.max(self.head.first);
+            let records = segment.last + 1 - next;
+            let read = self.files.read(&segment, self.head.first, |file| {
+                file.read_all()?;
+                visit_pages(file, &mut next, &mut |_, _| Ok(ControlFlow::Continue(())))
+            });
+            if read.is_err() || next <= segment.last {
+                count += records;
             }
             Ok(ControlFlow::Continue(()))
         })?;

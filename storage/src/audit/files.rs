@@ -1,10 +1,11 @@
 //! The directory of sealed segments, and what a member knows about the ones that it lacks.
 //!
 //! ```text
-//! segments/<first record of a group>/<last record>-<hash of that record>
+//! segments/<first record of a group>/<last record>-<number of records>-<hash of the last record>
 //! ```
-//! The hash covers all earlier records, so a file of another timeline is never taken for the right one. A file is
-//! durable before the state names it, and is replaced only by a rename.
+//! The hash covers all earlier records, so a file of another timeline is never taken for the right one. Nor is one of a
+//! segment that begins elsewhere, whose index has other offsets. A file is durable before the state names it, and is
+//! replaced only by a rename.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use rangemap::RangeSet;
 
 use super::segment_file::SegmentFile;
 use crate::datadir::Datadir;
-use crate::error::StorageError;
+use crate::error::{MissingStatus, StorageError};
 use crate::failpoint::SeededBug;
 use crate::keys::audit::SealedSegment;
 
@@ -35,14 +36,27 @@ pub(crate) struct SegmentFiles {
 pub(crate) struct Inventory {
     /// The records whose file is absent or damaged.
     pub(crate) missing: RangeSet<u64>,
-    /// The missing records that no member could supply at the last attempt.
+    /// See [`MissingStatus`].
     pub(crate) unavailable: RangeSet<u64>,
+    pub(crate) lost: RangeSet<u64>,
     /// Whether all files have been looked for.
     pub(crate) is_surveyed: bool,
     /// The files that end before this record have been removed.
     pub(crate) removed_before: u64,
     /// Whether the files that the state does not name have been removed.
     pub(crate) is_tidy: bool,
+}
+
+impl Inventory {
+    pub(crate) fn status(&self, segment: &SealedSegment) -> MissingStatus {
+        if self.lost.contains(&segment.last) {
+            MissingStatus::Lost
+        } else if self.unavailable.contains(&segment.last) {
+            MissingStatus::Unavailable
+        } else {
+            MissingStatus::Fetching
+        }
+    }
 }
 
 impl SegmentFiles {
@@ -97,8 +111,7 @@ impl SegmentFiles {
         }
         inventory.missing.insert(segment.numbers());
         let (first, last) = (first.max(segment.first), segment.last);
-        let is_unavailable = inventory.unavailable.contains(&last);
-        Err(StorageError::AuditRecordsMissing { first, last, is_unavailable })
+        Err(StorageError::AuditRecordsMissing { first, last, status: inventory.status(segment) })
     }
 
     /// Durable on return.
@@ -117,6 +130,7 @@ impl SegmentFiles {
         let mut inventory = self.inventory();
         inventory.missing.remove(segment.numbers());
         inventory.unavailable.remove(segment.numbers());
+        inventory.lost.remove(segment.numbers());
     }
 
     /// Returns a test for whether a segment has a file. It is fast for segments in ascending order.
@@ -173,5 +187,5 @@ fn group_of(number: u64) -> u64 {
 }
 
 fn file_name(segment: &SealedSegment) -> String {
-    format!("{:020}-{}", segment.last, hex(&segment.hash))
+    format!("{:020}-{}-{}", segment.last, segment.numbers().count(), hex(&segment.hash))
 }

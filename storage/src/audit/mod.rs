@@ -30,3 +30,8 @@ pub use self::compaction::SEGMENT_RECORDS;
 pub use self::index::IdField;
 pub use self::search::{AuditQuery, Order, SearchProgress};
 pub use crate::keys::audit::SealedSegment;
+
+/// The number of records in these ranges.
+pub fn count_records(records: &rangemap::RangeSet<u64>) -> u64 {
+    records.iter().map(|numbers| numbers.end - numbers.start).sum()
+}

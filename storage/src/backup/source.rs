@@ -12,7 +12,7 @@ use conclave_domain::model::effect::Row;
 
 use crate::audit::SealedSegment;
 use crate::audit::segment_file::{FILE_BYTES_MAX, SegmentFile};
-use crate::error::StorageError;
+use crate::error::{MissingStatus, StorageError};
 use crate::keys::audit::decode_row;
 use crate::keys::{self, Table, audit_key};
 use crate::snapshot::SnapshotFiles;
@@ -66,17 +66,14 @@ impl BackupSource {
         let mut waiting = VecDeque::with_capacity(named.len());
         for segment in named {
             let numbers = segment.first.max(first)..segment.last + 1;
-            if files.inventory().unavailable.contains(&segment.last) {
+            let status = files.inventory().status(&segment);
+            if status != MissingStatus::Fetching {
                 summary.missing_records += numbers.end - numbers.start;
                 continue;
             }
             if files.inventory().missing.contains(&segment.last) {
                 let (first, last) = (numbers.start, segment.last);
-                return Err(StorageError::AuditRecordsMissing {
-                    first,
-                    last,
-                    is_unavailable: false,
-                });
+                return Err(StorageError::AuditRecordsMissing { first, last, status });
             }
             let len = files.read(&segment, first, SegmentFile::len)?;
             waiting.push_back((segment, len));

@@ -1,7 +1,7 @@
 //! Maintains this member's copy of the [audit chain](crate::audit): compacts and seals it, finds and replaces missing
 //! files, and removes those that are no longer needed. All methods block, and fail if the disk or the database does.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError};
 
 use conclave_domain::model::audit::AuditRecord;
@@ -13,7 +13,7 @@ use super::{StateStore, StateVersion};
 use crate::audit::files::SegmentFiles;
 use crate::audit::{SEGMENT_RECORDS, SealedSegment};
 use crate::error::StorageError;
-use crate::keys::Table;
+use crate::keys::{Table, audit_key};
 
 /// Keeps the files of all audit records that had not expired when it was taken.
 pub struct AuditHold {
@@ -68,9 +68,16 @@ impl StateStore {
 
     /// Releases the disk space of compacted and sealed records now, instead of when the database next rewrites their files.
     pub fn release_audit_rows(&self) -> Result<(), StorageError> {
-        for table in [Table::AuditBlock, Table::AuditPage, Table::AuditIndex] {
-            let (from, to) = table.bounds();
-            self.engine().rewrite(&from[..]..&to[..])?;
+        let (tail, sealed_end) = self.read(|view| {
+            let chain = view.audit_chain();
+            Ok::<_, StorageError>((chain.tail()?.start, chain.sealed_end()?))
+        })?;
+        for (table, end) in [
+            (Table::AuditBlock, tail),
+            (Table::AuditPage, sealed_end),
+            (Table::AuditIndex, sealed_end),
+        ] {
+            self.engine().rewrite(&audit_key(table, 0)[..]..&audit_key(table, end)[..])?;
         }
         Ok(())
     }
@@ -158,9 +165,16 @@ impl StateStore {
         Ok(())
     }
 
-    /// Records that no member could supply these records. Backups then no longer wait for them.
-    pub fn set_audit_records_unavailable(&self, numbers: Range<u64>) {
-        self.current().generation.segments.inventory().unavailable.insert(numbers);
+    /// Sets the [status](crate::MissingStatus) of all missing records.
+    pub fn set_missing_status(&self, unavailable: RangeSet<u64>, lost: RangeSet<u64>) {
+        let version = self.current();
+        let mut inventory = version.generation.segments.inventory();
+        (inventory.unavailable, inventory.lost) = (unavailable, lost);
+    }
+
+    /// The audit records that are [lost](crate::MissingStatus::Lost). Does not block.
+    pub fn lost_audit_records(&self) -> RangeSet<u64> {
+        self.current().generation.segments.inventory().lost.clone()
     }
 
     /// For a reader that outlives its view, such as a backup.

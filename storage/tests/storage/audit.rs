@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::ops::ControlFlow;
 
 use conclave_domain::model::audit::{
-    AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap,
+    AuditCheckpoint, AuditHead, AuditRecord, AuditTexts, ChainVerifier, is_gap,
 };
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::effect::Row;
@@ -26,7 +26,7 @@ fn time(n: u64) -> String {
     format!("2026-01-01T00:00:{:02}.{:03}Z", n / 1000, n % 1000)
 }
 
-fn text(n: u64) -> String {
+pub(crate) fn text(n: u64) -> String {
     // Some records arrive much later than they were written.
     let at = time(if n == 16_000 { 7 } else { n });
     let (user, resource) =
@@ -34,19 +34,19 @@ fn text(n: u64) -> String {
     json!({"at": at, "user": user, "subject": {"version": "1", "resource": resource}}).to_string()
 }
 
-fn apply(store: &StateStore, command: Command) {
+pub(crate) fn apply(store: &StateStore, command: Command) {
     let replies =
         store.apply(&[command_entry(store.applied_index() + 1, Actor::Node, command)]).unwrap();
     outcome::codec::decode(&replies[0]).unwrap().unwrap();
 }
 
-fn append(store: &StateStore, count: u64, lost: u64, text: impl Fn(u64) -> String) {
+pub(crate) fn append(store: &StateStore, count: u64, lost: u64, text: impl Fn(u64) -> String) {
     let first = store.read(|view| view.state.last_audit_sequence(1)) + 1 + lost;
     let texts = AuditTexts::compressed(&(first..first + count).map(text).collect::<Vec<_>>());
     apply(store, Command::ChainAudit { node: 1, first, lost, texts });
 }
 
-fn empty_store(datadir: &Datadir) -> StateStore {
+pub(crate) fn empty_store(datadir: &Datadir) -> StateStore {
     store_at_level(datadir, feature_level::NEWEST)
 }
 
@@ -57,20 +57,18 @@ fn store_at_level(datadir: &Datadir, level: u32) -> StateStore {
     store
 }
 
+pub(crate) fn checkpoint(head: AuditHead) -> AuditCheckpoint {
+    let (number, hash) = (head.last, head.hash);
+    AuditCheckpoint { number, hash, at: Timestamp(0), key: [0; 32], signature: [0; 64] }
+}
+
 /// Enough for two segments and a tail, with checkpoints and one gap.
 fn fill(store: &StateStore) {
     for round in 0..20 {
         append(store, 1, if round == 3 { 5 } else { 0 }, text);
         append(store, 998, 0, text);
         let head = store.read(|view| view.state.audit_head());
-        let checkpoint = AuditCheckpoint {
-            number: head.last,
-            hash: head.hash,
-            at: Timestamp(0),
-            key: [0; 32],
-            signature: [0; 64],
-        };
-        apply(store, Command::CheckpointAudit { checkpoint });
+        apply(store, Command::CheckpointAudit { checkpoint: checkpoint(head) });
     }
 }
 
@@ -80,15 +78,15 @@ fn filled_store(datadir: &Datadir) -> StateStore {
     store
 }
 
-fn new_datadir() -> Datadir {
+pub(crate) fn new_datadir() -> Datadir {
     simulated_datadir(&SimDisk::new(1)).0
 }
 
-fn compact(store: &StateStore) -> usize {
+pub(crate) fn compact(store: &StateStore) -> usize {
     (0..100).take_while(|_| store.compact_audit_chain().unwrap()).count()
 }
 
-fn all_records(store: &StateStore) -> Vec<(u64, AuditRecord)> {
+pub(crate) fn all_records(store: &StateStore) -> Vec<(u64, AuditRecord)> {
     store.audit_records(0, usize::MAX, usize::MAX).unwrap()
 }
 
@@ -122,7 +120,7 @@ fn rows(engine: &dyn Engine, table: Table) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Pages through a search, as a client does.
-fn search(
+pub(crate) fn search(
     store: &StateStore,
     query: &AuditQuery<'_>,
     order: Order,
@@ -146,7 +144,7 @@ fn compaction_changes_neither_the_records_nor_the_state_hash() {
     let store = filled_store(&datadir);
     let (records, hash) = (all_records(&store), store.state_hash().unwrap());
     let earlier = store.current();
-    assert_eq!(compact(&store), 2);
+    assert_eq!(compact(&store), 4, "two segments are written and sealed");
     assert!(earlier.view().audit_chain().records(0, usize::MAX, usize::MAX).unwrap() == records);
     drop(earlier);
     store.release_audit_rows().unwrap();
@@ -166,6 +164,8 @@ fn compaction_waits_until_all_members_can_read_segments() {
     assert_eq!(compact(&store), 0);
     apply(&store, Command::RaiseLevel { level: feature_level::AUDIT_SEGMENTS });
     assert_eq!(compact(&store), 2);
+    apply(&store, Command::RaiseLevel { level: feature_level::SEALED_SEGMENTS });
+    assert_eq!(compact(&store), 2, "they are sealed");
 }
 
 #[test]
@@ -177,6 +177,7 @@ fn compaction_runs_concurrently_with_itself_and_with_appends() {
         scope.spawn(|| compact(&store));
         fill(&store);
     });
+    assert!(all_records(&store) == all_records(&plain));
     assert_eq!(store.state_hash().unwrap(), plain.state_hash().unwrap());
 }
 
@@ -188,7 +189,7 @@ fn longest_and_shortest_records_survive_compaction() {
         append(&store, 1024, 0, |_| String::new());
     }
     let records = all_records(&store);
-    assert_eq!(compact(&store), 1);
+    assert_eq!(compact(&store), 2);
     assert!(all_records(&store) == records);
 }
 
@@ -252,11 +253,13 @@ fn expired_records_disappear_at_once_and_their_rows_with_the_next_step() {
             search(&store, &AuditQuery::default(), Order::OldestFirst).unwrap()
                 == all_records(&plain)
         );
-        assert!(compact(&store) > 0);
+        // Nothing changes while the oldest segment still has a record.
+        assert_eq!(compact(&store) > 0, ![4500, 8500, 16_500].contains(&first), "{first}");
+        assert!(all_records(&store) == all_records(&plain));
         assert_eq!(store.state_hash().unwrap(), plain.state_hash().unwrap());
     }
     reopen(store, &datadir, |engine, _| {
-        for table in [Table::AuditPage, Table::AuditSegment, Table::AuditIndex] {
+        for table in [Table::AuditPage, Table::AuditSegment, Table::AuditIndex, Table::AuditSeal] {
             assert_eq!(rows(engine, table).len(), 0, "{table:?}");
         }
     });
@@ -280,7 +283,7 @@ fn altered_record_still_fails_verification_after_compaction() {
             )
             .unwrap();
     });
-    assert_eq!(compact(&store), 2);
+    assert_eq!(compact(&store), 4);
     let mut verifier = ChainVerifier::new(1, store.read(|view| view.state.audit_head().base));
     let result = all_records(&store)
         .iter()
@@ -294,7 +297,8 @@ fn search_fails_if_rows_are_missing_or_truncated() {
     for table in [Table::AuditBlock, Table::AuditPage, Table::AuditSegment, Table::AuditIndex] {
         for is_missing in [true, false] {
             let datadir = new_datadir();
-            let store = filled_store(&datadir);
+            let store = store_at_level(&datadir, feature_level::SEALED_SEGMENTS - 1);
+            fill(&store);
             compact(&store);
             let store = reopen(store, &datadir, |engine, batch| {
                 let rows = rows(engine, table);
@@ -318,7 +322,7 @@ fn search_fails_if_rows_are_missing_or_truncated() {
 #[test]
 fn segment_encoding_matches_its_golden_file() {
     let datadir = new_datadir();
-    let store = empty_store(&datadir);
+    let store = store_at_level(&datadir, feature_level::SEALED_SEGMENTS - 1);
     append(&store, 2, 3, text);
     for _ in 0..8 {
         append(&store, 1024, 0, |_| format!(r#"{{"at":"{}","subject":{{}}{:900}}}"#, time(9), ""));

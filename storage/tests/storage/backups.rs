@@ -18,7 +18,7 @@ use crate::fixtures::{create_account_and_variable, issue_token, real_datadir, si
 /// Bytes of one sealed chunk.
 const CHUNK: usize = (64 << 10) + 16;
 
-fn master(byte: u8) -> MasterKey {
+pub(crate) fn master(byte: u8) -> MasterKey {
     MasterKey::from_secret(&Secret::new(vec![byte; 32])).unwrap()
 }
 
@@ -33,13 +33,13 @@ fn origin() -> BackupOrigin {
     }
 }
 
-struct TestBackup {
-    bytes: Vec<u8>,
+pub(crate) struct TestBackup {
+    pub(crate) bytes: Vec<u8>,
     header: usize,
     hash: StateHash,
 }
 
-fn make_backup(store: &StateStore) -> TestBackup {
+pub(crate) fn make_backup(store: &StateStore) -> TestBackup {
     make_backup_as(store, origin())
 }
 

@@ -129,7 +129,7 @@ fn digest_does_not_depend_on_audit_compaction() {
         assert_eq!(compacted.apply(&entries).unwrap(), plain.apply(&entries).unwrap());
         steps += u32::from(compacted.compact_audit_chain().unwrap());
     }
-    assert_eq!((steps, compacted.digests()), (1, plain.digests()));
+    assert_eq!((steps, compacted.digests()), (2, plain.digests()));
 }
 
 #[test]

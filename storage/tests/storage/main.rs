@@ -9,6 +9,7 @@
 )]
 
 mod audit;
+mod audit_segments;
 mod backups;
 mod coverage;
 mod crash;

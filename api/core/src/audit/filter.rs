@@ -93,10 +93,17 @@ impl AuditSearch for AuditFilter {
             return Ok(None);
         }
         let mut oldest = None;
-        chain.for_each(0, |_, record| {
+        let read = chain.for_each(0, |_, record| {
             oldest = StoredRecord::from_text(&record.text).map(|record| record.at);
             if oldest.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
+        });
+        match read {
+            // A later time makes the caller report expired records more often, and never less.
+            Err(StorageError::AuditRecordsMissing { last, .. }) => {
+                oldest = chain.latest_time(&chain.sealed_segment(last)?)?;
+            }
+            read => read?,
+        }
         Ok((oldest.is_none() || self.since <= oldest).then(|| oldest.unwrap_or_default()))
     }
 

@@ -129,10 +129,10 @@ pub fn syslog_line(host: &str, number: u64, record: &AuditRecord) -> String {
     .to_line()
 }
 
-/// The line that replaces records which were trimmed from the chain before they were sent.
-pub fn syslog_gap_line(host: &str, from: u64, to: u64) -> String {
+/// The line that replaces records which were trimmed from the chain, or lost, before they were sent.
+pub fn syslog_gap_line(host: &str, from: u64, to: u64, fate: &str) -> String {
     let message = format!(
-        "Records {from} to {to} of the audit chain were pruned before they could be forwarded"
+        "Records {from} to {to} of the audit chain were {fate} before they could be forwarded"
     );
     let (priority, message_id) = (GAP_PRIORITY, "audit-gap");
     SyslogFields { priority, host, message_id, message: &message, ..SyslogFields::default() }
@@ -216,6 +216,9 @@ mod tests {
         let line = syslog_line("n1", 42, &chained(checkpoint.to_text()));
         assert!(line.starts_with("<85>1 1970-01-01T00:00:00.001Z n1 conjur - audit-checkpoint ["));
         assert!(line.ends_with(&format!("] {}", checkpoint.to_text())));
-        assert!(syslog_gap_line("n1", 1, 2).starts_with("<84>1 - n1 conjur - audit-gap - Records"));
+        assert!(
+            syslog_gap_line("n1", 1, 2, "pruned")
+                .starts_with("<84>1 - n1 conjur - audit-gap - Records")
+        );
     }
 }

@@ -7,7 +7,7 @@ use conclave_domain::model::site::Promotion;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::types::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::types::time::Timestamp;
-use conclave_storage::{StateStore, StorageError};
+use conclave_storage::{MissingStatus, StateStore, StorageError, View};
 
 use crate::audit::StoredRecord;
 use crate::timeline;
@@ -67,14 +67,15 @@ impl FetchLog {
         let first = head.last.saturating_sub(READ_MAX).max(head.first);
         let mut next = (progress.position + 1).max(first);
         while next <= head.last {
-            let records = match state.audit_records(next, PAGE, usize::MAX) {
+            let read =
+                |view: &View<'_>| view.audit_chain().records_until_missing(next, PAGE, usize::MAX);
+            let records = match state.read(read) {
                 // They are as unknown as those that have expired.
-                Err(StorageError::AuditRecordsMissing { first, last, is_unavailable: true }) => {
-                    if first <= next {
-                        next = last + 1;
-                        continue;
-                    }
-                    state.audit_records(next, (next..first).count(), usize::MAX)?
+                Err(StorageError::AuditRecordsMissing { last, status, .. })
+                    if status != MissingStatus::Fetching =>
+                {
+                    next = last + 1;
+                    continue;
                 }
                 records => records?,
             };

@@ -59,8 +59,8 @@ impl Nemesis {
         while planned.next().is_some() || self.faults.prolong_for_upgrade() {
             sleep(Duration::from_millis(self.rng.between(200, 3_000))).await;
             self.observer.sample();
-            self.observer.check_records();
-            segments::damage(&self.cluster, &mut self.damage);
+            self.observer.records.check(&self.cluster);
+            segments::damage(&self.cluster, &self.observer.records, &mut self.damage);
             match self.rng.below(12) {
                 0..=3 => self.jump(),
                 4 => self.drift(),
@@ -117,6 +117,7 @@ impl Nemesis {
     /// There is one long downtime at most, because nothing can replace a root that has expired.
     async fn restart_everything(&mut self) {
         self.observer.sample();
+        self.observer.records.check(&self.cluster);
         for at in 0..self.cluster.installations.len() {
             self.faults.crash(at, None);
         }
@@ -131,6 +132,6 @@ impl Nemesis {
         for violation in self.faults.restart_all().await {
             self.cluster.findings.report(violation.invariant, violation.detail);
         }
-        self.observer.check_records();
+        self.observer.records.check(&self.cluster);
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Observer {
     is_majority_wrong: Cell<bool>,
     /// The last deleted position of each kind of data.
     deleted: Cell<[u64; 4]>,
-    records: KnownRecords,
+    pub(super) records: KnownRecords,
 }
 
 impl Observer {
@@ -76,11 +76,6 @@ impl Observer {
         if let Some(violation) = digests::reported(&self.cluster.simulation) {
             self.cluster.findings.report(violation.invariant, violation.detail);
         }
-    }
-
-    pub(super) fn check_records(&self) {
-        let [.., deleted] = self.deleted.get();
-        self.records.check(&self.cluster, deleted + 1);
     }
 
     /// The last acknowledged load that has left the history, the journal and the trash, and the last deleted audit record.

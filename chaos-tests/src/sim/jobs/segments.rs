@@ -1,6 +1,6 @@
 //! Damages the files of audit segments, and checks that no member returns wrong records, and that none are lost.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -12,18 +12,37 @@ use crate::rng::Rng;
 
 pub(super) const AUDIT_CHAIN: &str = "J4 no audit record is lost or omitted";
 
-/// The hashes of the records that any member has returned.
 #[derive(Default)]
-pub(super) struct KnownRecords(RefCell<BTreeMap<u64, Digest>>);
+pub(super) struct KnownRecords {
+    /// Of the records that any member has returned.
+    hashes: RefCell<BTreeMap<u64, Digest>>,
+    /// The first record that no member has deleted. Before it, a crash can bring back records without their files.
+    first: Cell<u64>,
+    /// The members that had all records and were not damaged since, with the number of their snapshot installations.
+    complete: RefCell<BTreeMap<u64, u64>>,
+}
 
 impl KnownRecords {
-    /// Reads the chain of each member from record `first` on. Before that, a crash can bring back records without their files.
-    pub(super) fn check(&self, cluster: &Cluster, first: u64) {
+    /// Reads the chain of each member. It must be called before each crash.
+    pub(super) fn check(&self, cluster: &Cluster) {
+        for process in cluster.processes() {
+            let first = process.control.state().read(|view| view.state.audit_head().first);
+            self.first.set(self.first.get().max(first));
+        }
         let mut lacking: BTreeMap<u64, usize> = BTreeMap::new();
         for process in cluster.processes() {
-            match self.read(process.control.state(), first) {
+            let (id, state) = (process.control.node_id(), process.control.state());
+            let installations = state.fail_points().hits("snapshot.install.before");
+            match self.read(state) {
+                Ok(missing) if missing.is_empty() => {
+                    self.complete.borrow_mut().insert(id, installations);
+                }
                 Ok(missing) => {
-                    cluster.findings.count("reads of missing segments", !missing.is_empty());
+                    cluster.findings.count("reads of missing segments", true);
+                    if self.complete.borrow().get(&id) == Some(&installations) {
+                        let detail = format!("node {id} has lost record {}", missing[0]);
+                        cluster.findings.report(AUDIT_CHAIN, detail);
+                    }
                     for number in missing {
                         *lacking.entry(number).or_default() += 1;
                     }
@@ -38,11 +57,12 @@ impl KnownRecords {
     }
 
     /// Returns the records that the member reports as missing.
-    fn read(&self, state: &StateStore, first: u64) -> Result<Vec<u64>, String> {
-        let (version, mut known, mut missing) = (state.current(), self.0.borrow_mut(), Vec::new());
+    fn read(&self, state: &StateStore) -> Result<Vec<u64>, String> {
+        let (version, mut known, mut missing) =
+            (state.current(), self.hashes.borrow_mut(), Vec::new());
         let view = version.view();
         let chain = view.audit_chain();
-        let mut next = first.max(chain.head.first);
+        let mut next = self.first.get().max(chain.head.first);
         loop {
             let result = chain.for_each(next, |number, record| {
                 if number != next || *known.entry(number).or_insert(record.hash) != record.hash {
@@ -65,8 +85,11 @@ impl KnownRecords {
 }
 
 /// Deletes or truncates one member's file of a segment that all members have.
-pub(super) fn damage(cluster: &Cluster, rng: &mut Rng) -> Option<()> {
-    let all: Vec<_> = cluster.processes().map(|process| process.control.state().clone()).collect();
+pub(super) fn damage(cluster: &Cluster, known: &KnownRecords, rng: &mut Rng) -> Option<()> {
+    let (ids, all): (Vec<_>, Vec<_>) = cluster
+        .processes()
+        .map(|process| (process.control.node_id(), process.control.state().clone()))
+        .unzip();
     if all.len() < cluster.installations.len().max(2) {
         return None;
     }
@@ -79,7 +102,9 @@ pub(super) fn damage(cluster: &Cluster, rng: &mut Rng) -> Option<()> {
     };
     let segment = newest(&all[0])?;
     all.iter().all(|state| newest(state) == Some(segment)).then_some(())?;
-    let datadir = all[rng.index(all.len())].datadir();
+    let victim = rng.index(all.len());
+    known.complete.borrow_mut().remove(&ids[victim]);
+    let datadir = all[victim].datadir();
     let (disk, groups) = (datadir.disk(), datadir.segments_dir());
     let group = groups.join(disk.list_dir(&groups).ok()?.first()?);
     let names = disk.list_dir(&group).ok()?;

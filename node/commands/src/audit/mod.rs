@@ -61,6 +61,9 @@ pub struct VerifyArgs {
     /// Multiple files must form one chain without missing records. --key applies to the newest file.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     file: Vec<PathBuf>,
+    /// Start at this record instead of the oldest one.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "file")]
+    from: Option<u64>,
     /// Expected public audit key in hexadecimal, as printed by an earlier verification.
     #[arg(long, value_name = "HEX", value_parser = parse_key)]
     key: Option<AuditKeyArg>,
@@ -81,6 +84,9 @@ fn parse_key(text: &str) -> Result<AuditKeyArg, String> {
 pub struct ExportArgs {
     #[command(flatten)]
     target: NodeArg,
+    /// Start at this record instead of the oldest one.
+    #[arg(long, value_name = "NUMBER")]
+    from: Option<u64>,
     /// File to create, or - for standard output (the default).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -95,7 +101,10 @@ pub async fn audit(command: AuditCommand, output: OutputFormat) -> Result<(), Fa
         AuditCommand::Verify(args) => {
             let trusted = args.key.map(|key| key.0);
             let found = match args.file.as_slice() {
-                [] => verify_node(&mut args.target.connect().await?, trusted.as_ref()).await?,
+                [] => {
+                    verify_node(&mut args.target.connect().await?, trusted.as_ref(), args.from)
+                        .await?
+                }
                 files => verify_files(files, trusted.as_ref())?,
             };
             show_finding(found, output)
@@ -139,15 +148,23 @@ fn show_finding(
 }
 
 async fn read_page(connection: &mut Connection, from: u64) -> Result<AuditPage, Failure> {
-    connection.send(&ReadAudit { from }).await?.try_into()
+    connection.send(&ReadAudit { from, first: None }).await?.try_into()
+}
+
+async fn read_first_page(
+    connection: &mut Connection,
+    first: Option<u64>,
+) -> Result<AuditPage, Failure> {
+    connection.send(&ReadAudit { from: 0, first }).await?.try_into()
 }
 
 /// Verifies the chain of a node. `trusted` is the expected audit key.
 pub async fn verify_node(
     connection: &mut Connection,
     trusted: Option<&[u8; 32]>,
+    first: Option<u64>,
 ) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {
-    let mut page = read_page(connection, 0).await?;
+    let mut page = read_first_page(connection, first).await?;
     let (head, keys) = (page.head, page.keys.clone());
     if let Err(reason) = keys.ensure_current(trusted) {
         return Ok(Err(AuditChainError { number: head.first, reason }));
@@ -173,7 +190,7 @@ pub async fn verify_node(
 
 async fn export(args: ExportArgs) -> Result<(), Failure> {
     let connection = &mut args.target.connect().await?;
-    let mut page = read_page(connection, 0).await?;
+    let mut page = read_first_page(connection, args.from).await?;
     let path = args.out.filter(|path| !is_stdout(path));
     let mut out: Box<dyn Write> = match &path {
         None => Box::new(std::io::stdout().lock()),

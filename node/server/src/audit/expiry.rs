@@ -7,8 +7,8 @@ use conclave_domain::model::audit::{AuditRecord, TRIM_RECORDS_MAX};
 use conclave_domain::model::records::Digest;
 use conclave_domain::model::retention_time::Cutoff;
 use conclave_domain::types::time::Timestamp;
-use conclave_storage::StorageError;
 use conclave_storage::audit::AuditChain;
+use conclave_storage::{MissingStatus, StorageError};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -82,14 +82,21 @@ pub(crate) fn select_batch(
     Ok(trims)
 }
 
-/// The oldest segment and the time of its latest record, if no member can supply it.
-pub(crate) fn unavailable(chain: AuditChain<'_>) -> Result<Option<(Trim, Timestamp)>, Failure> {
+/// The oldest segment and the time of its latest record, if no member can supply it. An archive must not get a hole while
+/// a member that is down may still have the records.
+pub(crate) fn unavailable(
+    chain: AuditChain<'_>,
+    is_archived: bool,
+) -> Result<Option<(Trim, Timestamp)>, Failure> {
     let read = || {
-        let Err(StorageError::AuditRecordsMissing { last, is_unavailable: true, .. }) =
+        let Err(StorageError::AuditRecordsMissing { last, status, .. }) =
             chain.records(chain.head.first, 1, 0)
         else {
             return Ok(None);
         };
+        if status == MissingStatus::Fetching || (is_archived && status != MissingStatus::Lost) {
+            return Ok(None);
+        }
         let segment = chain.sealed_segment(last)?;
         let time = chain.latest_time(&segment)?.filter(|_| last < chain.head.last_checkpointed);
         let trim = Trim { last, hash: Digest(segment.hash) };

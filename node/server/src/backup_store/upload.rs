@@ -121,7 +121,8 @@ pub(crate) async fn back_up(
     }
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
     let (config, retention) = (config.clone(), retention_of(node, config).await);
-    let retention = match info.missing_audit_records {
+    let lost = conclave_storage::audit::count_records(&node.core.state.lost_audit_records());
+    let retention = match info.missing_audit_records.filter(|count| *count > lost) {
         None => retention,
         Some(count) => Err(Failure::new(
             Exit::Unavailable,

@@ -102,15 +102,22 @@ pub(crate) async fn fetch(control: &Control, member: u64, numbers: Range<u64>) -
 /// Refuses to remove a member that may have the last copy of audit records.
 pub(crate) async fn check_removal(control: &Control, removed: u64) -> Result<(), Failure> {
     let state = control.state().clone();
-    let take = move || Inventory::take(&state, true).context(Exit::Fault, UNREADABLE);
-    let own = control.blocking(take).await?;
-    if own.missing.is_empty() && removed != control.node_id() {
+    let take = move || {
+        let own = Inventory::take(&state, true)?;
+        let sealed = own.numbers.start..state.read(|view| view.audit_chain().sealed_end())?;
+        Ok::<_, StorageError>((own, sealed))
+    };
+    let (own, sealed) = control.blocking(move || take().context(Exit::Fault, UNREADABLE)).await?;
+    if sealed.is_empty() || (own.missing.is_empty() && removed != control.node_id()) {
         return Ok(());
     }
-    let first = own.numbers.start;
+    let mut needed = RangeSet::from_iter(Some(sealed));
+    for numbers in control.state().lost_audit_records() {
+        needed.remove(numbers);
+    }
     let mut all = inventories(control, true).await;
     all.push((control.node_id(), own));
-    let Some(Range { start, end }) = last_copies(&all, removed, first).into_iter().next() else {
+    let Some(Range { start, end }) = last_copies(&all, removed, needed).into_iter().next() else {
         return Ok(());
     };
     let text = format!(
@@ -121,16 +128,19 @@ pub(crate) async fn check_removal(control: &Control, removed: u64) -> Result<(),
     Err(Failure::new(Exit::Refused, text))
 }
 
-/// The records from `first` on that the remaining members lack, unless `removed` is known to lack them too.
-fn last_copies(inventories: &[(u64, Inventory)], removed: u64, first: u64) -> RangeSet<u64> {
-    let (leaving, remaining): (Vec<_>, Vec<_>) =
-        inventories.iter().partition(|(id, _)| *id == removed);
-    let mut needed: RangeSet<u64> = remaining.iter().flat_map(|(_, one)| one.missing()).collect();
-    let held = remaining.iter().flat_map(|(_, one)| one.held());
-    let already_lost = leaving.iter().flat_map(|(_, one)| one.missing());
-    held.chain(already_lost)
-        .chain(std::iter::once(0..first))
-        .for_each(|numbers| needed.remove(numbers));
+/// Those of the `needed` records that no remaining member has, unless `removed` is known to lack them too.
+fn last_copies(
+    inventories: &[(u64, Inventory)],
+    removed: u64,
+    mut needed: RangeSet<u64>,
+) -> RangeSet<u64> {
+    for (id, inventory) in inventories {
+        let unaffected =
+            if *id == removed { inventory.missing().collect() } else { inventory.held() };
+        for numbers in unaffected {
+            needed.remove(numbers);
+        }
+    }
     needed
 }
 
@@ -145,7 +155,7 @@ mod tests {
             (id, Inventory { numbers: 1..end, missing })
         };
         let at_risk = |all: &[_], first| {
-            last_copies(all, 3, first)
+            last_copies(all, 3, std::iter::once(first..100).collect())
                 .into_iter()
                 .map(|one| (one.start, one.end))
                 .collect::<Vec<_>>()
@@ -161,6 +171,7 @@ mod tests {
             "lagging"
         );
         assert_eq!(at_risk(&[member(1, 100, &[(1, 60)])], 20), [(20, 60)], "expired");
+        assert_eq!(at_risk(&[member(3, 100, &[])], 1), [(1, 100)], "no other member responds");
         assert_eq!(
             at_risk(&[member(1, 100, &[(1, 60)]), member(3, 100, &[(1, 30)])], 1),
             [(30, 60)]

@@ -12,12 +12,15 @@ use crate::process::metrics::AUDIT_UNINDEXED;
 const ACTION: &str = "cannot compact the audit chain";
 /// The rows of a backlog of this many steps, as after an upgrade, are in files that the database rarely rewrites.
 const BACKLOG_STEPS: usize = 64;
+/// Limits the records that are on disk twice to about half a GiB.
+const UNRELEASED_STEPS_MAX: usize = 1024;
+const SNAPSHOT_DEADLINE: Duration = Duration::from_mins(10);
 
 #[derive(Default)]
 pub(super) struct AuditCompaction {
     /// The entry at which nothing was left to do.
     compacted_at: Option<u64>,
-    /// The steps since then.
+    /// The steps since then, or since their rows were released.
     steps: usize,
 }
 
@@ -38,25 +41,35 @@ impl Job for AuditCompaction {
             return Ok(Next::Idle);
         }
         let state = control.state().clone();
-        if control.blocking(move || step(&state).context(Exit::Fault, ACTION)).await? {
-            self.steps += 1;
-            return Ok(Next::After(Duration::ZERO));
-        }
-        if self.steps >= BACKLOG_STEPS {
+        let is_full = control.raft().is_disk_full();
+        let step = move || step(&state, is_full).context(Exit::Fault, ACTION);
+        let was_due = control.blocking(step).await?;
+        self.steps += usize::from(was_due);
+        if self.steps >= if was_due { UNRELEASED_STEPS_MAX } else { BACKLOG_STEPS } {
             let state = control.state().clone();
             control
                 .blocking(move || state.release_audit_rows().context(Exit::Fault, ACTION))
                 .await?;
+            // The previous one has links to the old files.
+            control
+                .raft()
+                .create_snapshot(SNAPSHOT_DEADLINE)
+                .await
+                .context(Exit::Failed, ACTION)?;
+            self.steps = 0;
         }
-        *self = Self { compacted_at: applied, steps: 0 };
+        if was_due {
+            return Ok(Next::After(Duration::ZERO));
+        }
+        *self = Self { compacted_at: applied.filter(|_| !is_full), steps: 0 };
         Ok(Next::Idle)
     }
 }
 
-fn step(state: &StateStore) -> Result<bool, StorageError> {
+fn step(state: &StateStore, is_disk_full: bool) -> Result<bool, StorageError> {
     let unindexed = state.read(|view| view.audit_chain().tail())?.count();
     gauge!(AUDIT_UNINDEXED).set(u32::try_from(unindexed).unwrap_or(u32::MAX));
-    let was_due = state.compact_audit_chain()?;
+    let was_due = !is_disk_full && state.compact_audit_chain()?;
     if !was_due {
         state.remove_unused_segments()?;
     }

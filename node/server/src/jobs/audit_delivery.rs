@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use conclave_api_core::audit::{syslog_gap_line, syslog_line};
-use conclave_storage::{StorageError, View};
+use conclave_storage::{MissingStatus, StorageError, View};
 use tokio::time::Instant;
 
 /// How often to check for new records.
@@ -20,7 +20,7 @@ const RECORDS_MAX: usize = 512;
 const BYTES_MAX: usize = 1 << 20;
 
 /// The lines for the next records from a number on, and the number after them. `host_of` names the node that has made a
-/// record, or returns `None` to skip it. If the chain has deleted records, a line from `sender` says which.
+/// record, or returns `None` to skip it. If the chain has deleted or lost records, a line from `sender` says which.
 pub(super) fn lines_from(
     view: &View<'_>,
     from: u64,
@@ -29,8 +29,14 @@ pub(super) fn lines_from(
 ) -> Result<(u64, Vec<String>), StorageError> {
     let chain = view.audit_chain();
     let first = chain.head.first.max(from);
-    let records = chain.records(first, RECORDS_MAX, BYTES_MAX)?;
-    let gap = (from < first).then(|| syslog_gap_line(sender, from, first - 1));
+    let gap = (from < first).then(|| syslog_gap_line(sender, from, first - 1, "pruned"));
+    let records = match chain.records_until_missing(first, RECORDS_MAX, BYTES_MAX) {
+        Err(StorageError::AuditRecordsMissing { last, status: MissingStatus::Lost, .. }) => {
+            let loss = syslog_gap_line(sender, first, last, "lost");
+            return Ok((last + 1, gap.into_iter().chain([loss]).collect()));
+        }
+        records => records?,
+    };
     let lines = records.iter().filter_map(|(number, record)| {
         Some(syslog_line(&host_of(record.origin().0)?, *number, record))
     });

@@ -1,7 +1,7 @@
 //! Finds the point at which a promotion has replaced the end of the audit chain, so that an output can return to it.
 
 use conclave_domain::types::digest::hex;
-use conclave_storage::{StateStore, StorageError};
+use conclave_storage::{MissingStatus, StateStore, StorageError};
 use serde::{Deserialize, Serialize};
 
 /// The numbers and hashes of earlier ends of the chain, oldest first. Their spacing doubles with their age, so a few
@@ -25,7 +25,10 @@ impl ChainMarks {
     pub(super) fn verify(&mut self, state: &StateStore) -> Result<u64, StorageError> {
         let first = state.read(|view| view.state.audit_head().first);
         while let Some((number, hash)) = self.0.last() {
-            let found = state.audit_records(*number, 1, 0)?.pop();
+            let found = match state.audit_records(*number, 1, 0) {
+                Err(StorageError::AuditRecordsMissing { status: MissingStatus::Lost, .. }) => None,
+                records => records?.pop(),
+            };
             if *number < first || found.is_some_and(|(_, record)| hex(&record.hash.0) == *hash) {
                 return Ok(number + 1);
             }

@@ -57,7 +57,15 @@ pub(super) async fn run_output(source: &RecordSource, output: &AuditOutput) {
     let name = name_of(output);
     let file = source.dir.join(format!("output-{name}.place"));
     // A new output starts with new records.
-    let begin = source.state.read(|view| view.state.audit_head().last) + 1;
+    let (mut applied, mut begin) =
+        source.state.read(|view| (view.applied.0, view.state.audit_head().last + 1));
+    // On a new member, those are the ones after the files that its snapshot names.
+    while applied == 0 {
+        sleep(LOOK_EVERY).await;
+        (applied, begin) = source
+            .state
+            .read(|view| (view.applied.0, view.audit_chain().sealed_end().unwrap_or(1)));
+    }
     let is_remote = matches!(output, AuditOutput::Syslog(_));
     let mut position = match OutputPosition::open(file, begin, is_remote).await {
         Ok(position) => position,

@@ -5,69 +5,181 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_storage::audit::SealedSegment;
+use conclave_storage::audit::{SealedSegment, count_records};
 use conclave_storage::{StateStore, StorageError};
 use metrics::gauge;
-use rangemap::RangeSet;
+use rangemap::{RangeMap, RangeSet};
 
 use crate::cluster::audit_segments::{fetch, inventories};
 use crate::process::metrics::AUDIT_MISSING;
 
 /// After so many segments, the members are asked again what they have.
 const SEGMENTS_PER_ROUND: usize = 64;
+/// Longer than a restart of the member that has the records.
+const UNAVAILABLE_AFTER: Duration = Duration::from_secs(20);
+/// Gives the operator time to put the files back, before the collector and the archive skip their records.
+const LOST_AFTER: Duration = Duration::from_hours(24);
 
-pub(super) struct AuditRepair;
+#[derive(Default)]
+pub(super) struct AuditRepair {
+    /// The next round continues below this record.
+    position: Option<u64>,
+    /// The records for which no member has sent a valid copy.
+    refused: RangeSet<u64>,
+    /// Those that no reachable member supplies.
+    unsupplied: Shortage,
+    /// Those that every member has reported as missing.
+    absent: Shortage,
+}
+
+/// Records, with the uptime since which they have been in some condition.
+#[derive(Default)]
+struct Shortage(RangeMap<u64, Duration>);
+
+impl Shortage {
+    /// Replaces the records, and returns those that have been among them for this long.
+    fn update(&mut self, records: &RangeSet<u64>, now: Duration, age: Duration) -> RangeSet<u64> {
+        for gap in records.gaps(&(0..u64::MAX)) {
+            self.0.remove(gap);
+        }
+        let new: Vec<_> = records.iter().flat_map(|numbers| self.0.gaps(numbers)).collect();
+        self.0.extend(new.into_iter().map(|numbers| (numbers, now)));
+        let old = self.0.iter().filter(|(_, since)| now.saturating_sub(**since) >= age);
+        old.map(|(numbers, _)| numbers.clone()).collect()
+    }
+
+    fn records(&self) -> RangeSet<u64> {
+        self.0.iter().map(|(numbers, _)| numbers.clone()).collect()
+    }
+}
 
 impl Job for AuditRepair {
     const SPEC: Spec = Spec::new(
         "audit-repair",
         Scope::Member,
-        "Start the members that are down, or copy the segments from a restored backup. Until then, \
-         searches of these records fail on this member, and its backups lack them.",
+        "Keep the other members running and start those that are down, or copy the segments from a restored backup. \
+         Until this member has the records, searches that need them fail on it.",
     )
     .every(Duration::from_secs(2))
     .retry(Duration::from_secs(2), Duration::from_mins(1))
     .problem("audit-records-missing");
 
-    /// Begins with the newest records, which most searches need.
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let missing = match control.state().missing_audit_records() {
-            Some(missing) => missing,
-            None => on_disk(control, StateStore::survey_segments).await?,
-        };
-        gauge!(AUDIT_MISSING).set(u32::try_from(count(&missing)).unwrap_or(u32::MAX));
-        if missing.is_empty() {
-            return Ok(Next::Idle);
+        if control.state().missing_audit_records().is_none() {
+            on_disk(control, StateStore::survey_segments).await?;
         }
-        let members = inventories(control, false).await;
-        let members: Vec<_> =
-            members.iter().map(|(id, inventory)| (*id, inventory.held())).collect();
-        let (mut waiting, mut unavailable, mut repaired) = (missing, RangeSet::new(), 0);
-        while let Some(number) = waiting.last().map(|numbers| numbers.end - 1) {
-            let Some((segment, numbers)) =
-                on_disk(control, move |state| locate(state, number)).await?
-            else {
+        let mut members = Vec::new();
+        if !missing(control).is_empty() {
+            let inventories = inventories(control, false).await;
+            members.extend(inventories.iter().map(|(id, inventory)| (*id, inventory.held())));
+            self.repair_some(control, &members).await?;
+        }
+        let missing = missing(control);
+        gauge!(AUDIT_MISSING).set(u32::try_from(count_records(&missing)).unwrap_or(u32::MAX));
+        let has_all_responses =
+            members.len() + 1 >= control.state().read(|view| view.state.cluster_members().len());
+        let (unavailable, lost) =
+            self.classify(&missing, &members, has_all_responses, control.uptime());
+        let next = match (describe(&unavailable), describe(&missing)) {
+            (Some(records), _) => Next::Degraded(format!("No reachable member has {records}.")),
+            (None, Some(records)) => {
+                Next::Degraded(format!("A member has yet to fetch {records}."))
+            }
+            (None, None) => Next::Idle,
+        };
+        control.state().set_missing_status(unavailable, lost);
+        Ok(next)
+    }
+}
+
+impl AuditRepair {
+    /// Begins with the newest records, which most searches need.
+    async fn repair_some(
+        &mut self,
+        control: &Control,
+        members: &[(u64, RangeSet<u64>)],
+    ) -> Result<(), Failure> {
+        let mut waiting = missing(control);
+        if let Some(position) = self.position.take() {
+            waiting.remove(position..u64::MAX);
+        }
+        for _ in 0..SEGMENTS_PER_ROUND {
+            let Some(number) = waiting.last().map(|numbers| numbers.end - 1) else { break };
+            let found = on_disk(control, move |state| locate(state, number)).await?;
+            let Some((segment, numbers)) = found else { break };
+            if control.raft().is_disk_full() {
                 break;
-            };
+            }
             waiting.remove(numbers.start..u64::MAX);
-            if repair(control, &members, segment, &numbers).await? {
-                repaired += 1;
-                if repaired == SEGMENTS_PER_ROUND {
-                    return Ok(Next::After(Duration::ZERO));
-                }
-            } else {
-                control.state().set_audit_records_unavailable(numbers.clone());
-                unavailable.insert(numbers);
+            self.repair(control, members, segment, numbers).await?;
+            self.position = waiting.last().map(|numbers| numbers.end);
+        }
+        Ok(())
+    }
+
+    async fn repair(
+        &mut self,
+        control: &Control,
+        members: &[(u64, RangeSet<u64>)],
+        segment: SealedSegment,
+        numbers: Range<u64>,
+    ) -> Result<(), Failure> {
+        if on_disk(control, move |state| state.recheck_segment(&segment)).await? {
+            return Ok(());
+        }
+        let mut may_succeed = false;
+        for (member, held) in members {
+            if held.gaps(&numbers).next().is_some() {
+                continue;
+            }
+            let Some(packed) = fetch(control, *member, numbers.clone()).await else {
+                may_succeed = true;
+                continue;
+            };
+            let store = move |state: &StateStore| match state.repair_segment(&segment, &packed) {
+                Err(StorageError::Corrupt { detail, .. }) => Ok(Err(detail)),
+                result => result.map(Ok),
+            };
+            match on_disk(control, store).await? {
+                Ok(()) => return Ok(()),
+                Err(detail) => tracing::warn!(member, detail, "audit.segment_refused"),
             }
         }
-        let Some((oldest, newest)) = unavailable.first().zip(unavailable.last()) else {
-            return Ok(Next::After(Duration::ZERO));
-        };
-        let (count, first, last) = (count(&unavailable), oldest.start, newest.end - 1);
-        let text =
-            format!("no reachable member has {count} of the audit records from {first} to {last}");
-        Err(Failure::new(Exit::Unavailable, text))
+        if !may_succeed && members.iter().any(|(_, held)| held.overlaps(&numbers)) {
+            self.refused.insert(numbers);
+        }
+        Ok(())
     }
+
+    /// Returns the unavailable records and the lost ones.
+    fn classify(
+        &mut self,
+        missing: &RangeSet<u64>,
+        members: &[(u64, RangeSet<u64>)],
+        has_all_responses: bool,
+        now: Duration,
+    ) -> (RangeSet<u64>, RangeSet<u64>) {
+        self.refused = &self.refused & missing;
+        let mut unsupplied = missing.clone();
+        for numbers in members.iter().flat_map(|(_, held)| held.iter()) {
+            unsupplied.remove(numbers.clone());
+        }
+        unsupplied = &unsupplied | &self.refused;
+        let unavailable = self.unsupplied.update(&unsupplied, now, UNAVAILABLE_AFTER);
+        // A member that has since become unreachable still lacks them.
+        let absent =
+            if has_all_responses { unsupplied } else { &unsupplied & &self.absent.records() };
+        (unavailable, self.absent.update(&absent, now, LOST_AFTER))
+    }
+}
+
+fn missing(control: &Control) -> RangeSet<u64> {
+    control.state().missing_audit_records().unwrap_or_default()
+}
+
+fn describe(records: &RangeSet<u64>) -> Option<String> {
+    let (first, last) = (records.first()?.start, records.last()?.end - 1);
+    Some(format!("{} of the audit records from {first} to {last}", count_records(records)))
 }
 
 /// The segment with this record, and its records that have not expired; `None` if this one has.
@@ -83,29 +195,6 @@ fn locate(
     })
 }
 
-async fn repair(
-    control: &Control,
-    members: &[(u64, RangeSet<u64>)],
-    segment: SealedSegment,
-    numbers: &Range<u64>,
-) -> Result<bool, Failure> {
-    if on_disk(control, move |state| state.recheck_segment(&segment)).await? {
-        return Ok(true);
-    }
-    for (member, _) in members.iter().filter(|(_, held)| held.gaps(numbers).next().is_none()) {
-        let Some(packed) = fetch(control, *member, numbers.clone()).await else { continue };
-        let store = move |state: &StateStore| match state.repair_segment(&segment, &packed) {
-            Err(StorageError::Corrupt { detail, .. }) => Ok(Err(detail)),
-            result => result.map(Ok),
-        };
-        match on_disk(control, store).await? {
-            Ok(()) => return Ok(true),
-            Err(detail) => tracing::warn!(member, detail, "audit.segment_refused"),
-        }
-    }
-    Ok(false)
-}
-
 async fn on_disk<T: Send + 'static>(
     control: &Control,
     work: impl FnOnce(&StateStore) -> Result<T, StorageError> + Send + 'static,
@@ -116,6 +205,25 @@ async fn on_disk<T: Send + 'static>(
         .await
 }
 
-fn count(records: &RangeSet<u64>) -> u64 {
-    records.iter().map(|numbers| numbers.end - numbers.start).sum()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_lost_only_long_after_every_member_has_reported_them_missing() {
+        let set = |start, end| RangeSet::from_iter(Some(start..end));
+        let (mut job, mut now) = (AuditRepair::default(), Duration::ZERO);
+        let mut after = |pause, held_from, has_all_responses| {
+            now += pause;
+            let members = [(2, set(held_from, 100))];
+            let (unavailable, lost) = job.classify(&set(1, 31), &members, has_all_responses, now);
+            (count_records(&unavailable), count_records(&lost))
+        };
+        assert_eq!(after(Duration::ZERO, 21, false), (0, 0));
+        assert_eq!(after(UNAVAILABLE_AFTER, 21, false), (20, 0));
+        assert_eq!(after(LOST_AFTER, 11, false), (10, 0), "a member that is down may have them");
+        assert_eq!(after(LOST_AFTER, 11, true), (10, 0));
+        assert_eq!(after(LOST_AFTER, 11, false), (10, 10));
+        assert_eq!(after(Duration::ZERO, 1, true), (0, 0), "the operator has put them back");
+    }
 }

@@ -81,9 +81,9 @@ impl Job for AuditRetention {
             return Ok(Next::After(TRIM_PAUSE));
         }
         let state = control.state().clone();
-        let find = move || state.read(|view| expiry::unavailable(view.audit_chain()));
-        // An archive must not get a hole while a member that is down may still have the records.
-        if let Some((trim, latest)) = control.blocking(find).await?.filter(|_| store.is_none()) {
+        let is_archived = store.is_some();
+        let find = move || state.read(|view| expiry::unavailable(view.audit_chain(), is_archived));
+        if let Some((trim, latest)) = control.blocking(find).await? {
             let cutoff = control.clock().retention().await?.cutoff(period);
             if !cutoff.covers_record(trim.last, Some(latest)) {
                 return Ok(Next::Idle);

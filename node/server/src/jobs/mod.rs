@@ -75,7 +75,7 @@ pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
         row(member, history_retention::HistoryRetention),
         row(member, journal_expiry::JournalExpiry),
         row(member, |_| audit_compaction::AuditCompaction::default()),
-        row(member, |_| audit_repair::AuditRepair),
+        row(member, |_| audit_repair::AuditRepair::default()),
         row(member, audit_retention::AuditRetention::new),
         row(member, certificate_loading::CertificateLoading::new),
         row(member, certificate_renewal::CertificateRenewal),

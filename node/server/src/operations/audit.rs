@@ -20,19 +20,26 @@ fn unreadable(fault: StorageError) -> Failure {
 
 impl Perform for ReadAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let (node, state) = (call.node, call.node.core.state.clone());
-        // Read the head first, so that all records up to it exist when they are read.
-        let head = state.read(|view| view.state.audit_head());
+        let (node, version) = (call.node, call.node.core.state.current());
+        let (first, last) = (self.first.unwrap_or(0), version.view().state.audit_head().last);
+        if first > last {
+            let text = format!("cannot start at record {first}, because the last one is {last}");
+            return Err(Failure::new(Exit::Refused, text));
+        }
         let keys = node.core.keys.current()?;
         let read = move || {
-            state.audit_records(self.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX).map_err(unreadable)
+            let view = version.view();
+            let chain = view.audit_chain();
+            let records = chain.records(self.from.max(first), PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
+            Ok((chain.head_from(first).map_err(unreadable)?, records.map_err(unreadable)?))
         };
+        let (head, records) = node.core.control.blocking(read).await?;
         let page = AuditPage {
             cluster_id: node.identity.cluster_id.clone(),
             keys: keys.audit_keys,
             head,
             end: keys.audit_key.sign_checkpoint(head.last, head.hash, SystemClock.now()).to_text(),
-            records: node.core.control.blocking(read).await?,
+            records,
         };
         Ok(page.into())
     }

@@ -19,6 +19,7 @@ use conclave_domain::types::time::Clock;
 use conclave_raft::node::resume::Host as _;
 use conclave_raft::transport::is_listening;
 use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};
+use conclave_storage::audit::count_records;
 use conclave_storage::seal::{MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
@@ -141,6 +142,9 @@ pub fn inspect(
         active_site: sites.map(|sites| sites.active.clone()),
         applied,
         last: log.last().map_or(applied, |(index, _)| index.max(applied)),
+        missing_audit_records: count_records(
+            &state.survey_segments().context(Exit::Fault, "storage")?,
+        ),
         others,
         begun,
         replaced_by: retired_by(&log).context(Exit::Fault, "storage")?,

@@ -25,23 +25,32 @@ pub struct Contents {
     pub accounts: usize,
     /// A role and its API key for each account in which some role may log in from any address.
     pub logins: Vec<(RoleId, Zeroizing<String>)>,
+    /// The audit record after those that an incomplete backup lacks.
+    pub audit_start: Option<u64>,
 }
 
 /// Decrypts every value of a stopped node. Blocks.
 ///
 /// # Errors
 /// When a row or a value is damaged.
-pub fn examine(config: &Config, passphrase: &Secret) -> Result<Contents, Failure> {
+pub fn examine(
+    config: &Config,
+    passphrase: &Secret,
+    missing_audit_records: Option<u64>,
+) -> Result<Contents, Failure> {
     const DAMAGED: &str = "the restored data is damaged";
     let folder = NodeDir::new(&config.node.data);
     let root_key = folder.root_key(&open_master_key(&config.unseal, &folder, Some(passphrase))?)?;
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
     let datadir = datadir.context(Exit::Fault, "data directory")?;
     let store = StateStore::open(&datadir).context(Exit::Fault, "storage")?;
-    let read = read_everything(&store, &root_key, None).map_err(BackupError::in_contents);
+    let read =
+        read_everything(&store, &root_key, missing_audit_records).map_err(BackupError::in_contents);
     let (cipher, values) = read.context(Exit::Failed, DAMAGED)?;
+    let missing = store.survey_segments().context(Exit::Failed, DAMAGED)?;
+    let audit_start = missing.last().map(|numbers| numbers.end);
     store.read(|view| {
-        let mut contents = Contents { values, accounts: 0, logins: Vec::new() };
+        let mut contents = Contents { values, audit_start, accounts: 0, logins: Vec::new() };
         for (account, _) in view.state.accounts() {
             contents.accounts += 1;
             if let Some((role, sealed)) = unrestricted_login(view.state, account) {

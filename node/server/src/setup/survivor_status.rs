@@ -27,6 +27,8 @@ pub struct SurvivorStatus {
     pub applied: u64,
     /// Index of the last entry on its disk; perhaps no majority has stored it.
     pub last: u64,
+    /// The number of audit records that it has yet to fetch.
+    pub missing_audit_records: u64,
     /// The other members that it knows.
     pub others: Vec<OtherMember>,
     /// Whether an earlier recovery was interrupted here.
@@ -63,6 +65,10 @@ impl SurvivorStatus {
                 "It has applied all entries up to {applied}; its disk has entries up to {last}."
             ),
         ]);
+        let missing = self.missing_audit_records;
+        let condition = condition.then(Text::lines((missing > 0).then(|| {
+            format!("It LACKS {missing} audit records. Keep the data directory of a member that has them.")
+        })));
         let others = self.others.iter().map(|other| {
             let part = if other.votes {
                 "voter"
@@ -179,6 +185,7 @@ mod tests {
             active_site: Some("a".to_owned()),
             applied: 1,
             last: 1,
+            missing_audit_records: 0,
             others: others.collect(),
             begun: false,
             replaced_by: None,
