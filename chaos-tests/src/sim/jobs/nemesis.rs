@@ -69,7 +69,7 @@ impl Nemesis {
                 7 => self.heal(),
                 8 => {
                     let at = self.faults.any_machine();
-                    self.faults.crash(at, None);
+                    self.crash(at);
                 }
                 9 => self.restart_everything().await,
                 _ => self.start_machines().await,
@@ -82,6 +82,11 @@ impl Nemesis {
             self.restart_everything().await;
         }
         self.start_machines().await;
+    }
+
+    fn crash(&mut self, at: usize) {
+        let power_cut = self.damage.chance(500).then(|| self.damage.next_u64());
+        self.faults.crash(at, power_cut);
     }
 
     fn jump(&mut self) {
@@ -119,7 +124,7 @@ impl Nemesis {
         self.observer.sample();
         self.observer.records.check(&self.cluster);
         for at in 0..self.cluster.installations.len() {
-            self.faults.crash(at, None);
+            self.crash(at);
         }
         if self.rng.chance(600) && !std::mem::replace(&mut self.has_had_downtime, true) {
             self.cluster.findings.count("downtimes", true);

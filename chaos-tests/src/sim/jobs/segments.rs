@@ -113,6 +113,8 @@ pub(super) fn damage(cluster: &Cluster, known: &KnownRecords, rng: &mut Rng) -> 
     if rng.chance(500) {
         disk.remove(&group.join(name)).ok()
     } else {
-        disk.open_file(&group.join(name)).ok()??.set_len(rng.below(1_000)).ok()
+        // Unless it is synced, the simulated disk can apply this change to the replacement of the file.
+        let file = disk.open_file(&group.join(name)).ok()??;
+        file.set_len(rng.below(1_000)).and_then(|()| file.sync()).ok()
     }
 }
