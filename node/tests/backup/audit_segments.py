@@ -95,7 +95,7 @@ def check_last_copy(n1, n2, results):
     assert rest["intact"] and rest["chain"]["first"] == last + 1, rest
     until("the problem", lambda: has_problem(n1, "No reachable member"))
     backup, _ = n1.run("backup", "create", "--out", WORK / "incomplete.backup")
-    assert backup["missing_audit_records"] > 0, backup
+    assert backup["backup"]["missing_audit_records"] > 0, backup
     n2.start()
     wait_for_trail(n1, results)
     until("the end of the problem", lambda: not has_problem(n1))

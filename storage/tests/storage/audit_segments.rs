@@ -182,9 +182,9 @@ fn sealing_loses_no_record_in_a_crash() {
         store.sync().unwrap();
         let nth = u32::try_from(seed / 2 % 20 + 1).unwrap();
         if seed % 2 == 0 {
-            disk.fail_write(nth)
+            disk.fail_write(nth);
         } else {
-            disk.fail_sync(nth)
+            disk.fail_sync(nth);
         }
         while store
             .compact_audit_chain()
