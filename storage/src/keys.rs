@@ -17,9 +17,10 @@ mod v2;
 
 use conclave_domain::model::effect::Row;
 use conclave_domain::model::records::{Sealed, Version};
+use conclave_domain::types::id::ResourceId;
 
 pub use self::layout::{Table, certificate_der_key, put_key, secret_value_key};
-pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_privilege};
+pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_permission};
 use self::parser::Parser;
 use crate::engine::Batch;
 use crate::error::StorageError;
@@ -65,6 +66,11 @@ pub fn decode_row(key: &[u8], value: &[u8]) -> Result<Row, StorageError> {
             known: VERSION.into(),
         }),
     }
+}
+
+/// Decodes the resource that [`split_permission`] has returned.
+pub(crate) fn decode_permitted_resource(bytes: &[u8]) -> Result<ResourceId, StorageError> {
+    Parser { table: Table::Permission }.id(bytes)
 }
 
 /// The sealed bytes in a secret value's row; `None` if the row holds another version.

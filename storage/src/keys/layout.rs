@@ -35,11 +35,10 @@ pub(crate) fn is_secret_value_key(key: &[u8]) -> bool {
     key.first() == Some(&(Table::Secret as u8)) && key.last() == Some(&(SecretPart::Value as u8))
 }
 
-/// The key of a permission up to its privilege, and that; `None` for other keys.
-pub(crate) fn split_privilege(key: &[u8]) -> Option<(&[u8], &str)> {
+/// The resource in the key of a permission, and the rest of that key; `None` for other keys.
+pub(crate) fn split_permission(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let key = key.strip_prefix(&[Table::Permission as u8])?;
-    let (rest, privilege) = key.split_at(memchr::memchr_iter(0, key).nth(1)? + 1);
-    Some((rest, std::str::from_utf8(privilege).ok()?))
+    Some(key.split_at(memchr::memchr(0, key)?))
 }
 
 /// The key of one entry's history.

@@ -1,13 +1,14 @@
 //! Loads the state database into memory, and migrates old rows before.
 
+use std::collections::HashMap;
 use std::mem::take;
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 
-use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
+use conclave_domain::state::builder::{InternedPermission, StateBuilder};
 
 use super::digest::RunningDigest;
 use crate::engine::{Batch, BatchWrite, Durability, Engine};
@@ -100,11 +101,11 @@ pub(super) fn load_state(engine: &dyn Engine) -> Result<Loaded, StorageError> {
         Ok(())
     };
     let decode = move || {
-        let mut state = State::new();
+        let mut builder = StateBuilder::default();
         for chunk in chunks {
-            put_rows(&mut state, &chunk)?;
+            add_rows(&mut builder, &chunk)?;
         }
-        Ok::<_, StorageError>(state)
+        Ok::<_, StorageError>(builder.finish())
     };
     let state = in_parallel(read, decode)??;
     let Some(row) = engine.get(&[Table::Mark as u8])? else {
@@ -115,21 +116,29 @@ pub(super) fn load_state(engine: &dyn Engine) -> Result<Loaded, StorageError> {
     Ok((state, Some(mark), digest))
 }
 
-/// Decodes consecutive rows into the state. Most are permissions that differ from the row before only in
-/// their privilege, and of those only the privilege is decoded.
-fn put_rows(state: &mut State, rows: &Batch) -> Result<(), StorageError> {
-    let mut last = None;
-    for write in rows.iter() {
-        let BatchWrite::Put(key, value) = write else { continue };
-        let (rest, privilege) = keys::split_privilege(key).unzip();
-        match (&mut last, privilege) {
-            (Some((same, Row::Permission(key, _))), Some(privilege)) if *same == (rest, value) => {
-                privilege.clone_into(&mut key.privilege);
+/// Decodes consecutive rows. Most are permissions that differ from an earlier one only in their resource, and of
+/// those only the resource is decoded.
+fn add_rows(builder: &mut StateBuilder, chunk: &Batch) -> Result<(), StorageError> {
+    let rows = chunk.iter().filter_map(|write| {
+        let BatchWrite::Put(key, value) = write else { return None };
+        Some((key, value, keys::split_permission(key).unzip()))
+    });
+    let rows: Vec<_> = rows.collect();
+    let mut interned = HashMap::<(&[u8], &[u8]), InternedPermission>::new();
+    let mut known = Vec::new();
+    for run in rows.chunk_by(|(.., (one, _)), (.., (next, _))| one == next) {
+        for (key, value, (_, rest)) in run {
+            let bytes = rest.map(|rest| (rest, *value));
+            if let Some(permission) = bytes.and_then(|bytes| interned.get(&bytes)) {
+                known.push(permission.clone());
+            } else {
+                interned.extend(bytes.zip(builder.add(&keys::decode_row(key, value)?)));
             }
-            _ => last = Some(((rest, value), keys::decode_row(key, value)?)),
         }
-        if let Some((_, row)) = &last {
-            state.put(row);
+        if let [(.., (Some(resource), _)), ..] = run
+            && !known.is_empty()
+        {
+            builder.permit(&keys::decode_permitted_resource(resource)?, known.drain(..));
         }
     }
     Ok(())

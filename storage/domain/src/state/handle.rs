@@ -29,8 +29,10 @@ impl Handle {
 /// handles, so most of them share a word.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct HandleSet {
-    /// No word is zero.
+    /// The words before `last`. None is zero.
     words: InlineMap<u32, u64>,
+    /// The highest word so far, and its bits. Handles mostly arrive in ascending order, and then need no search.
+    last: (u32, u64),
     len: usize,
 }
 
@@ -45,8 +47,8 @@ impl HandleSet {
 
     /// The handles in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Handle> {
-        self.words.iter().flat_map(|(word, bits)| {
-            let mut rest = *bits;
+        let words = self.words.iter().map(|(word, bits)| (*word, *bits));
+        words.chain([self.last]).flat_map(|(word, mut rest)| {
             std::iter::from_fn(move || {
                 let lowest = rest.trailing_zeros();
                 rest &= rest.checked_sub(1)?;
@@ -57,13 +59,25 @@ impl HandleSet {
 
     pub(crate) fn insert(&mut self, handle: Handle) {
         let (word, bit) = handle.position();
-        let bits = self.words.get_or_default(word);
+        if word > self.last.0 {
+            let (before, bits) = std::mem::replace(&mut self.last, (word, 0));
+            if bits != 0 {
+                self.words.insert(before, bits);
+            }
+        }
+        let bits =
+            if word == self.last.0 { &mut self.last.1 } else { self.words.get_or_default(word) };
         self.len += usize::from(*bits & bit == 0);
         *bits |= bit;
     }
 
     pub(crate) fn remove(&mut self, handle: Handle) {
         let (word, bit) = handle.position();
+        if word == self.last.0 {
+            self.len -= usize::from(self.last.1 & bit != 0);
+            self.last.1 &= !bit;
+            return;
+        }
         let Some(bits) = self.words.get(&word).filter(|bits| *bits & bit != 0) else { return };
         self.len -= 1;
         match bits & !bit {

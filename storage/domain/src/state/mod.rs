@@ -1,6 +1,6 @@
 //! The state in memory: all rows except secret values and audit records, with indexes for queries.
 //!
-//! All changes go through [`State::apply`] and [`State::put`]. Rows may arrive in any order, even before the rows that
+//! All changes go through [`State::apply`], [`State::put`] and the [`builder`]. Rows may arrive in any order, even before the rows that
 //! they refer to, so the state can be loaded from disk with a simple scan. Results are always
 //! sorted by id or name, never by arrival.
 //!
@@ -9,6 +9,7 @@
 //! the policy that declared them. Every query [records what it reads](State::recording).
 
 mod access_requests;
+pub mod builder;
 mod closure;
 mod folders;
 mod handle;

@@ -265,8 +265,13 @@ impl Slots {
     /// Adds a reference to an id and allocates a slot if needed.
     pub(crate) fn acquire(&mut self, id: &Id) -> Handle {
         let handle = self.find_or_allocate(id);
-        self[handle].reference_count += 1;
+        self.retain(handle);
         handle
+    }
+
+    /// Adds a reference to a slot.
+    pub(crate) fn retain(&mut self, handle: Handle) {
+        self[handle].reference_count += 1;
     }
 
     /// The secret of an id, which is created if there is none. All its versions share one reference.

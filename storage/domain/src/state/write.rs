@@ -162,6 +162,14 @@ impl State {
     }
 
     fn put_resource(&mut self, id: &ResourceId, resource: &Resource) {
+        let handle = self.put_unsorted_resource(id, resource);
+        let id = &self.slots[handle].id;
+        let sorted = &mut self.resources.get_or_default(id.account().clone())[id.kind() as usize];
+        sorted.insert(id.shared_identifier(), handle);
+    }
+
+    /// The caller must add the resource to the sorted list.
+    pub(super) fn put_unsorted_resource(&mut self, id: &ResourceId, resource: &Resource) -> Handle {
         let policy = self.acquire_policy(resource.policy.as_ref());
         let owner = self.slots.acquire(&resource.owner);
         let handle = self.slots.acquire(id);
@@ -178,11 +186,10 @@ impl State {
         let slot = &mut self.slots[handle];
         slot.owner = Some(owner);
         slot.resource = Some(record);
-        let (account, identifier) = (slot.id.account().clone(), slot.id.shared_identifier());
-        self.resources.get_or_default(account)[id.kind() as usize].insert(identifier, handle);
         if let Some(policy) = policy {
             self.slots[policy].policy_data_mut().resources.insert(handle);
         }
+        handle
     }
 
     fn delete_resource(&mut self, id: &ResourceId) {
@@ -292,14 +299,33 @@ impl State {
     }
 
     fn put_permission(&mut self, key: &PermissionKey, permission: &Permission) {
-        let policy = self.acquire_policy(permission.policy.as_ref());
-        let (resource, role) = (self.slots.acquire(&key.resource), self.slots.acquire(&key.role));
-        let is_same =
-            |grant: &PermissionEntry| grant.role == role && *grant.privilege == *key.privilege;
+        let (resource, entry) = self.acquire_permission(key, permission);
+        let is_same = |grant: &PermissionEntry| {
+            grant.role == entry.role && grant.privilege == entry.privilege
+        };
         if self.slots[resource].permissions.iter().any(is_same) {
             self.delete_permission(key);
         }
-        let privilege = self.shared_privilege(&key.privilege);
+        self.add_permission(resource, entry);
+    }
+
+    /// Adds a reference to all that a permission names. Returns its resource, and the rest.
+    pub(super) fn acquire_permission(
+        &mut self,
+        key: &PermissionKey,
+        permission: &Permission,
+    ) -> (Handle, PermissionEntry) {
+        let policy = self.acquire_policy(permission.policy.as_ref());
+        let (resource, role) = (self.slots.acquire(&key.resource), self.slots.acquire(&key.role));
+        (
+            resource,
+            PermissionEntry { role, policy, privilege: self.shared_privilege(&key.privilege) },
+        )
+    }
+
+    /// The resource must not have this permission yet, and the caller must have added the references.
+    pub(super) fn add_permission(&mut self, resource: Handle, entry: PermissionEntry) {
+        let (role, policy) = (entry.role, entry.policy);
         let last = self.slots[resource].permissions.last();
         let is_indexed = last.is_some_and(|last| (last.role, last.policy) == (role, policy));
         if !is_indexed {
@@ -308,12 +334,12 @@ impl State {
                 self.slots[policy].policy_data_mut().permitted_resources.insert(resource);
             }
         }
-        let grants = &mut self.slots[resource].permissions;
+        let slot = &mut self.slots[resource];
+        let grants = &mut slot.permissions;
         if grants.len() < 4 {
             grants.reserve_exact(1);
         }
-        let entry = PermissionEntry { role, policy, privilege };
-        if key.resource.kind() == ResourceKind::Folder {
+        if slot.id.kind() == ResourceKind::Folder {
             grants.insert(grants.partition_point(|grant| grant.role <= role), entry);
             if grants.len() == 1 {
                 self.index_folder(resource);

@@ -68,6 +68,11 @@ impl<K: Ord + Clone, V: Clone> InlineMap<K, V> {
         self.0.insert_cow(key, value)
     }
 
+    /// Much faster than single insertions if the keys are sorted, and fills the nodes.
+    pub(crate) fn insert_all(&mut self, entries: impl IntoIterator<Item = (K, V)>) {
+        self.0 = self.0.insert_many(entries);
+    }
+
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
