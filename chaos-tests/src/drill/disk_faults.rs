@@ -91,6 +91,11 @@ pub(super) async fn run(
             RestartOutcome::Refused(words) => {
                 refusals += 1;
                 check_refusal(&words, &DAMAGE, &location, report);
+                // It may have reached its peers before the verification found the damage.
+                has_served = log_since(&cluster, victim, log_start)?.contains("node.started");
+                if has_served {
+                    cluster.rebuild(victim).await?;
+                }
             }
             // The state hash reads every row. If the bit was in unused space, the state must be unchanged.
             RestartOutcome::Serves => {
@@ -262,6 +267,11 @@ fn log_length(cluster: &Cluster, node: usize) -> usize {
     metadata.map_or(0, |metadata| usize::try_from(metadata.len()).unwrap_or(0))
 }
 
+fn log_since(cluster: &Cluster, node: usize, start: usize) -> Result<String, HarnessError> {
+    let text = std::fs::read(cluster.nodes[node].spec.log())?;
+    Ok(String::from_utf8_lossy(text.get(start..).unwrap_or_default()).into_owned())
+}
+
 /// The end of a node's log, if it has exited.
 async fn last_words(
     cluster: &mut Cluster,
@@ -272,8 +282,7 @@ async fn last_words(
         return Ok(None);
     }
     cluster.nodes[node].reap().await?;
-    let text = std::fs::read(cluster.nodes[node].spec.log())?;
-    let new = String::from_utf8_lossy(text.get(log_start..).unwrap_or_default());
+    let new = log_since(cluster, node, log_start)?;
     let last_lines: Vec<&str> = new.lines().rev().take(4).collect();
     Ok(Some(last_lines.into_iter().rev().collect::<Vec<_>>().join(" | ")))
 }
