@@ -41,7 +41,16 @@ struct Inner {
     snapshot_index: AtomicU64,
     snapshot_replacement: RwLock<()>,
     alarm: Arc<DamageAlarm>,
-    _lock: Option<File>,
+    lock: Option<File>,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process shares the lock until it has started its program.
+        if let Some(Err(error)) = self.lock.as_ref().map(File::unlock) {
+            tracing::warn!(%error, "cannot unlock the data directory");
+        }
+    }
 }
 
 impl Datadir {
@@ -93,7 +102,7 @@ impl Datadir {
             points,
             snapshot_index: AtomicU64::new(0),
             snapshot_replacement: RwLock::default(),
-            _lock: lock,
+            lock,
         }));
         datadir.check_format()?;
         Ok(datadir)
@@ -208,5 +217,19 @@ impl Datadir {
 
     pub(crate) fn set_durable_snapshot(&self, index: u64) {
         self.0.snapshot_index.fetch_max(index, Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_is_released_while_a_child_process_has_its_descriptor() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = Datadir::open(folder.path(), FailPoints::new()).unwrap();
+        let _inherited = first.0.lock.as_ref().unwrap().try_clone().unwrap();
+        drop(first);
+        assert!(Datadir::open(folder.path(), FailPoints::new()).is_ok());
     }
 }
