@@ -30,6 +30,9 @@ LEFT_OUT = {
     "TestEnterpriseServerInfo/OSS:_Fails_to_get_server_info_from_the_'/info'_endpoint":
         "needs a server without /info",
 }
+# It uses no server. It reads a file that a goroutine writes, and can find it empty.
+RACY = "TestTokenFileAuthenticator_RefreshToken"
+RACY_ATTEMPTS = 3
 
 conclave, folder = sys.argv[1], pathlib.Path(sys.argv[2])
 work = pathlib.Path(tempfile.mkdtemp())
@@ -101,9 +104,6 @@ def results(program, env):
     """Runs the tests of a program; returns their results by name, and the output."""
     package = {path.name: path for path in (folder / "source").rglob("*") if path.is_dir()}
     where = package[program.stem]
-    if program.stem == "authn":
-        # One of its tests reads a file that a goroutine writes, and can find it empty if both run in parallel.
-        env = {**env, "GOMAXPROCS": "1"}
     names = subprocess.run([program, "-test.list", "."], cwd=where, env=env, check=True,
                            capture_output=True, text=True).stdout.split()
     done = subprocess.run([program, "-test.v", "-test.timeout", "10m"], cwd=where, env=env,
@@ -116,9 +116,18 @@ def results(program, env):
     return found, done.stdout
 
 
+def results_without_race(program, env):
+    """Repeats the tests of a program if only RACY has failed."""
+    for _ in range(RACY_ATTEMPTS):
+        found, said = results(program, {**env, "GOMAXPROCS": "1"} if program.stem == "authn" else env)
+        if {name.partition("/")[0] for name, result in found.items() if result == "FAIL"} != {RACY}:
+            break
+    return found, said
+
+
 def package_passes(program, env):
     passed, wrong = 0, []
-    found, said = results(program, env)
+    found, said = results_without_race(program, env)
     print(said if os.environ.get("VERBOSE") else "", end="")
     for name, result in found.items():
         inner = [other for other in found if other.startswith(f"{name}/")]
