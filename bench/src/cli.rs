@@ -80,7 +80,7 @@ enum Command {
     LdapSync(FigureArgs<ldap_sync::Sizes>),
     /// Measure how long 2,000 watchers delay a revocation while 20,000 variables are loaded, in a cluster.
     Revocation(FigureArgs<revocation::Sizes>),
-    /// Measure the disk space, search time and restart time with 10,000,000 audit records, on one node.
+    /// Measure the disk space, searches, restarts and joins with 10,000,000 audit records, on one voter.
     Audit(FigureArgs<audit::storage::Sizes>),
     /// Measure reads at followers, and what they cost the leader.
     Followers(FigureArgs<audit::followers::Sizes>),

@@ -2,7 +2,7 @@
 //! their standard input closes, so they cannot outlive this process.
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use conclave_client::config::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::feature_level;
-use conclave_operations::{HashState, IssueSeed, NameSite};
+use conclave_operations::{HashState, IssueSeed, NameSite, RemoveMember};
 use conclave_server::admin::client as admin;
 use conclave_server::admin::protocol::{AdminStatus, StateHash};
 use conclave_server::membership::seed::SeedRole;
@@ -82,6 +82,17 @@ impl NodeOptions {
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
             command_prefix: Vec::new(),
             home: None,
+        }
+    }
+
+    fn layout(&self, folder: &Path, (peer, api): (SocketAddr, SocketAddr)) -> NodeLayout {
+        NodeLayout {
+            name: self.name.clone(),
+            role: self.role,
+            site: self.site.clone(),
+            peer,
+            api,
+            home: self.home.clone().unwrap_or_else(|| folder.join(&self.name)),
         }
     }
 }
@@ -316,6 +327,36 @@ impl DevCluster {
         let mut layout = self.layout();
         layout.joined = index + 1;
         layout.write(&self.dir)
+    }
+
+    /// Joins a follower with the default timing, and returns its index. It may not serve clients yet.
+    pub async fn add_follower(&mut self, name: &str) -> Result<usize, Failure> {
+        let options = NodeOptions::loopback(name, SeedRole::Follower);
+        let layout = options.layout(&self.dir, free_addresses(&[options.bind])?[0]);
+        layout.write_config(
+            &certificate_names(&self.layout().nodes),
+            RaftTiming::default(),
+            None,
+        )?;
+        self.layout().nodes.push(layout.clone());
+        let node = DevNode { layout, command_prefix: Vec::new(), child: Mutex::new(None) };
+        let index = self.nodes.len();
+        self.nodes.push(Arc::new(node));
+        self.join(index).await.map(|()| index)
+    }
+
+    /// Kills the last node, removes it from the cluster, and deletes its files.
+    pub async fn remove_last(&mut self) -> Result<(), Failure> {
+        let index = self.nodes.len() - 1;
+        self.kill(index).await?;
+        let NodeLayout { name: member, home, .. } = self.nodes[index].layout.clone();
+        admin::send(&self.data_dir(0), &RemoveMember { member, lose_audit_records: false }).await?;
+        self.nodes.pop();
+        let mut layout = self.layout();
+        layout.nodes.pop();
+        layout.joined = index;
+        layout.write(&self.dir)?;
+        std::fs::remove_dir_all(&home).context(Exit::Failed, home.display())
     }
 
     /// Waits until all nodes are members, all voters of the active site vote, and all nodes know the leader.
@@ -739,14 +780,7 @@ fn create_layout(folder: &Path, options: &ClusterOptions) -> Result<Layout, Fail
         .nodes
         .iter()
         .zip(free_addresses(&binds)?)
-        .map(|(node, (peer, api))| NodeLayout {
-            name: node.name.clone(),
-            role: node.role,
-            site: node.site.clone(),
-            peer,
-            api,
-            home: node.home.clone().unwrap_or_else(|| folder.join(&node.name)),
-        })
+        .map(|(node, addresses)| node.layout(folder, addresses))
         .collect();
     let names = certificate_names(&nodes);
     for node in &nodes {

@@ -1,4 +1,4 @@
-//! Fills the audit trail of one node by reading secrets, and measures searches, restarts and disk space.
+//! Fills the audit trail of one node by reading secrets, and measures searches, restarts, joins and disk space.
 
 use std::path::Path;
 use std::slice;
@@ -24,8 +24,8 @@ use crate::util::scratch::ScratchDir;
 
 /// Reads between two chances to renew the tokens.
 const READS_PER_STEP: usize = 250_000;
-const RESTARTS: usize = 5;
-const RESTART_TIMEOUT: Duration = Duration::from_mins(10);
+const STARTS: usize = 5;
+const START_TIMEOUT: Duration = Duration::from_mins(10);
 const MONTH: Duration = Duration::from_hours(30 * 24);
 
 /// How much is measured.
@@ -101,10 +101,11 @@ pub async fn run(
     scratch: &ScratchDir,
     say: impl Fn(String),
 ) -> Result<Vec<Figure>, BenchError> {
-    let (cluster, node) = start_node(server, scratch).await?;
+    let (mut cluster, node) = start_node(server, scratch).await?;
     let mut readers = Readers::create(&cluster, &node, sizes.readers).await?;
     let before = Stored::after_stopping(&cluster).await?;
     let short_trail_ms = restart_times(&cluster, &node).await?;
+    let short_trail_join_ms = join_times(&mut cluster, "early").await?;
 
     let (reads, began) = (sizes.records as usize, Instant::now());
     for first in (0..reads).step_by(READS_PER_STEP) {
@@ -142,6 +143,8 @@ pub async fn run(
         Figure::single("disk per record, whole data directory (bytes)", data),
         Figure::median("restart before the reads (ms)", short_trail_ms),
         Figure::median("restart after the reads (ms)", restart_times(&cluster, &node).await?),
+        Figure::median("join before the reads (ms)", short_trail_join_ms),
+        Figure::median("join after the reads (ms)", join_times(&mut cluster, "late").await?),
     ]);
     Ok(figures)
 }
@@ -149,21 +152,42 @@ pub async fn run(
 /// Starts the stopped node several times, and returns how long each first login took. The node keeps running.
 async fn restart_times(cluster: &DevCluster, node: &ApiClient) -> Result<Vec<f64>, BenchError> {
     let mut times = Vec::new();
-    for round in 0..RESTARTS {
+    for round in 0..STARTS {
         if round > 0 {
             stop(cluster).await?;
         }
         let began = Instant::now();
         cluster.launch(0).map_err(|error| server_error(&error))?;
-        while let Err(error) = node.log_in("admin", cluster.admin_key()).await {
-            if began.elapsed() > RESTART_TIMEOUT {
-                return Err(error);
-            }
-            sleep(Duration::from_millis(5)).await;
-        }
-        times.push(to_millis(began.elapsed()));
+        times.push(time_until_login(cluster, node, began).await?);
     }
     Ok(times)
+}
+
+/// Adds and removes several followers, and returns how long each took from its seed to its first login.
+async fn join_times(cluster: &mut DevCluster, prefix: &str) -> Result<Vec<f64>, BenchError> {
+    let mut times = Vec::new();
+    for round in 0..STARTS {
+        let began = Instant::now();
+        let index = cluster.add_follower(&format!("{prefix}{round}")).await;
+        let node = ApiClient::of_node(cluster, index.map_err(|error| server_error(&error))?)?;
+        times.push(time_until_login(cluster, &node, began).await?);
+        cluster.remove_last().await.map_err(|error| server_error(&error))?;
+    }
+    Ok(times)
+}
+
+async fn time_until_login(
+    cluster: &DevCluster,
+    node: &ApiClient,
+    began: Instant,
+) -> Result<f64, BenchError> {
+    while let Err(error) = node.log_in("admin", cluster.admin_key()).await {
+        if began.elapsed() > START_TIMEOUT {
+            return Err(error);
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+    Ok(to_millis(began.elapsed()))
 }
 
 /// Stops the node cleanly, which flushes its database.
