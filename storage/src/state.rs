@@ -24,7 +24,7 @@ mod load;
 pub mod logins;
 pub mod scrub;
 pub mod sites;
-mod stages;
+pub mod stages;
 mod staging;
 mod version;
 mod write_behind;

@@ -1,10 +1,11 @@
 //! Holds back long commands while a voter has yet to receive what the others have committed.
 //!
 //! A majority suffices to commit, so one client's large values could otherwise leave the slowest voter ever further behind,
-//! and all reads on that voter would fail. Short commands never wait.
+//! and all reads on that voter would fail. Short commands never wait, nor do those of a sequence, whose waits would add up.
 
 use std::time::Duration;
 
+use conclave_storage::state::stages::is_sent_in_turn;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
@@ -16,12 +17,13 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
 impl RaftNode {
-    pub(super) async fn wait_for_lagging_voters(&self, command_bytes: usize) {
-        if command_bytes <= SHORT_COMMAND_BYTES {
+    pub(super) async fn wait_for_lagging_voters(&self, command: &[u8]) {
+        let applies = || self.backpressure.applies(self.backlogs().into_iter());
+        if command.len() <= SHORT_COMMAND_BYTES || !applies() || is_sent_in_turn(command) {
             return;
         }
         let deadline = Instant::now() + WAIT_MAX;
-        while self.backpressure.applies(self.backlogs().into_iter()) && Instant::now() < deadline {
+        while applies() && Instant::now() < deadline {
             sleep(POLL_EVERY).await;
         }
     }

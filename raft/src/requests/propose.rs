@@ -204,7 +204,7 @@ impl RaftNode {
         if self.is_disk_full() {
             return Err(ProposeError::DiskFull);
         }
-        self.wait_for_lagging_voters(command.len()).await;
+        self.wait_for_lagging_voters(&command).await;
         self.check_site_lease(&command)?;
         let _admission = self.admit(&command).await?;
         let mut outcome = self.propose_in_group(&command, group).await?;

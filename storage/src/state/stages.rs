@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_domain::model::command::Command;
 use conclave_domain::model::stage::StageId;
 use conclave_domain::model::{command, feature_level};
 use conclave_domain::stage::{self, Interference};
@@ -13,6 +14,14 @@ use crate::engine::Durability;
 use crate::error::StorageError;
 use crate::failpoint::SeededBug;
 use crate::util::background::at_low_priority;
+
+/// Whether an encoded command is a part of a staged change or a batch of audit records. The sender of either waits for each
+/// before it sends the next.
+pub fn is_sent_in_turn(command: &[u8]) -> bool {
+    command::codec::decode(command).is_ok_and(|envelope| {
+        matches!(envelope.unwrapped().1, Command::Stage(_) | Command::ChainAudit { .. })
+    })
+}
 
 impl StateStore {
     /// Most staged changes that a member keeps prepared. Each takes memory in proportion to its size.
@@ -100,5 +109,32 @@ impl StateStore {
             let stage = stage::committed_by(&command::codec::decode(command).ok()?)?;
             view.state.has_stage(stage).then_some(stage.0)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_domain::model::audit::AuditTexts;
+    use conclave_domain::model::command::{Actor, Envelope};
+    use conclave_domain::model::records::{Fingerprint, RequestId, Sealed};
+    use conclave_domain::model::stage::{Part, StageCommand};
+    use conclave_domain::types::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn parts_and_audit_batches_are_sent_in_turn_but_values_are_not() {
+        let part = StageCommand::Add(StageId([1; 16]), 0, Part(vec![2; 10]));
+        let texts = AuditTexts::compressed(&["{}".to_owned()]);
+        let (resource, value) = ("acme:variable:a".parse().unwrap(), Sealed(vec![3; 64]));
+        for (body, expected) in [
+            (Command::Stage(part), true),
+            (Command::ChainAudit { node: 1, first: 1, lost: 0, texts }, true),
+            (Command::SetSecret { resource, value, fingerprint: Fingerprint([0; 16]) }, false),
+        ] {
+            let (request_id, at, client_ip) = (RequestId([4; 16]), Timestamp(5), String::new());
+            let envelope = Envelope { request_id, actor: Actor::Node, at, client_ip, body };
+            assert_eq!(is_sent_in_turn(&command::codec::encode(&envelope)), expected);
+        }
     }
 }
