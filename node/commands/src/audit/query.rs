@@ -27,7 +27,7 @@ const OPERATIONS: &str = "\
     lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
     read-roots, read-status, rebind, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
     resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
-    snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
+    skip-audit, snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
     validate, validate-status, validate-token, vote, watch, withdraw";
 
 /// The event types that this version records.

@@ -27,15 +27,19 @@ pub(crate) struct Trim {
     pub(crate) hash: Digest,
 }
 
-/// The number and the time of the first record whose expiry starts a batch.
+/// The number and the time of the first record whose expiry starts a batch. If none precedes a missing segment, the
+/// records before that segment expire with it.
 pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<(u64, Timestamp)>, Failure> {
     let mut oldest = None;
-    visit_while(chain, |number, record| {
+    let missing = visit_while(chain, |number, record| {
         let fields = Fields::of(record).filter(Fields::starts_batch);
         oldest = fields.and_then(|fields| Some((number, fields.time()?)));
         oldest.is_none()
     })?;
-    Ok(oldest)
+    let Some(missing) = missing else { return Ok(oldest) };
+    let time = chain.sealed_segment(missing).and_then(|segment| chain.latest_time(&segment));
+    let time = time.context(Exit::Fault, "cannot read the audit chain")?;
+    Ok(time.and_then(|time| Some((chain.head.first, parse_time(&time)?))))
 }
 
 /// About how many records are from before `cutoff`. It bisects, as if the nodes' clocks agreed.
@@ -106,17 +110,20 @@ pub(crate) fn unavailable(
 }
 
 /// Stops before the record that the newest checkpoint signs, because that one must stay, and before a missing segment.
+/// In the latter case, returns the first missing record.
 fn visit_while(
     chain: AuditChain<'_>,
     mut visit: impl FnMut(u64, &AuditRecord) -> bool,
-) -> Result<(), Failure> {
+) -> Result<Option<u64>, Failure> {
     let visited = chain.for_each(chain.head.first, |number, record| {
         let continues = number < chain.head.last_checkpointed && visit(number, &record);
         if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     match visited {
-        Err(StorageError::AuditRecordsMissing { first, .. }) if first > chain.head.first => Ok(()),
-        visited => visited.context(Exit::Fault, "cannot read the audit chain"),
+        Err(StorageError::AuditRecordsMissing { first, .. }) if first > chain.head.first => {
+            Ok(Some(first))
+        }
+        visited => visited.map(|()| None).context(Exit::Fault, "cannot read the audit chain"),
     }
 }
 
@@ -150,15 +157,51 @@ fn parse_time(text: &str) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::model::audit::{AuditCheckpoint, AuditTexts, BATCH_RECORDS_MAX};
+    use conclave_domain::model::command::Command;
+    use conclave_storage::audit::SEGMENT_RECORDS;
+
     use super::*;
     use crate::audit::events::ClusterAuditEvent;
+    use crate::audit::test_state::TestState;
+
+    fn text(operation: &'static str, at: Timestamp) -> String {
+        let (subject, client_ip, message, error) = Default::default();
+        let event = ClusterAuditEvent { operation, subject, client_ip, message, error };
+        serde_json::to_string(&event.into_record(at)).unwrap()
+    }
+
+    #[test]
+    fn records_that_start_no_batch_expire_with_the_missing_segment_after_them() {
+        let mut state = TestState::new();
+        for first in (1..=2 * SEGMENT_RECORDS + 1).step_by(BATCH_RECORDS_MAX) {
+            let text = if first <= SEGMENT_RECORDS {
+                text(ARCHIVE_OPERATION, Timestamp(1000))
+            } else {
+                text("backup", Timestamp(2000))
+            };
+            let texts = AuditTexts::compressed(&vec![text; BATCH_RECORDS_MAX]);
+            state.propose(Command::ChainAudit { node: 1, first, lost: 0, texts });
+        }
+        let head = state.store.read(|view| view.state.audit_head());
+        let (number, hash, at) = (head.last, head.hash, Timestamp(3000));
+        let checkpoint = AuditCheckpoint { number, hash, at, key: [0; 32], signature: [0; 64] };
+        state.propose(Command::CheckpointAudit { checkpoint });
+        while state.store.compact_audit_chain().unwrap() {}
+        let find = || state.store.read(|view| oldest(view.audit_chain())).unwrap();
+        assert_eq!(find(), Some((SEGMENT_RECORDS + 1, Timestamp(2000))));
+
+        let group = state.store.datadir().segments_dir().join(format!("{:020}", 0));
+        let files = std::fs::read_dir(group).unwrap().map(|entry| entry.unwrap().path());
+        std::fs::remove_file(files.max().unwrap()).unwrap();
+        state.store.survey_segments().unwrap();
+        assert_eq!(find(), Some((1, Timestamp(2000))));
+    }
 
     #[test]
     fn record_of_an_archive_expires_but_starts_no_batch() {
         for (operation, starts_batch) in [("backup", true), (ARCHIVE_OPERATION, false)] {
-            let (subject, client_ip, message, error) = Default::default();
-            let event = ClusterAuditEvent { operation, subject, client_ip, message, error };
-            let text = serde_json::to_string(&event.into_record(Timestamp(1234))).unwrap();
+            let text = text(operation, Timestamp(1234));
             let fields: Fields<'_> = serde_json::from_str(&text).unwrap();
             assert_eq!(fields.time(), Some(Timestamp(1234)));
             assert_eq!(fields.starts_batch(), starts_batch);

@@ -4,5 +4,7 @@ pub(crate) mod archive;
 pub mod events;
 pub(crate) mod expiry;
 pub mod refusals;
+#[cfg(test)]
+pub(crate) mod test_state;
 
 pub use conclave_admin::audit::{export, export_files, keys, page};

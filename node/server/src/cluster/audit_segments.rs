@@ -111,10 +111,7 @@ pub(crate) async fn check_removal(control: &Control, removed: u64) -> Result<(),
     if sealed.is_empty() || (own.missing.is_empty() && removed != control.node_id()) {
         return Ok(());
     }
-    let mut needed = RangeSet::from_iter(Some(sealed));
-    for numbers in control.state().lost_audit_records() {
-        needed.remove(numbers);
-    }
+    let needed = RangeSet::from_iter(Some(sealed));
     let mut all = inventories(control, true).await;
     all.push((control.node_id(), own));
     let Some(Range { start, end }) = last_copies(&all, removed, needed).into_iter().next() else {

@@ -233,11 +233,8 @@ mod tests {
 
     use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
     use conclave_domain::model::audit::AuditTexts;
-    use conclave_domain::model::command::{Actor, Command, Envelope, codec};
-    use conclave_domain::model::feature_level::NEWEST;
-    use conclave_domain::model::records::{ClusterMember, MemberRole, RequestId};
+    use conclave_domain::model::command::Command;
     use conclave_domain::types::time::Timestamp;
-    use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints};
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
     use rustls_pki_types::PrivateKeyDer;
     use rustls_pki_types::pem::PemObject;
@@ -247,53 +244,28 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::audit::test_state::TestState;
     use crate::config::{SyslogConfig, SyslogFraming};
 
     /// A chain with one node, and the spool of that node.
     struct TestChain {
-        dir: tempfile::TempDir,
+        state: TestState,
         source: RecordSource,
         spool: Spool,
         reader: SpoolReader,
         chained: u64,
-        index: u64,
     }
 
     impl TestChain {
         fn new() -> Self {
-            let folder = tempfile::tempdir().unwrap();
-            let data = Datadir::open(&folder.path().join("data"), FailPoints::new()).unwrap();
-            let state = StateStore::open(&data).unwrap();
-            let audit = folder.path().join("audit");
+            let state = TestState::new();
+            let audit = state.dir.path().join("audit");
             let spool = Spool::open(&audit, Durability::Os, Timestamp(1)).unwrap();
             let reader = SpoolReader::new(audit.clone());
             let (host, errors) = ("n1".to_owned(), Mutex::default());
-            let source = RecordSource { state, node: 1, host, dir: audit, errors };
-            let mut fixture = Self { dir: folder, source, spool, reader, chained: 0, index: 0 };
-            let member = ClusterMember {
-                name: "n1".to_owned(),
-                role: MemberRole::Voter,
-                node_key: [1; 32],
-                peer_address: "127.0.0.1:1".to_owned(),
-                api_url: "https://localhost:1".to_owned(),
-            };
-            fixture.propose(Command::AdmitMember { token: None, member });
-            fixture.propose(Command::RaiseLevel { level: NEWEST });
-            fixture
-        }
-
-        fn propose(&mut self, body: Command) {
-            self.index += 1;
-            let mut id = [0; 16];
-            id[..8].copy_from_slice(&self.index.to_be_bytes());
-            let (request_id, client_ip) = (RequestId(id), String::new());
-            let at = Timestamp(1_700_000_000_000);
-            let envelope = Envelope { request_id, actor: Actor::Node, at, client_ip, body };
-            let kind = EntryKind::Command(codec::encode(&envelope).into());
-            let log_id = bytes::Bytes::new();
-            let reply =
-                self.source.state.apply(&[CommittedEntry { index: self.index, log_id, kind }]);
-            conclave_domain::model::outcome::codec::decode(&reply.unwrap()[0]).unwrap().unwrap();
+            let source =
+                RecordSource { state: state.store.clone(), node: 1, host, dir: audit, errors };
+            Self { state, source, spool, reader, chained: 0 }
         }
 
         /// Writes the audit record of a request.
@@ -326,14 +298,14 @@ mod tests {
             self.chained = batch.first + batch.records.len() as u64 - 1;
             let (first, lost) = (batch.first, batch.lost);
             let texts = AuditTexts::compressed(&batch.records);
-            self.propose(Command::ChainAudit { node: 1, first, lost, texts });
+            self.state.propose(Command::ChainAudit { node: 1, first, lost, texts });
             self.spool.mark_chained(self.chained);
         }
 
         /// The configuration of a collector, and its TLS acceptor.
         fn collector(&self, address: String) -> (AuditOutput, TlsAcceptor) {
             let write = |name: &str, text: &str| {
-                let file = self.dir.path().join(name);
+                let file = self.state.dir.path().join(name);
                 std::fs::write(&file, text).unwrap();
                 file
             };

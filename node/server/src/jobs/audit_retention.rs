@@ -1,7 +1,7 @@
 //! Deletes expired audit records, after archiving them if that is configured.
 //!
 //! The start of the chain is the only durable progress. After an interruption, the next leader archives the remaining
-//! records again, so archives can overlap but never leave a hole.
+//! records again, so archives can overlap. Only lost records leave a hole.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::model::command::Command;
 use conclave_domain::model::retention_time::Cutoff;
+use conclave_domain::types::digest::hex;
 
 use crate::audit::archive::{Archive, ArchiveWriter};
 use crate::audit::events::{self, ClusterAuditEvent};
@@ -88,6 +89,9 @@ impl Job for AuditRetention {
             if !cutoff.covers_record(trim.last, Some(latest)) {
                 return Ok(Next::Idle);
             }
+            if is_archived {
+                events::record(control, skip_event(first, trim)).await;
+            }
             self.trims = vec![trim];
             return Ok(Next::After(Duration::ZERO));
         }
@@ -109,6 +113,21 @@ impl Job for AuditRetention {
             control.blocking(select).await?
         };
         Ok(if self.trims.is_empty() { Next::Idle } else { Next::After(Duration::ZERO) })
+    }
+}
+
+/// Explains a hole in the archives, which would otherwise look as if somebody had deleted one.
+fn skip_event(first: u64, Trim { last, hash }: Trim) -> ClusterAuditEvent {
+    ClusterAuditEvent {
+        operation: "skip-audit",
+        subject: vec![
+            ("first", first.to_string()),
+            ("last", last.to_string()),
+            ("hash", hex(&hash.0)),
+        ],
+        client_ip: String::new(),
+        message: format!("audit records {first} to {last} are lost, and expire without an archive"),
+        error: None,
     }
 }
 
