@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use crate::admin::client;
 pub use crate::admin::protocol::BackupInfo;
 use crate::admin::refusal::from_failure;
+use crate::audit::failure::exit_of;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure, error_chain};
 
@@ -73,7 +74,7 @@ pub(crate) async fn send(
     }
     write.write_all(&0_u32.to_be_bytes()).await?;
     let joined = making.await.context(Exit::Failed, "backup");
-    let ended = match joined.and_then(|result| result.context(Exit::Fault, "backup")) {
+    let ended = match joined.and_then(|result| result.map_err(|error| failure_of(&error))) {
         Ok(()) => Zeroizing::new(END.to_vec()),
         Err(failure) => {
             tracing::error!(%failure, "backup.failed");
@@ -81,6 +82,10 @@ pub(crate) async fn send(
         }
     };
     write_line(write, &ended).await
+}
+
+fn failure_of(error: &StorageError) -> Failure {
+    Failure::new(exit_of(error), format!("backup: {}", error_chain(error)))
 }
 
 /// Takes a snapshot for the backup store, which is encrypted with `store_key`.
@@ -141,13 +146,7 @@ pub(crate) async fn prepare(
     let program = env!("CARGO_PKG_VERSION");
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();
-    let list = move || {
-        BackupSource::new(snapshot, hold).map_err(|error| {
-            let is_missing = matches!(error, StorageError::AuditRecordsMissing { .. });
-            let exit = if is_missing { Exit::Unavailable } else { Exit::Fault };
-            Failure::new(exit, format!("backup: {}", error_chain(&error)))
-        })
-    };
+    let list = move || BackupSource::new(snapshot, hold).map_err(|error| failure_of(&error));
     let source = node.core.control.blocking(list).await?;
     let segments = source.segments();
     let keys = BackupKeys::generate(&root_key).context(Exit::Fault, "backup")?;

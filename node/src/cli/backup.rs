@@ -198,6 +198,9 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         .then(Text::lines(
             backup.recovery_set.iter().map(|id| inherited_set::outcome(id, keeps_shares)),
         ))
+        .then(Text::lines(
+            rehearsal::shortfall(backup).map(|text| format!("The backup is incomplete: {text}.")),
+        ))
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })
@@ -426,9 +429,7 @@ fn info_text(info: &BackupInfo) -> Text {
         format!("root key    {}", info.root_key),
     ])
     .then(Text::lines(info.recovery_set.iter().map(|id| format!("shares      set {id}"))))
-    .then(Text::lines(info.missing_audit_records.iter().map(|count| {
-        format!("incomplete  it lacks {count} audit records that no reachable member had")
-    })))
+    .then(Text::lines(rehearsal::shortfall(info).map(|text| format!("incomplete  {text}"))))
 }
 
 /// Runs `conclave backup …`.

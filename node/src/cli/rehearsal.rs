@@ -344,7 +344,16 @@ impl Report {
                 seconds(self.total_ms)
             ),
         ])
+        .then(Text::lines(
+            shortfall(backup).map(|text| format!("warning  the backup is incomplete: {text}")),
+        ))
     }
+}
+
+/// What an incomplete backup lacks.
+pub(super) fn shortfall(backup: &BackupInfo) -> Option<String> {
+    let count = backup.missing_audit_records?;
+    Some(format!("it lacks {count} audit records that no reachable member had"))
 }
 
 fn duration_text(seconds: u64) -> String {

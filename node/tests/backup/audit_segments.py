@@ -96,6 +96,8 @@ def check_last_copy(n1, n2, results):
     until("the problem", lambda: has_problem(n1, "No reachable member"))
     backup, _ = n1.run("backup", "create", "--out", WORK / "incomplete.backup")
     assert backup["backup"]["missing_audit_records"] > 0, backup
+    rehearsal = [machines.CONCLAVE, "backup", "rehearse", WORK / "incomplete.backup", "--config", n1.config]
+    assert b"incomplete" in subprocess.run(rehearsal, capture_output=True, check=True).stdout
     n2.start()
     wait_for_trail(n1, results)
     until("the end of the problem", lambda: not has_problem(n1))

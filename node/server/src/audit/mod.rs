@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub mod events;
 pub(crate) mod expiry;
+pub(crate) mod failure;
 pub mod refusals;
 #[cfg(test)]
 pub(crate) mod test_state;
