@@ -600,6 +600,15 @@ pub struct Count {
     pub count: usize,
 }
 
+/// How far audit records have been sent again.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ResentAudit {
+    /// The last record that the collector has read.
+    pub last: u64,
+    /// The last record that was requested.
+    pub to: u64,
+}
+
 /// The retention time after a confirmation.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ConfirmedTime {

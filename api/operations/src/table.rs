@@ -17,7 +17,7 @@ use crate::private_text::PrivateText;
 use crate::results::{
     AccountNames, AdminStatus, BackupInfo, BackupList, BalancerCertificate, ClusterCertificates,
     ConfirmedTime, Count, CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader,
-    LiftedFence, NewBackup, Pem, Renewal, ShareProgress, StateHash,
+    LiftedFence, NewBackup, Pem, Renewal, ResentAudit, ShareProgress, StateHash,
 };
 use crate::seed::{Seed, SeedRole};
 use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
@@ -465,6 +465,18 @@ operations! {
         first: Option<u64>,
     } -> AuditResponse {
         Spec::new("audit").answer("audit").https(Audit, "/cluster/audit").scan(),
+    }
+
+    /// Send audit records to the collector again, as many as fit into one request
+    ResendAudit {
+        /// The number of the first record.
+        from: u64,
+        /// The number of the last record; the newest one by default.
+        #[serde(default)]
+        to: Option<u64>,
+    } -> ResentAudit {
+        Spec::new("resend-audit").answer("audit-resent").deadline(Duration::from_mins(2)),
+        audit "resend-audit" => Description::new("sent audit records to the collector again").with("first", from.to_string()),
     }
 
     /// Get a page of the audit records that match a filter

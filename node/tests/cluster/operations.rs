@@ -15,6 +15,7 @@ const RELEASED_REQUESTS: &str = include_str!("../../../api/operations/tests/sock
 /// For the operations that have required fields, and no suitable request in the file above.
 const REQUESTS: &str = r#"{"ask":"drain"}
 {"ask":"confirm-time","date":"2001-01-01","after_downtime":false}
+{"ask":"resend-audit","from":1}
 {"ask":"issue-balancer-certificate","group":"readers","days":90}
 {"ask":"prepare-authority","chain_pem":""}
 {"ask":"unseal-with-share","share":""}

@@ -205,6 +205,21 @@ def cluster_collector():
     hosts = {line.split(" ")[1] for line in received()[1] if line.split(" ")[3] in asked}
     assert len(hosts) == 4 and hosts > set(others), hosts
     print(f"none of {len(numbers)} records is missing")
+    check_resending(others[0], min(numbers) - 1, port, lines_port)
+
+
+def check_resending(on, last, port, lines_port):
+    """The records up to `last` precede the first collector, so only this command sends them."""
+    command = ["audit", "resend", "--from", "2", "--to", str(last - 1)]
+
+    def early_numbers():
+        return {number for line in received()[1] if (number := int(line.split(" ")[7])) <= last}
+
+    assert newcomers.conclave(*command, on=on).returncode == 1, "the collector is down"
+    with collector(port, lines_port):
+        assert newcomers.conclave("audit", "resend", "--from", "999999", on=on).returncode == 7
+        newcomers.done(*command, on=on)
+        until("records are not sent again", lambda: early_numbers() == set(range(2, last)))
 
 
 def node_outputs():

@@ -1,4 +1,4 @@
-//! `conclave audit …`: verifies and exports the audit chain of a node.
+//! `conclave audit …`: verifies, exports and resends the audit chain of a node.
 //! `verify --file` checks exports and archives without a node.
 
 mod query;
@@ -16,12 +16,13 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
 use conclave_domain::types::digest::unhex;
-use conclave_operations::ReadAudit;
+use conclave_operations::{ReadAudit, ResendAudit};
 use serde_json::json;
 
 pub use self::query::{QueryArgs, TailArgs};
 use self::query::{query, tail};
-use crate::connection::{AUDIT_HELP, Connection, NodeArg};
+use crate::connection::config_arg::ConfigArg;
+use crate::connection::{AUDIT_HELP, Connection, NodeArg, send};
 use crate::terminal::stdout::is_stdout;
 
 const CHAIN_HELP: &str = "\
@@ -49,6 +50,10 @@ pub enum AuditCommand {
     /// To check the export later, use `conclave audit verify --file`.
     #[command(after_help = CHAIN_HELP)]
     Export(ExportArgs),
+    /// Send audit records to the cluster's collector again.
+    ///
+    /// Use it if the collector has discarded or lost records. Run it on a voter. The delivery of new records continues.
+    Resend(ResendArgs),
 }
 
 /// Arguments of `audit verify`.
@@ -92,6 +97,19 @@ pub struct ExportArgs {
     out: Option<PathBuf>,
 }
 
+/// Arguments of `audit resend`.
+#[derive(Debug, Args)]
+pub struct ResendArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// First record to send.
+    #[arg(long, value_name = "NUMBER")]
+    from: u64,
+    /// Last record to send (default: the newest).
+    #[arg(long, value_name = "NUMBER")]
+    to: Option<u64>,
+}
+
 /// Runs `conclave audit …`.
 ///
 /// # Errors
@@ -112,7 +130,20 @@ pub async fn audit(command: AuditCommand, output: OutputFormat) -> Result<(), Fa
         AuditCommand::Tail(args) => tail(args, output).await,
         AuditCommand::Export(args) => export(args).await,
         AuditCommand::Query(args) => query(args, output).await,
+        AuditCommand::Resend(args) => resend(args, output).await,
     }
+}
+
+async fn resend(args: ResendArgs, output: OutputFormat) -> Result<(), Failure> {
+    let ResendArgs { config, from, to } = args;
+    let mut sent = send(&config, &ResendAudit { from, to }).await?;
+    while sent.last < sent.to {
+        print_note(format!("Sent the records up to {} of {}", sent.last, sent.to));
+        sent = send(&config, &ResendAudit { from: sent.last + 1, to: Some(sent.to) }).await?;
+    }
+    output.show(&json!({ "first": from, "last": sent.last }), || {
+        format!("The collector has read the records {from} to {}.", sent.last)
+    })
 }
 
 fn show_finding(

@@ -4,6 +4,7 @@
 //! A promotion or a restore takes the position back together with the chain.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::audit_delivery::{LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
 use super::audit_sink::Sink;
+use crate::audit::failure::unreadable;
 use crate::config::SyslogFraming;
 use crate::process::metrics::AUDIT_OUTPUT_LAG;
 use crate::running_node::RunningNode;
@@ -27,6 +29,7 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 /// Failures that continue for this long are a problem of the cluster.
 const PATIENCE: Duration = Duration::from_secs(30);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
+const RESEND_TIME: Duration = Duration::from_secs(30);
 
 pub(super) struct AuditCollector {
     node: Arc<RunningNode>,
@@ -48,6 +51,30 @@ struct Collector {
     framing: SyslogFraming,
 }
 
+impl Collector {
+    fn of(node: &RunningNode) -> Option<Self> {
+        let audit = &node.config().audit;
+        let (address, ca) = (audit.collector.clone()?, audit.collector_ca.clone());
+        Some(Self { address, ca, framing: audit.collector_framing })
+    }
+
+    fn action(&self) -> String {
+        format!("cannot send audit records to {}", self.address)
+    }
+
+    async fn connect(&self, node: &RunningNode) -> io::Result<Sink> {
+        let trusted = match &self.ca {
+            Some(pem) => {
+                TrustStore::new(&file::certificates(pem.as_bytes()).map_err(io::Error::other)?)
+            }
+            None => tokio::task::spawn_blocking(system_roots).await?.map_err(io::Error::other)?,
+        };
+        let tls = config_builder(Arc::new(trusted), NameCheck::Strict).map_err(io::Error::other)?;
+        let tls = tls.with_client_cert_resolver(node.core.peer_tls.client_certificate());
+        Sink::connect(&self.address, tls, self.framing).await
+    }
+}
+
 struct Connection {
     collector: Collector,
     sink: Sink,
@@ -55,29 +82,28 @@ struct Connection {
     /// The first record that has not been sent.
     next: u64,
     committed_at: Instant,
+    /// Whether that record could not be read.
+    is_stalled: bool,
 }
 
 impl Job for AuditCollector {
     const SPEC: Spec = Spec::new(
         "audit-collector",
         Scope::WritingLeader,
-        "Check the collector and the settings audit.collector and audit.collector_ca. It receives the missed records \
-         when it works again.",
+        "Check the collector and the settings audit.collector, audit.collector_ca and audit.collector_framing, or resolve \
+         the warning audit-records-missing if there is one. The collector then receives the missed records.",
     )
     .external()
     .retry(RECONNECT_PAUSE, RECONNECT_PAUSE);
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let audit = &self.node.config().audit;
-        let Some(address) = audit.collector.clone() else {
+        let Some(collector) = Collector::of(&self.node) else {
             if self.connection.is_some() || self.outage.is_some() {
                 (self.connection, self.outage) = (None, None);
                 report_lag(0);
             }
             return Ok(Next::Idle);
         };
-        let collector =
-            Collector { address, ca: audit.collector_ca.clone(), framing: audit.collector_framing };
         if let Err(error) = self.send(control, collector).await {
             let outage = self.outage.get_or_insert(Outage { since: Instant::now(), problem: None });
             if outage.since.elapsed() < PATIENCE {
@@ -96,6 +122,7 @@ impl Job for AuditCollector {
         match &self.connection {
             None if self.outage.is_some() => sleep(RECONNECT_PAUSE).await,
             None => std::future::pending().await,
+            Some(connection) if connection.is_stalled => sleep(RECONNECT_PAUSE).await,
             Some(connection) if connection.next > last_record(control) => sleep(LOOK_EVERY).await,
             Some(_) => {}
         }
@@ -107,7 +134,7 @@ impl AuditCollector {
         Self { node, connection: None, outage: None }
     }
 
-    /// Sends the next records. After an error there is no connection.
+    /// Sends the next records. After an error of the connection, there is none.
     async fn send(&mut self, control: &Control, collector: Collector) -> Result<(), Failure> {
         let open = self.connection.take().filter(|open| open.collector == collector);
         let last = last_record(control);
@@ -118,10 +145,17 @@ impl AuditCollector {
         }
         let delivered = delivered.unwrap_or(last);
         report_lag(last.saturating_sub(delivered));
-        let action = format!("cannot send audit records to {}", collector.address);
+        let action = collector.action();
         let mut connection = match open {
             Some(open) => open,
-            None => self.connect(collector, delivered + 1).await.context(Exit::Failed, &action)?,
+            None => Connection {
+                sink: collector.connect(&self.node).await.context(Exit::Failed, &action)?,
+                collector,
+                sent: Unsettled::default(),
+                next: delivered + 1,
+                committed_at: Instant::now(),
+                is_stalled: false,
+            },
         };
         let now = Instant::now();
         connection.sink.wait(Duration::ZERO).await.context(Exit::Failed, &action)?;
@@ -132,7 +166,16 @@ impl AuditCollector {
             (connection.committed_at, self.outage) = (now, None);
         }
         if connection.next <= last {
-            let (next, lines) = self.read(control, connection.next).await?;
+            let read = read(&self.node, connection.next..=last).await;
+            connection.is_stalled = read.is_err();
+            let (next, lines) = match read {
+                Ok(read) => read,
+                // A new connection would repeat the records that do not count as delivered yet.
+                Err(failure) => {
+                    self.connection = Some(connection);
+                    return Err(failure);
+                }
+            };
             connection.sink.write(&lines).await.context(Exit::Failed, &action)?;
             connection.sent.push(next, Instant::now());
             connection.next = next;
@@ -142,43 +185,44 @@ impl AuditCollector {
         self.connection = Some(connection);
         Ok(())
     }
+}
 
-    async fn connect(&self, collector: Collector, next: u64) -> io::Result<Connection> {
-        let trusted = match &collector.ca {
-            Some(pem) => {
-                TrustStore::new(&file::certificates(pem.as_bytes()).map_err(io::Error::other)?)
-            }
-            None => tokio::task::spawn_blocking(system_roots).await?.map_err(io::Error::other)?,
+/// Sends records on a connection of its own, for at most [`RESEND_TIME`]. Returns the last one that the collector has read.
+pub(crate) async fn resend(
+    node: &RunningNode,
+    numbers: RangeInclusive<u64>,
+) -> Result<u64, Failure> {
+    let collector = Collector::of(node).ok_or_else(|| {
+        Failure::new(Exit::Configuration, "the cluster has no collector; set audit.collector")
+    })?;
+    let (action, began) = (collector.action(), Instant::now());
+    let mut sink = collector.connect(node).await.context(Exit::Failed, &action)?;
+    let (mut next, last) = numbers.into_inner();
+    while next <= last && began.elapsed() < RESEND_TIME {
+        let lines;
+        (next, lines) = read(node, next..=last).await?;
+        sink.write(&lines).await.context(Exit::Failed, &action)?;
+    }
+    sink.close().await.context(Exit::Failed, &action)?;
+    Ok(last.min(next - 1))
+}
+
+async fn read(
+    node: &RunningNode,
+    numbers: RangeInclusive<u64>,
+) -> Result<(u64, Vec<String>), Failure> {
+    let (version, sender) = (node.core.state.current(), node.identity.name.clone());
+    let read = move || {
+        let view = version.view();
+        let members = view.state.cluster_members();
+        let host_of = |node| match members.get(&node) {
+            Some(member) => Some(member.name.clone()),
+            None if node == 0 => Some(sender.clone()),
+            None => Some(format!("node-{node}")),
         };
-        let tls = config_builder(Arc::new(trusted), NameCheck::Strict).map_err(io::Error::other)?;
-        let tls = tls.with_client_cert_resolver(self.node.core.peer_tls.client_certificate());
-        let sink = Sink::connect(&collector.address, tls, collector.framing).await?;
-        Ok(Connection {
-            collector,
-            sink,
-            sent: Unsettled::default(),
-            next,
-            committed_at: Instant::now(),
-        })
-    }
-
-    async fn read(&self, control: &Control, from: u64) -> Result<(u64, Vec<String>), Failure> {
-        let (state, sender) = (control.state().clone(), self.node.identity.name.clone());
-        control
-            .blocking(move || {
-                let version = state.current();
-                let view = version.view();
-                let members = view.state.cluster_members();
-                let host_of = |node| match members.get(&node) {
-                    Some(member) => Some(member.name.clone()),
-                    None if node == 0 => Some(sender.clone()),
-                    None => Some(format!("node-{node}")),
-                };
-                lines_from(&view, from, &sender, host_of)
-                    .context(Exit::Fault, "cannot read the audit chain")
-            })
-            .await
-    }
+        lines_from(&view, numbers, &sender, host_of).map_err(unreadable)
+    };
+    node.core.control.blocking(read).await
 }
 
 impl Drop for AuditCollector {

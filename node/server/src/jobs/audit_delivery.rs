@@ -3,9 +3,10 @@
 //!
 //! Syslog has no acknowledgments. A record counts as delivered [`SETTLE_TIME`] after it was sent, if the connection is
 //! still open: the kernel closes one whose peer has not acknowledged data for ten seconds. After an interruption the rest
-//! is sent again, so a collector may receive a record twice, but never misses one.
+//! is sent again, so a collector may receive a record twice, but misses one only if it fails after its kernel has received it.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conclave_api_core::audit::{syslog_gap_line, syslog_line};
@@ -19,18 +20,19 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_secs(15);
 const RECORDS_MAX: usize = 512;
 const BYTES_MAX: usize = 1 << 20;
 
-/// The lines for the next records from a number on, and the number after them. `host_of` names the node that has made a
+/// The lines for the first records of a range, and the number after them. `host_of` names the node that has made a
 /// record, or returns `None` to skip it. If the chain has deleted or lost records, a line from `sender` says which.
 pub(super) fn lines_from(
     view: &View<'_>,
-    from: u64,
+    numbers: RangeInclusive<u64>,
     sender: &str,
     host_of: impl Fn(u64) -> Option<String>,
 ) -> Result<(u64, Vec<String>), StorageError> {
-    let chain = view.audit_chain();
+    let (chain, (from, to)) = (view.audit_chain(), numbers.into_inner());
     let first = chain.head.first.max(from);
     let gap = (from < first).then(|| syslog_gap_line(sender, from, first - 1, "pruned"));
-    let records = match chain.records_until_missing(first, RECORDS_MAX, BYTES_MAX) {
+    let limit = (first..=to).take(RECORDS_MAX).count();
+    let records = match chain.records_until_missing(first, limit, BYTES_MAX) {
         Err(StorageError::AuditRecordsMissing { last, status: MissingStatus::Lost, .. }) => {
             let loss = syslog_gap_line(sender, first, last, "lost");
             return Ok((last + 1, gap.into_iter().chain([loss]).collect()));

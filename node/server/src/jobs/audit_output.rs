@@ -120,7 +120,7 @@ async fn copy_records(
             let read = tokio::task::spawn_blocking(move || {
                 // The cluster's own records, such as checkpoints, have the node 0.
                 let host_of = |node| (node == own || node == 0).then(|| host.clone());
-                state.read(|view| lines_from(view, next, &host, host_of))
+                state.read(|view| lines_from(view, next..=u64::MAX, &host, host_of))
             });
             let lines;
             (next, lines) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;

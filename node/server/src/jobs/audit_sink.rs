@@ -91,6 +91,22 @@ impl Sink {
         }
     }
 
+    /// Ends a connection. A collector closes its side only after it has read everything.
+    pub(super) async fn close(self) -> io::Result<()> {
+        let Self::Syslog(mut stream, _) = self else { return Ok(()) };
+        let closed = async {
+            stream.shutdown().await?;
+            match tokio::io::copy(&mut stream, &mut tokio::io::sink()).await {
+                // Many collectors close without a TLS alert.
+                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+                Ok(_) | Err(_) => Ok(()),
+            }
+        };
+        timeout(IO_DEADLINE, closed)
+            .await
+            .map_err(|_late| timed_out("the collector's confirmation"))?
+    }
+
     /// Waits, but returns early with an error if the collector disconnects.
     pub(super) async fn wait(&mut self, time: Duration) -> io::Result<()> {
         let Self::Syslog(stream, _) = self else {

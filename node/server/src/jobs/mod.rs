@@ -6,7 +6,7 @@
 mod access_expiry;
 mod addresses;
 mod audit_checkpoints;
-mod audit_collector;
+pub(crate) mod audit_collector;
 mod audit_compaction;
 mod audit_delivery;
 mod audit_groups;

@@ -2,21 +2,16 @@
 
 use conclave_api_core::audit::filter::{AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_common::clock::SystemClock;
-use conclave_common::exit::{Exit, Failure, error_chain};
+use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::time::Clock;
-use conclave_operations::{ReadAudit, SearchAudit};
-use conclave_storage::StorageError;
+use conclave_operations::results::ResentAudit;
+use conclave_operations::{ReadAudit, ResendAudit, SearchAudit};
 
 use super::call::{Call, Outcome, Perform};
+use crate::audit::failure::unreadable;
 use crate::audit::page::AuditPage;
-
-fn unreadable(fault: StorageError) -> Failure {
-    if matches!(fault, StorageError::AuditRecordsMissing { .. }) {
-        return Failure::new(Exit::Unavailable, fault);
-    }
-    Failure::new(Exit::Fault, format!("cannot read the audit chain: {}", error_chain(&fault)))
-}
+use crate::jobs::audit_collector::resend;
 
 impl Perform for ReadAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
@@ -42,6 +37,22 @@ impl Perform for ReadAudit {
             records,
         };
         Ok(page.into())
+    }
+}
+
+impl Perform for ResendAudit {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let newest = call.node.core.state.read(|view| view.state.audit_head().last);
+        let (from, to) = (self.from, self.to.unwrap_or(newest));
+        if from == 0 || from > to || to > newest {
+            let text = format!(
+                "cannot send the records {from} to {to}; specify an ascending range within 1 to {newest}"
+            );
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        let last = resend(call.node, from..=to).await?;
+        call.note("last", last.to_string());
+        Ok(ResentAudit { last, to })
     }
 }
 
