@@ -60,12 +60,17 @@ async fn run_on(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     cluster.log_in().await?;
+    let follower =
+        cluster.follower().ok_or_else(|| HarnessError("there is no follower".to_owned()))?;
+    // An open connection would take the new delay for a queue, and its losses for congestion, for up to 20 seconds.
+    cluster.nodes[follower].stop().await?;
+    cluster.regions.set_distant(LINK_BYTES_PER_SECOND.into());
+    cluster.nodes[follower].start()?;
+    cluster.wait_healthy().await?;
     let at = cluster.wait_leader(None).await?;
     let (leader, admin) = (cluster.client(at)?, &*cluster.admin);
     leader.succeed(admin.policy_request(POLICY.to_owned())).await?;
     leader.succeed(admin.write_request("setting", "value".to_owned())).await?;
-    let follower =
-        cluster.follower().ok_or_else(|| HarnessError("there is no follower".to_owned()))?;
     let voters = cluster.voters().into_iter().map(|voter| cluster.client(voter));
     let voters = voters.collect::<Result<Vec<_>, _>>()?;
     let drill = Drill {
@@ -77,7 +82,6 @@ async fn run_on(
         divisor: if options.shared_machine { SHARED_MACHINE_DIVISOR } else { 1 },
         results: RefCell::default(),
     };
-    cluster.regions.set_distant(LINK_BYTES_PER_SECOND.into());
     let measured = async {
         drill.round_trips().await?;
         drill.lag_beside_reads(voters.iter().map(|voter| &**voter).collect()).await?;
