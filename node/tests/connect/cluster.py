@@ -68,7 +68,8 @@ def a_follower_gives_certificates_while_all_voters_are_down():
     follower = Mesh(follower["url"])
     any_voter = Mesh(nodes()[0]["url"])
     leaf = any_voter.leaf("web")
-    wait("the follower has it", lambda: follower.get(LEAF + "web").json == leaf)
+    # Until the certificate arrives, the follower responds with an error in plain text.
+    wait("the follower has it", lambda: (answer := follower.get(LEAF + "web")).status == 200 and answer.json == leaf)
     roots = follower.get(ROOTS).body
     for pid in voters:
         os.kill(pid, signal.SIGSTOP)
