@@ -448,6 +448,11 @@ impl DevCluster {
         Ok(())
     }
 
+    /// Sets the program that nodes run from their next start.
+    pub fn set_program(&mut self, reexec: Reexec) {
+        self.reexec = reexec;
+    }
+
     fn command(&self, index: usize) -> Command {
         let mut argv: Vec<OsString> = self.nodes[index].command_prefix.clone();
         argv.push(self.reexec.program.clone().into_os_string());

@@ -17,7 +17,7 @@ use crate::error::BenchError;
 use crate::load::{self, Client, LoadPlan, LoadResult, LoopKind, OPEN_LOOP_SHARE};
 use crate::metrics::calibrate::to_millis;
 use crate::report::Provenance;
-use crate::servers::conclave::{ApiClient, AuthHeader, start_node};
+use crate::servers::conclave::{ApiClient, AuthHeader, program, start_node};
 use crate::util::scratch::ScratchDir;
 use crate::wire::{Connection, Protocol, Request, RequestOutcome};
 
@@ -31,6 +31,7 @@ const WARM_UP: Duration = Duration::from_secs(2);
 const MEASURED: Duration = Duration::from_secs(8);
 /// Pause before each snapshot.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(2);
+const RESTARTS: usize = 5;
 const RESTART_MAX: Duration = Duration::from_mins(2);
 
 /// What was measured on the full node.
@@ -48,8 +49,10 @@ pub struct CapacityReport {
     pub read_p99_with_snapshots_ms: f64,
     /// Memory after all writes and reads.
     pub resident_bytes: u64,
-    /// From the start of the process, after SIGKILL, to the first secret that it returns.
+    /// From the start of the process, after SIGKILL, to the first secret that it returns; the median of five.
     pub restart_ms: f64,
+    /// The same for the earlier version, if one was given.
+    pub previous_restart_ms: Option<f64>,
     /// Memory then.
     pub resident_bytes_after_restart: u64,
 }
@@ -61,14 +64,21 @@ pub struct CapacityReport {
 pub async fn run(
     secrets: usize,
     server: Option<&Path>,
+    previous: Option<&Path>,
     scratch: &ScratchDir,
     say: impl Fn(String),
 ) -> Result<CapacityReport, BenchError> {
     let provenance = Provenance::now();
-    let (cluster, client) = start_node(server, scratch).await?;
-    let node = Node { cluster, client, secrets: secrets.max(1).next_multiple_of(VARIABLES) };
+    let (cluster, client) = start_node(previous.or(server), scratch).await?;
+    let mut node = Node { cluster, client, secrets: secrets.max(1).next_multiple_of(VARIABLES) };
     let report = async {
         node.fill(&say).await?;
+        let mut previous_restart_ms = None;
+        if previous.is_some() {
+            previous_restart_ms = Some(node.restart_ms().await?);
+            node.cluster.set_program(program(server));
+            node.restart().await?;
+        }
         let token = node.log_in().await?;
         let reads_per_s = node.read(&token, LoopKind::Closed).await?.rate();
         let open = LoopKind::Open(reads_per_s * OPEN_LOOP_SHARE);
@@ -84,7 +94,8 @@ pub async fn run(
             read_p99_ms: to_millis(plain.latencies.quantile(990)),
             read_p99_with_snapshots_ms: to_millis(with_snapshots.latencies.quantile(990)),
             resident_bytes: node.resident_bytes(),
-            restart_ms: to_millis(node.restart(&token).await?),
+            restart_ms: node.restart_ms().await?,
+            previous_restart_ms,
             resident_bytes_after_restart: node.resident_bytes(),
         })
     };
@@ -171,7 +182,19 @@ impl Node {
         }
     }
 
-    async fn restart(&self, token: &AuthHeader) -> Result<Duration, BenchError> {
+    /// The snapshot leaves no entries to replay.
+    async fn restart_ms(&self) -> Result<f64, BenchError> {
+        admin::send(&self.cluster.data_dir(0), &TakeSnapshot {}).await.map_err(scale_error)?;
+        let mut times = Vec::new();
+        for _ in 0..RESTARTS {
+            times.push(self.restart().await?);
+        }
+        times.sort();
+        Ok(to_millis(times[RESTARTS / 2]))
+    }
+
+    async fn restart(&self) -> Result<Duration, BenchError> {
+        let token = &self.log_in().await?;
         self.cluster.kill(0).await.map_err(scale_error)?;
         let began = Instant::now();
         self.cluster.launch(0).map_err(scale_error)?;
@@ -189,11 +212,14 @@ impl Node {
 impl CapacityReport {
     /// The report as text.
     pub fn text(&self) -> String {
+        let comparison = self.previous_restart_ms.map(|previous| {
+            format!(", {:.2} times the earlier {previous:.0} ms", self.restart_ms / previous)
+        });
         format!(
             "{} secrets, {} on {}\n\
              reads    {:.0}/s; at 70 % p99 {:.2} ms, with snapshots {:.2} ms\n\
              memory   {} MiB, after a restart {} MiB\n\
-             restart  {:.0} ms",
+             restart  {:.0} ms{}",
             self.secrets,
             self.provenance.commit,
             self.provenance.processor,
@@ -202,7 +228,8 @@ impl CapacityReport {
             self.read_p99_with_snapshots_ms,
             self.resident_bytes >> 20,
             self.resident_bytes_after_restart >> 20,
-            self.restart_ms
+            self.restart_ms,
+            comparison.unwrap_or_default()
         )
     }
 }
