@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use conclave_storage::Premise;
 use conclave_storage::state::logins::is_of_login;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
@@ -35,8 +36,8 @@ use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
 use crate::transport::members::MemberList;
 use crate::transport::service::{
-    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_PREPARE, SERVICE_PREPARE_ALL,
-    SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
+    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FORWARD_IF, SERVICE_PREPARE,
+    SERVICE_PREPARE_ALL, SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
 };
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
@@ -191,12 +192,23 @@ impl RaftNode {
             Request::Forward { hops_left, command }
                 if from.follower_certificate && self.is_member(from) && is_of_login(&command) =>
             {
-                self.handle_forwarded(hops_left, command).await
+                self.handle_forwarded(hops_left, command, None).await
             }
             Request::Forward { hops_left, command } => match self.check_proposer(from) {
-                Ok(()) => self.handle_forwarded(hops_left, command).await,
+                Ok(()) => self.handle_forwarded(hops_left, command, None).await,
                 Err(refusal) => refusal,
             },
+            Request::Service { kind: SERVICE_FORWARD_IF, body } => {
+                match (self.check_proposer(from), Premise::decode(&body)) {
+                    (Ok(()), Some((premise, command))) => {
+                        self.handle_forwarded(0, body.slice_ref(command), Some(premise)).await
+                    }
+                    (Ok(()), None) => {
+                        Response::refused(Refusal::Failed, "the premise is truncated")
+                    }
+                    (Err(refusal), _) => refusal,
+                }
+            }
             Request::ReadIndex => to_read_response(&self.leader_read_index().await),
             Request::Service { kind: SERVICE_READ_INDEX, body } => {
                 to_read_response(&match (from.who, <[u8; 8]>::try_from(&body[..])) {

@@ -47,6 +47,7 @@ pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::applied_mark::AppliedMark;
 pub use snapshot::import::SnapshotImport;
 pub use snapshot::{Manifest, SnapshotFiles};
+pub use state::premise::Premise;
 pub use state::{
     CommittedEntry, EntryKind, HistoryEntry, Interference, Journal, Readiness, StateStore,
     StateVersion, View,

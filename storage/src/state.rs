@@ -22,6 +22,7 @@ mod history;
 mod journal;
 mod load;
 pub mod logins;
+pub mod premise;
 pub mod scrub;
 pub mod sites;
 pub mod stages;
@@ -47,7 +48,9 @@ use conclave_domain::types::codec::DecodeError;
 use conclave_domain::types::time::LogIndex;
 
 pub use self::apply::{CommittedEntry, EntryKind};
-use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
+use self::apply::{
+    apply_command, decode_command, is_quick, is_structural, reject_unreadable_command,
+};
 pub use self::digest::DigestSamples;
 use self::digest::{RunningDigest, checksum};
 use self::generation::{
@@ -82,6 +85,8 @@ struct Inner {
     /// The newest version, which is all that readers use.
     published: ArcSwap<StateVersion>,
     applied: AtomicU64,
+    /// No later entry is [structural](is_structural). Stored before that entry is published.
+    last_structural: AtomicU64,
     /// Changed only by the writer, which holds this lock just to copy it.
     digest: Mutex<RunningDigest>,
     /// Serializes changes of the state (apply, install). Readers never take it.
@@ -165,6 +170,7 @@ impl StateStore {
                 None,
             )),
             applied: AtomicU64::new(applied),
+            last_structural: AtomicU64::new(applied),
             digest: Mutex::new(digest),
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
@@ -284,6 +290,9 @@ impl StateStore {
                 EntryKind::Command(_) => match command {
                     Ok(Some(envelope)) => {
                         let index = LogIndex(entry.index);
+                        if is_structural(envelope.unwrapped().1) {
+                            self.0.last_structural.store(entry.index, Ordering::Release);
+                        }
                         let (execution, is_barrier) = if let Some(id) =
                             stage::committed_by(envelope)
                         {
@@ -486,6 +495,7 @@ impl StateStore {
         points.hit("snapshot.install.pointed")?;
         self.current().generation.retire();
         (writer.state, writer.preparations) = (state.clone(), Vec::new());
+        self.0.last_structural.store(index, Ordering::Release);
         self.publish(state, snapshot.mark().clone(), Arc::new(generation));
         // After the generation, so that the copied digest is never reported as this node's own.
         *self.digest() = digest;
@@ -509,6 +519,7 @@ impl StateStore {
             );
             return Err(StorageError::InvalidOperation(text));
         }
+        self.0.last_structural.store(mark.index, Ordering::Release);
         batch.clear();
         let digest = RunningDigest::resume(mark.index, self.digest().value());
         batch.put(&[Table::Mark as u8], &mark.encode_with_digest(digest.value()));

@@ -19,7 +19,7 @@ pub use conclave_raft::wire::COMMAND_BYTES_MAX;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, ProposalGroup, RaftHandle};
 pub use conclave_storage::seal::{Cipher, Secret};
-pub use conclave_storage::{Readiness, StateStore, StateVersion, View};
+pub use conclave_storage::{Premise, Readiness, StateStore, StateVersion, View};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,13 @@ pub struct Fork {
 pub trait Proposer: Send + Sync + 'static {
     /// Proposes an encoded envelope, and returns when the leader has applied it.
     fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Committed, ProposeError>>;
+
+    /// As [`Self::propose`], but fails with [`ProposeError::Deferred`] unless the leader's state meets the premise.
+    fn propose_if(
+        &self,
+        command: Vec<u8>,
+        premise: Premise,
+    ) -> BoxFuture<'_, Result<Committed, ProposeError>>;
 
     /// Has the members prepare a stage whose last part is at `index`. `None` if no leader has responded.
     fn prepare_stage(&self, stage: StageId, index: u64) -> BoxFuture<'_, Option<Readiness>>;
@@ -392,6 +399,17 @@ impl Proposer for RaftProposer {
     fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
             let committed = self.handle.propose_with(command, self.group.as_deref()).await?;
+            Ok(Committed { index: committed.index, reply: committed.reply })
+        })
+    }
+
+    fn propose_if(
+        &self,
+        command: Vec<u8>,
+        premise: Premise,
+    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+        Box::pin(async move {
+            let committed = self.handle.propose_if(command, premise).await?;
             Ok(Committed { index: committed.index, reply: committed.reply })
         })
     }

@@ -90,6 +90,7 @@ async fn pass_barrier(
         _ if is_lease_request(call) && call.services.check_takes_writes().is_ok() => {
             call.lease_barrier().await?;
         }
+        (Access::Write, Barrier::Deferred) if call.defer_barrier() => {}
         // The log decides about a write again, with the caller's role and permissions of that moment.
         // It does not see the credential, so a barrier is needed if that can be revoked, or if this node may
         // have missed the replacement of the token-signing key.
@@ -99,7 +100,7 @@ async fn pass_barrier(
                 call.write_barrier().await?;
             }
         }
-        (_, Barrier::Strict) => call.read_barrier().await?,
+        (_, Barrier::Strict | Barrier::Deferred) => call.read_barrier().await?,
         (_, Barrier::BestEffort) => call.best_effort_barrier().await?,
     }
     call.fix_view();

@@ -3,8 +3,8 @@
 //! ```text
 //! limits → barrier → view → caller → handler (permission, then work) → audit → response
 //! ```
-//! A request that has waited for a change repeats the steps from the barrier on. No response is sent
-//! before its audit records are in the spool; when they cannot be written, the response is 503.
+//! A request repeats the steps from the barrier on if it has waited for a change, or has deferred its barrier in vain.
+//! No response is sent before its audit records are in the spool; when they cannot be written, the response is 503.
 
 mod audit;
 mod caller;
@@ -154,7 +154,16 @@ async fn serve(
         call.progress.permit = None;
         call.progress.permit = Some(call.services.capacity.start_request(call.client())?);
     }
-    let mut response = handle(call, entry.route, logins).await?;
+    let mut outcome = handle(call, entry.route, logins).await;
+    if call.begin_retry() {
+        let retry = async {
+            caller::establish(call, entry, credential.as_ref(), logins).await?;
+            handle(call, entry.route, logins).await
+        };
+        let retried = retry.await;
+        outcome = call.end_retry(retried);
+    }
+    let mut response = outcome?;
     if call.end_waiting() {
         // What was true before the wait no longer counts, so the first response is discarded.
         call.audit_events.clear();

@@ -211,7 +211,7 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::credentials::show_static),
     // These match every path, so they come last.
     route!(GET "/v1/*id", Token Read, "fetch" "fetch", "vault.kv_read" => routes::vault::kv::get),
-    route!(POST "/v1/*id", Token Write, "update" "update", "vault.kv_write" => routes::vault::kv::put),
+    route!(POST "/v1/*id", Token Write Deferred, "update" "update", "vault.kv_write" => routes::vault::kv::put),
     route!(PATCH "/v1/*id", Token Write, "update" "update", "vault.kv_patch" => routes::vault::kv::patch),
     route!(DELETE "/v1/*id", Token Write, "update" "update", "vault.kv_delete" => routes::vault::kv::delete),
 ];

@@ -125,7 +125,7 @@ impl Drill<'_> {
         for (name, request, clients, limit) in [
             ("read beside other reads", admin.read_request("setting", None), 16, 1.9),
             ("write", admin.write_request("setting", "value".to_owned()), 1, 2.9),
-            ("KV write", admin.with_vault_key(kv), 1, 3.9),
+            ("KV write", admin.with_vault_key(kv), 1, 2.9),
             ("policy load", admin.authorize(load), 1, 3.9),
         ] {
             let client = async |number: u32| {

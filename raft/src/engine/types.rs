@@ -20,6 +20,7 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type EngineLogId = openraft::alias::LogIdOf<TypeConfig>;
+pub(crate) type EngineLeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type EngineVote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type EngineEntry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type EngineMembership = openraft::Membership<u64, NodeInfo>;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conclave_storage::Premise;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use tokio::sync::watch;
@@ -56,6 +57,18 @@ impl RaftHandle {
         self.propose_with(command, None).await
     }
 
+    /// As [`Self::propose`], for a voter that has taken no read barrier.
+    ///
+    /// # Errors
+    /// Also [`ProposeError::Deferred`] if the premise may not hold after all entries that were committed before this call.
+    pub async fn propose_if(
+        &self,
+        command: Vec<u8>,
+        premise: Premise,
+    ) -> Result<CommittedCommand, ProposeError> {
+        self.0.propose(command.into(), Some(premise), HOPS_MAX, None).await
+    }
+
     /// Appends the proposals of a group together, as far as they fit into one append.
     pub fn release_group(&self, group: &ProposalGroup) {
         self.0.proposals.extend(group.0.take_all());
@@ -71,7 +84,7 @@ impl RaftHandle {
         group: Option<&ProposalGroup>,
     ) -> Result<CommittedCommand, ProposeError> {
         let timeline = self.0.fence.current();
-        let committed = self.0.propose(command.into(), HOPS_MAX, group).await?;
+        let committed = self.0.propose(command.into(), None, HOPS_MAX, group).await?;
         if self.is_passive() {
             // Its reads take no barrier, and would miss the write.
             let applied = self.wait_applied(committed.index, self.0.config.read_timeout).await;

@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
+use crate::engine::types::EngineLeaderId;
 use crate::error::ReadError;
 
 /// A committed command.
@@ -30,6 +31,8 @@ pub(crate) enum ProposalOutcome {
 /// A proposal that waits for the next group. Dropping it reports its result as unknown.
 pub(crate) struct PendingProposal {
     pub(crate) command: Bytes,
+    /// The only leadership under which it may be appended.
+    pub(crate) leader: Option<EngineLeaderId>,
     pub(crate) outcome: oneshot::Sender<ProposalOutcome>,
 }
 

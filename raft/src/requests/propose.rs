@@ -4,17 +4,21 @@
 //! leader sends a single proposal at once. While a group is in flight, further proposals
 //! wait and form the next group: one append, one sync and one message to each peer for all of them (group
 //! commit; Gray and Reuter 1993, section 10.3.7).
+//!
+//! A proposal with a [`Premise`] carries its own read barrier. The leader checks the premise against everything that it has
+//! committed, and appends the command in the same term. The commit then proves that it was still the leader.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_storage::Premise;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::{WriteOption, WriteResult};
+use openraft::{ReadPolicy, ServerState};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::pacer::Pacer;
@@ -22,12 +26,13 @@ use super::proposal_group::ProposalGroup;
 use crate::adapter::Engine;
 use crate::engine::clock::to_real_time;
 use crate::engine::runtime::run_blocking;
-use crate::engine::types::{Opaque, TypeConfig, to_log_index};
+use crate::engine::types::{EngineLeaderId, Opaque, TypeConfig, to_log_index};
 use crate::error::ProposeError;
 use crate::node::RaftNode;
 use crate::node::reservation::Admission;
 use crate::node::waiting::{CommittedCommand, PendingProposal, ProposalOutcome, WaitingList};
 use crate::transport::Priority;
+use crate::transport::service::SERVICE_FORWARD_IF;
 use crate::wire::latest::{Refusal, Request, Response};
 use crate::wire::{APPEND_BYTES_TARGET, COMMAND_BYTES_MAX, transfer_time_max};
 
@@ -57,19 +62,20 @@ pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<Pending
         let Some(node) = node.upgrade() else { return };
         let Some(raft) = node.raft() else { return drop(proposals.take_all()) };
         let entries_max = usize::try_from(node.config.entries_per_append).unwrap_or(usize::MAX);
-        let (commands, waiting): (Vec<_>, Vec<_>) = proposals
-            .take(|waiting| group_len(waiting.iter().map(|one| one.command.len()), entries_max))
-            .into_iter()
-            // Skip proposals whose caller has given up.
-            .filter(|one| !one.outcome.is_closed())
-            .map(|one| (Opaque(one.command), one.outcome))
-            .unzip();
+        let mut group = proposals
+            .take(|waiting| group_len(waiting.iter().map(|one| one.command.len()), entries_max));
+        // Skip proposals whose caller has given up.
+        group.retain(|one| !one.outcome.is_closed());
+        let leader = group.iter().filter_map(|one| one.leader).min();
+        let option = leader.map_or_else(WriteOption::default, WriteOption::expect_leader);
+        let (commands, waiting): (Vec<_>, Vec<_>) =
+            group.into_iter().map(|one| (Opaque(one.command), one.outcome)).unzip();
         if commands.is_empty() {
             continue;
         }
         node.throttle(commands.iter().map(|command| command.0.len()).sum()).await;
         // If the engine has stopped, dropping `waiting` reports the results as unknown.
-        if let Ok(outcomes) = raft.client_write_many(commands, WriteOption::default()).await {
+        if let Ok(outcomes) = raft.client_write_many(commands, option).await {
             tokio::spawn(deliver_outcomes(raft.clone(), outcomes, waiting, slot));
         }
     }
@@ -158,6 +164,7 @@ impl RaftNode {
     pub(crate) async fn propose(
         &self,
         command: Bytes,
+        premise: Option<Premise>,
         hops: u8,
         group: Option<&ProposalGroup>,
     ) -> Result<CommittedCommand, ProposeError> {
@@ -178,8 +185,8 @@ impl RaftNode {
         self.validate_command(&command).await?;
         let timeline = self.fence.current().ok_or(ProposeError::NoLeader { leader: None })?;
         let committed = match self.leader() {
-            Some(id) if id != self.config.node_id => self.forward(id, command, hops).await,
-            Some(_) | None => self.propose_locally(command, hops, group).await,
+            Some(id) if id != self.config.node_id => self.forward(id, command, premise, hops).await,
+            Some(_) | None => self.propose_locally(command, premise, hops, group).await,
         }?;
         if self.fence.accepts(timeline) { Ok(committed) } else { Err(ProposeError::Unknown) }
     }
@@ -198,6 +205,7 @@ impl RaftNode {
     async fn propose_locally(
         &self,
         command: Bytes,
+        premise: Option<Premise>,
         hops: u8,
         group: Option<&ProposalGroup>,
     ) -> Result<CommittedCommand, ProposeError> {
@@ -207,10 +215,15 @@ impl RaftNode {
         self.wait_for_lagging_voters(&command).await;
         self.check_site_lease(&command)?;
         let _admission = self.admit(&command).await?;
-        let mut outcome = self.propose_in_group(&command, group).await?;
+        let leader = match premise {
+            // Boxed, or every proposal would carry room for it.
+            Some(premise) => Some(Box::pin(self.check_premise(&command, premise)).await?),
+            None => None,
+        };
+        let mut outcome = self.propose_in_group(&command, leader, group).await?;
         if matches!(outcome, ProposalOutcome::NotLeader(None)) && self.is_leader() {
             self.wait_majority_ack().await;
-            outcome = self.propose_in_group(&command, group).await?;
+            outcome = self.propose_in_group(&command, leader, group).await?;
         }
         match outcome {
             ProposalOutcome::Committed(committed) => self
@@ -221,11 +234,34 @@ impl RaftNode {
             ProposalOutcome::NotLeader(Some(id))
                 if id != self.config.node_id && self.leader() == Some(id) =>
             {
-                self.forward(id, command, hops).await
+                self.forward(id, command, premise, hops).await
             }
             ProposalOutcome::NotLeader(leader) => Err(ProposeError::NoLeader { leader }),
             ProposalOutcome::Unknown => Err(ProposeError::Unknown),
         }
+    }
+
+    /// Returns the leadership under which the premise holds. If that cannot be established, the proposer takes a barrier.
+    async fn check_premise(
+        &self,
+        command: &Bytes,
+        premise: Premise,
+    ) -> Result<EngineLeaderId, ProposeError> {
+        let raft = self.raft().ok_or(ProposeError::Closed)?;
+        if !self.is_leader() {
+            return Err(ProposeError::NoLeader { leader: self.leader() });
+        }
+        let check = async {
+            // The lease only keeps the engine from starting a round of its own.
+            let (read_id, _) = raft.get_read_log_id(ReadPolicy::LeaseRead).await.ok()?;
+            let (index, mut applied) = (to_log_index(read_id.index()), self.applied.subscribe());
+            applied.wait_for(|applied| *applied >= index).await.map(drop).ok()?;
+            let (state, command) = (self.state.clone(), command.clone());
+            let holds = run_blocking(move || state.meets(premise, &command)).await.ok()?;
+            holds.then_some(read_id.log_id().leader_id)
+        };
+        let leader = tokio::time::timeout(self.config.read_timeout, check).await;
+        leader.ok().flatten().ok_or(ProposeError::Deferred)
     }
 
     async fn admit(&self, command: &Bytes) -> Result<Option<Admission>, ProposeError> {
@@ -239,11 +275,12 @@ impl RaftNode {
     async fn propose_in_group(
         &self,
         command: &Bytes,
+        leader: Option<EngineLeaderId>,
         group: Option<&ProposalGroup>,
     ) -> Result<ProposalOutcome, ProposeError> {
         let (outcome, answer) = oneshot::channel();
         let waiting = group.map_or(&*self.proposals, |group| &group.0);
-        waiting.push(PendingProposal { command: command.clone(), outcome });
+        waiting.push(PendingProposal { command: command.clone(), leader, outcome });
         match tokio::time::timeout(self.config.propose_timeout, answer).await {
             Ok(outcome) => Ok(outcome.unwrap_or(ProposalOutcome::Unknown)),
             Err(_) => Err(ProposeError::Unknown),
@@ -279,13 +316,20 @@ impl RaftNode {
         &self,
         to: u64,
         command: Bytes,
+        premise: Option<Premise>,
         hops: u8,
     ) -> Result<CommittedCommand, ProposeError> {
         let no_leader = ProposeError::NoLeader { leader: Some(to) };
         let Some(hops_left) = hops.checked_sub(1) else { return Err(no_leader) };
         let Ok(peer) = self.peer(to) else { return Err(no_leader) };
         let within = self.config.propose_timeout + transfer_time_max(command.len());
-        let request = Request::Forward { hops_left, command };
+        let request = match premise {
+            Some(premise) => Request::Service {
+                kind: SERVICE_FORWARD_IF,
+                body: premise.encode_with(&command).into(),
+            },
+            None => Request::Forward { hops_left, command },
+        };
         let call = self.call_peer(&peer, Priority::Normal, &request, within);
         let answer = tokio::select! {
             biased;
@@ -317,8 +361,13 @@ impl RaftNode {
     }
 
     /// Handles a proposal that another member has forwarded.
-    pub(crate) async fn handle_forwarded(&self, hops_left: u8, command: Bytes) -> Response {
-        match self.propose(command, hops_left.min(HOPS_MAX), None).await {
+    pub(crate) async fn handle_forwarded(
+        &self,
+        hops_left: u8,
+        command: Bytes,
+        premise: Option<Premise>,
+    ) -> Response {
+        match self.propose(command, premise, hops_left.min(HOPS_MAX), None).await {
             Ok(CommittedCommand { index, reply }) => {
                 Response::Committed { index, reply: reply.into() }
             }

@@ -19,6 +19,8 @@ pub(crate) const SERVICE_PREPARE_ALL: u8 = 19;
 pub(crate) const SERVICE_PREPARE: u8 = 20;
 /// Asks the leader for a read index, and confirms its term.
 pub(crate) const SERVICE_READ_INDEX: u8 = 22;
+/// Forwards a proposal together with its premise.
+pub(crate) const SERVICE_FORWARD_IF: u8 = 24;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,15 +1,18 @@
 //! Tests of unreadable commands, of replaying and purging the log, and of announcing commits.
 
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
+use std::process;
+use std::time::{Duration, Instant};
 
+use conclave_domain::model::command::{self, Command};
 use conclave_domain::model::feature_level::LEADER_VALIDATES_COMMANDS;
+use conclave_domain::model::kv::{KvCommand, KvPath};
 use conclave_domain::model::outcome;
+use conclave_domain::types::id::AccountName;
 use conclave_raft::{Config, NodeRole, ProposeError, apply_committed};
-use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use conclave_storage::{Datadir, FailPoints, LogStore, Premise, StateStore};
 
-use crate::support::{TestCluster, large_command, next_tag};
+use crate::support::{TestCluster, envelope, large_command, next_tag};
 
 /// A command that no program can read.
 const UNREADABLE: [u8; 3] = [250, 1, 2];
@@ -82,9 +85,34 @@ async fn log_with_large_commands_is_purged_by_size() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_appends_a_command_only_if_its_premise_holds() {
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let standby = cluster.node(leader % 3 + 1);
+    let path = KvPath::new(&AccountName::new("acct").unwrap(), "kv/app").unwrap();
+    let (values, check_and_set, as_version) = Default::default();
+    let write =
+        Command::Kv(KvCommand::Write { path, values, replace: true, check_and_set, as_version });
+    let propose = async |index| {
+        let premise = standby.state().read(|view| Premise::of(view.state, index, &write)).unwrap();
+        let bytes = command::codec::encode(&envelope(next_tag(), write.clone()));
+        standby.handle().propose_if(bytes, premise).await
+    };
+    let changed = cluster.write(leader, next_tag()).await.index;
+    assert_eq!(propose(changed - 1).await, Err(ProposeError::Deferred));
+    cluster.node(leader).handle().propose(large_command(next_tag(), 1)).await.unwrap();
+    // A leader that is short of processor time may be unable to check it.
+    let give_up = Instant::now() + Duration::from_secs(30);
+    while let Err(error) = propose(changed).await {
+        assert!(Instant::now() < give_up, "{error}");
+    }
+    cluster.stop().await;
+}
+
 /// Opens a copy of a data directory, which is what a killed node would find.
 fn open_copy(folder: &Path, copy: &Path) -> (LogStore, StateStore) {
-    assert!(Command::new("cp").arg("-r").args([folder, copy]).status().unwrap().success());
+    assert!(process::Command::new("cp").arg("-r").args([folder, copy]).status().unwrap().success());
     let datadir = Datadir::open(copy, FailPoints::default()).unwrap();
     (LogStore::open(&datadir).unwrap().0, StateStore::open(&datadir).unwrap())
 }

@@ -9,6 +9,7 @@ use conclave_domain::model::command::{self, Command, Envelope};
 use conclave_domain::model::effect::{Effect, RowKey};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::feature_level;
+use conclave_domain::model::kv::KvCommand;
 use conclave_domain::model::outcome::{self, Rejection};
 use conclave_domain::stage;
 use conclave_domain::state::State;
@@ -58,6 +59,18 @@ pub(super) fn is_quick(command: &Command) -> bool {
         return is_quick(command);
     }
     matches!(command, Command::SetSecret { .. } | Command::ChainAudit { .. })
+}
+
+/// Whether a command may change more than values, the keys of a KV path or the audit chain.
+pub(super) fn is_structural(command: &Command) -> bool {
+    !matches!(
+        command,
+        Command::SetSecret { .. }
+            | Command::Kv(KvCommand::Write { .. })
+            | Command::ChainAudit { .. }
+            | Command::CheckpointAudit { .. }
+            | Command::MarkAuditDelivered(_)
+    )
 }
 
 /// Handles a committed command that cannot be decoded. Below the level

@@ -6,7 +6,7 @@ use conclave_domain::model::command::{self, Envelope};
 use conclave_domain::model::outcome::{self, Reply};
 use conclave_domain::stage::{self, TooLarge};
 use conclave_domain::types::time::{Clock, Timestamp};
-use conclave_storage::StateStore;
+use conclave_storage::{Premise, StateStore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::capacity::{Capacity, Client, Share};
@@ -35,6 +35,8 @@ pub enum Sender<'a> {
         clock: &'a dyn Clock,
         /// The bytes that may be proposed at a time, and whose share of them the command takes.
         quota: (&'a Capacity, &'a Client),
+        /// What the leader must check, if the request has deferred its barrier.
+        premise: Option<Premise>,
     },
     /// The node itself or its operator, whose commands may be what ends an outage.
     Node,
@@ -106,6 +108,12 @@ pub enum CommitError {
     /// See [`Sender::Client`].
     #[error("the credential was revoked before the write was proposed")]
     Revoked,
+    /// The leader has not confirmed the premise.
+    #[error("the write was prepared on an outdated view; retry the request")]
+    Outdated {
+        /// Whether an earlier attempt may be in the log.
+        is_in_doubt: bool,
+    },
     /// The command cannot be staged.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
@@ -137,6 +145,7 @@ pub(super) async fn commit_entry(
 ) -> Result<(u64, Reply), CommitError> {
     let prepared_after = state.read(|view| promotion(view.state));
     let (mut pause, mut share) = (PAUSE_FIRST, None);
+    let premise = if let Sender::Client { premise, .. } = sender { premise } else { None };
     loop {
         if let Some(outage) = proposer.outage()
             && (outage == Outage::Fenced || matches!(sender, Sender::Client { .. }))
@@ -166,7 +175,14 @@ pub(super) async fn commit_entry(
             return Err(ProposeError::OutcomeUnknown.into());
         }
         let leadership = proposer.leadership();
-        let mut error = match timeout_at(deadline, proposer.propose(bytes)).await {
+        let proposal = match premise {
+            Some(mut premise) => {
+                premise.is_retry = *is_in_doubt;
+                proposer.propose_if(bytes, premise)
+            }
+            None => proposer.propose(bytes),
+        };
+        let mut error = match timeout_at(deadline, proposal).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
@@ -176,6 +192,9 @@ pub(super) async fn commit_entry(
             Err(_elapsed) => ProposeError::OutcomeUnknown,
         };
         if error == ProposeError::Deferred {
+            if premise.is_some() {
+                return Err(CommitError::Outdated { is_in_doubt: *is_in_doubt });
+            }
             if stage::committed_by(envelope).is_some() {
                 return Err(error.into());
             }

@@ -4,6 +4,8 @@
 //! A request reads one immutable version of the state, so nothing can change between check and use. If it
 //! moves on to a newer one, its caller is checked again.
 
+use std::collections::HashSet;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +15,9 @@ use tokio::time::Instant;
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::leaderless::Leaderless;
-use crate::ports::{RaftRole, ReadError, StateVersion, View};
+use crate::ports::{ProposeError, RaftRole, ReadError, StateVersion, View};
 use crate::request::context::RequestContext;
+use crate::request::deferred_barrier::{Attempt, BODY_BYTES_MAX, DeferredBarrier};
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 
@@ -119,6 +122,57 @@ impl RequestContext {
     pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
         self.barrier_across_election().await?;
         self.check_client_waits()
+    }
+
+    /// [Defers](super::route_info::Barrier::Deferred) the barrier of a write, and returns whether that was possible.
+    pub fn defer_barrier(&mut self) -> bool {
+        let bytes = self.body.as_ref().and_then(|body| http_body::Body::size_hint(body).exact());
+        let is_possible = self.progress.deferred.is_none()
+            && bytes.is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
+            && self.services.proposer.role() == RaftRole::Standby
+            && self.is_in_sync()
+            && self.services.state.supports_distant_members();
+        if is_possible {
+            self.progress.deferred = Some(Box::new(DeferredBarrier {
+                index: self.services.state.applied_index(),
+                attempt: Attempt::Tentative,
+                body: None,
+                unread: self.unread.to_vec(),
+                in_doubt: None,
+                events: Vec::new(),
+            }));
+        }
+        is_possible
+    }
+
+    /// Discards what the handler has done on an unconfirmed view, and returns whether it must run again.
+    pub fn begin_retry(&mut self) -> bool {
+        let deferred = self.progress.deferred.as_mut();
+        let Some(first) = deferred.filter(|one| one.attempt == Attempt::Tentative) else {
+            return false;
+        };
+        first.attempt = Attempt::Retry;
+        self.unread.restore(take(&mut first.unread));
+        let events = take(&mut self.audit_events);
+        if first.in_doubt.is_some() {
+            // The audit records must say whether the command is in the log, even if the client has left.
+            (first.events, self.progress.cancellation) = (events, None);
+        }
+        self.progress.warnings.clear();
+        (self.audit_reason, self.progress.tolerated_refusal) = (None, None);
+        true
+    }
+
+    /// If the first attempt may be in the log, its events are recorded too, and an error must not deny the change.
+    pub fn end_retry<T>(&mut self, outcome: Result<T, ApiError>) -> Result<T, ApiError> {
+        let Some(first) = self.progress.deferred.take().filter(|one| one.in_doubt.is_some()) else {
+            return outcome;
+        };
+        let (mut events, retried) = (first.events, &self.audit_events);
+        let known: HashSet<_> = retried.iter().map(|event| &event.success_message).collect();
+        events.retain(|event| !known.contains(&event.success_message));
+        self.audit_events.append(&mut events);
+        outcome.map_err(|_refusal| ProposeError::OutcomeUnknown.into())
     }
 
     /// Drops a write whose client has left: it may have sent a later one to another node.

@@ -22,6 +22,7 @@ use crate::error::ApiError;
 use crate::http::limits;
 use crate::ports::StateVersion;
 use crate::request::credential::Conditions;
+use crate::request::deferred_barrier::{Attempt, DeferredBarrier};
 use crate::request::route_info::{Access, RouteInfo};
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
@@ -130,6 +131,7 @@ pub struct Progress {
     pub version: Option<Arc<StateVersion>>,
     /// Whether a leader has confirmed that version.
     pub(crate) is_confirmed: bool,
+    pub(crate) deferred: Option<Box<DeferredBarrier>>,
     /// Whether the caller has been checked against that version.
     pub is_caller_checked: bool,
     /// What keeps the caller's credential valid.
@@ -251,8 +253,30 @@ impl RequestContext {
 
     /// Reads the whole body into memory that is zeroized on drop.
     pub async fn take_body(&mut self, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        let Some(body) = self.body.take() else {
+            let retry = self.progress.deferred.as_mut().filter(|one| one.attempt == Attempt::Retry);
+            return Ok(retry.and_then(|retry| retry.body.take()).unwrap_or_default());
+        };
+        let bytes = self.read_body(body, bytes_max).await;
+        if let Some(first) = self.tentative_attempt() {
+            match &bytes {
+                Ok(bytes) => first.body = Some(bytes.clone()),
+                Err(_) => first.attempt = Attempt::Final,
+            }
+        }
+        bytes
+    }
+
+    pub(super) fn tentative_attempt(&mut self) -> Option<&mut DeferredBarrier> {
+        self.progress.deferred.as_deref_mut().filter(|one| one.attempt == Attempt::Tentative)
+    }
+
+    async fn read_body(
+        &mut self,
+        body: Body,
+        bytes_max: usize,
+    ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         let time_max = self.services.settings().body_time_max;
-        let Some(body) = self.body.take() else { return Ok(Zeroizing::default()) };
         let size = http_body::Body::size_hint(&body);
         if size.lower() > bytes_max as u64 {
             limits::discard_body(body, &self.headers).await;

@@ -8,6 +8,7 @@ pub mod client_address;
 pub mod consistency;
 pub mod context;
 pub mod credential;
+mod deferred_barrier;
 pub mod id;
 pub mod ignored;
 pub mod propose;

@@ -16,8 +16,10 @@ use crate::console::login_changes::changes_login;
 use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
+use crate::ports::Premise;
 use crate::quota::Client;
 use crate::request::context::RequestContext;
+use crate::request::deferred_barrier::Attempt;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
@@ -87,6 +89,9 @@ impl RequestContext {
         actor: Actor,
         body: Command,
     ) -> Result<Reply, ApiError> {
+        let premise = self.premise(&body)?;
+        let in_doubt = self.progress.deferred.as_ref().and_then(|deferred| deferred.in_doubt);
+        let request_id = in_doubt.unwrap_or(request_id);
         self.refuse_ignored_input().await?;
         if self.needs_reauthentication() && changes_login(&body) {
             return Err(ApiError::ReauthenticationRequired);
@@ -116,11 +121,18 @@ impl RequestContext {
             },
             clock: &*services.clock,
             quota: (&services.capacity, &self.client()),
+            premise,
         };
-        let (index, reply) = services
-            .propose_for(sender, &envelope, self.deadline)
-            .await
-            .inspect_err(|refusal| {
+        let committed = services.propose_for(sender, &envelope, self.deadline).await;
+        if let Some(first) = self.tentative_attempt() {
+            if let Ok(Err(error @ CommitError::Outdated { is_in_doubt })) = &committed {
+                first.in_doubt = is_in_doubt.then_some(request_id);
+                return Err(to_api_error(error.clone()));
+            }
+            first.attempt = Attempt::Final;
+        }
+        let (index, reply) =
+            committed.and_then(|result| result.map_err(to_api_error)).inspect_err(|refusal| {
                 let reason = refusal.reason();
                 tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
             })?;
@@ -139,6 +151,14 @@ impl RequestContext {
 }
 
 impl RequestContext {
+    /// What the leader must check in place of a deferred barrier. Fails for a command that cannot do without one.
+    fn premise(&mut self, command: &Command) -> Result<Option<Premise>, ApiError> {
+        let first = self.progress.deferred.as_ref().filter(|one| one.attempt != Attempt::Retry);
+        let Some(index) = first.map(|first| first.index) else { return Ok(None) };
+        let premise = Premise::of(self.version().view().state, index, command);
+        premise.map(Some).ok_or_else(|| to_api_error(CommitError::Outdated { is_in_doubt: false }))
+    }
+
     /// Adds what the caller's credential says to a command, if the caller itself is the actor and all members support
     /// this.
     fn with_claims(&self, actor: &Actor, command: Command) -> Command {
@@ -177,30 +197,36 @@ impl Services {
                 &self.capacity,
                 &Client::new(envelope.subject().map(|one| one.role), [0; 4].into()),
             ),
+            premise: None,
         };
-        self.propose_for(sender, envelope, deadline).await
+        self.propose_for(sender, envelope, deadline).await?.map_err(to_api_error)
     }
 
+    /// The outer error means that this node accepts no writes.
     async fn propose_for(
         &self,
         sender: Sender<'_>,
         envelope: &Envelope,
         deadline: Instant,
-    ) -> Result<(u64, Reply), ApiError> {
+    ) -> Result<Result<(u64, Reply), CommitError>, ApiError> {
         if let Some(reason) = &self.storage_status().writes_refused {
             return Err(ApiError::DiskFull(reason.clone()));
         }
-        let committed = commit(&*self.proposer, &self.state, envelope, sender, deadline);
-        committed.await.map_err(|error| match error {
-            CommitError::Propose(error) => error.into(),
-            CommitError::Leaderless(leaderless) => leaderless.into(),
-            CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
-            CommitError::Revoked => ApiError::UNAUTHENTICATED,
-            CommitError::TooLarge(_) => ApiError::Unprocessable(error.to_string()),
-            CommitError::FeatureLevel { .. }
-            | CommitError::OutOfService(_)
-            | CommitError::Interrupted(_)
-            | CommitError::Abandoned => ApiError::unavailable(error.to_string()),
-        })
+        Ok(commit(&*self.proposer, &self.state, envelope, sender, deadline).await)
+    }
+}
+
+fn to_api_error(error: CommitError) -> ApiError {
+    match error {
+        CommitError::Propose(error) => error.into(),
+        CommitError::Leaderless(leaderless) => leaderless.into(),
+        CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
+        CommitError::Revoked => ApiError::UNAUTHENTICATED,
+        CommitError::TooLarge(_) => ApiError::Unprocessable(error.to_string()),
+        CommitError::FeatureLevel { .. }
+        | CommitError::OutOfService(_)
+        | CommitError::Interrupted(_)
+        | CommitError::Outdated { .. }
+        | CommitError::Abandoned => ApiError::unavailable(error.to_string()),
     }
 }

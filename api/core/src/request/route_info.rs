@@ -30,6 +30,10 @@ pub enum Barrier {
     Strict,
     /// As [`Barrier::Strict`], but without a leader the local view is used.
     BestEffort,
+    /// As [`Barrier::Strict`], but a standby first tries the write without a barrier, and the leader checks the command's
+    /// [premise](crate::ports::Premise). Any other outcome is discarded, and the handler runs again after a barrier. The
+    /// handler must have no effect before it proposes its only command.
+    Deferred,
     /// The local view, for public data and for routes that are needed most when there is no leader.
     Local,
 }

@@ -50,6 +50,11 @@ impl UnreadFields {
         self.names().remove(name);
     }
 
+    /// Returns to an earlier result of [`Self::to_vec`].
+    pub(crate) fn restore(&self, names: Vec<Option<String>>) {
+        *self.names() = names.into_iter().map(Option::unwrap_or_default).collect();
+    }
+
     /// The unread fields, sorted; `None` stands for the whole body.
     pub(crate) fn to_vec(&self) -> Vec<Option<String>> {
         self.names().iter().map(|name| (name != BODY).then(|| name.clone())).collect()

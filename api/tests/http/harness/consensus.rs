@@ -7,8 +7,8 @@ use std::time::Duration;
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{
     Clock, ClusterStatus, Committed, FollowerSeedRequest, Fork, HealthError, Leadership,
-    NodeHealth, ProposeError, Proposer, RaftRole, ReadError, Readiness, SeedError, SeedIssuer,
-    StateStore,
+    NodeHealth, Premise, ProposeError, Proposer, RaftRole, ReadError, Readiness, SeedError,
+    SeedIssuer, StateStore,
 };
 use conclave_domain::model::command::{self, Actor, Command, Envelope};
 use conclave_domain::model::records::{JoinToken, MemberRole, RequestId};
@@ -59,6 +59,8 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) leaderless_proposals: AtomicU32,
     /// This many of the next proposals are deferred, apart from the parts of a stage.
     pub(crate) deferrals: AtomicU32,
+    /// This many of the next repeated proposals with a premise are deferred, as by a leader that has just been elected.
+    pub(crate) deferred_retries: AtomicU32,
     /// This many of the next proposals are committed, but their replies are lost.
     pub(crate) lost_replies: AtomicU32,
     /// Commands that are committed just before the next proposals, one for each.
@@ -69,6 +71,7 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) after_preparation: Mutex<Vec<Interference>>,
     /// The last proposal.
     pub(crate) last_proposal: Mutex<Vec<u8>>,
+    pub(crate) barriers: AtomicU32,
     pub(crate) read_barrier_fails: Mutex<bool>,
     pub(crate) outage: Mutex<Option<Outage>>,
     pub(crate) are_writes_suspended: Mutex<bool>,
@@ -89,14 +92,22 @@ impl SingleNodeConsensus {
             leader_silence: Mutex::default(),
             leaderless_proposals: AtomicU32::new(0),
             deferrals: AtomicU32::new(0),
+            deferred_retries: AtomicU32::new(0),
             lost_replies: AtomicU32::new(0),
             commit_first: Mutex::default(),
             commit_at_barrier: Mutex::default(),
             after_preparation: Mutex::default(),
             last_proposal: Mutex::default(),
+            barriers: AtomicU32::new(0),
             read_barrier_fails: Mutex::new(false),
             outage: Mutex::default(),
             are_writes_suspended: Mutex::default(),
+        }
+    }
+
+    fn catch_up(&self) {
+        for command in self.commit_at_barrier.lock().unwrap().drain(..) {
+            self.commit(command);
         }
     }
 
@@ -162,6 +173,23 @@ impl Proposer for SingleNodeConsensus {
         })
     }
 
+    /// The leader has the commands that this node has yet to apply.
+    fn propose_if(
+        &self,
+        command: Vec<u8>,
+        premise: Premise,
+    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+        Box::pin(async move {
+            self.catch_up();
+            if premise.is_retry && take_one(&self.deferred_retries)
+                || !self.state.meets(premise, &command)
+            {
+                return Err(ProposeError::Deferred);
+            }
+            self.propose(command).await
+        })
+    }
+
     fn prepare_stage(&self, stage: StageId, _index: u64) -> BoxFuture<'_, Option<Readiness>> {
         Box::pin(async move {
             let readiness = self.state.prepare_stage(stage.0).unwrap();
@@ -175,12 +203,11 @@ impl Proposer for SingleNodeConsensus {
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<u64, ReadError>> {
         Box::pin(async move {
+            self.barriers.fetch_add(1, Ordering::SeqCst);
             if *self.read_barrier_fails.lock().unwrap() {
                 return Err(ReadError::NoLeader);
             }
-            for command in self.commit_at_barrier.lock().unwrap().drain(..) {
-                self.commit(command);
-            }
+            self.catch_up();
             Ok(self.state.applied_index())
         })
     }

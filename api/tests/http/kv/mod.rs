@@ -11,5 +11,6 @@ mod policy_changes;
 mod reads;
 mod routing;
 mod scoped_folders;
+mod standby;
 mod undo;
 mod writes;
