@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use crate::datadir::Datadir;
 use crate::disk::Tables;
 use crate::error::StorageError;
+use crate::log::{self, LogStore};
 use crate::snapshot;
 use crate::state::StateStore;
 use crate::state::generation::{generation_folder, read_current_generation};
@@ -12,10 +13,12 @@ use crate::state::generation::{generation_folder, read_current_generation};
 /// The bytes that one step of a [`Verification`] reads.
 const STEP_BYTES: usize = 2 << 20;
 
-/// A position in the verification of all rows and audit segments of a running node. A damaged row stops the node, and a
-/// damaged segment is replaced.
+/// A position in the verification of all log entries, rows and audit segments of a running node. A damaged segment is
+/// replaced, and other damage stops the node.
 #[derive(Debug, Clone)]
 pub enum Verification {
+    /// At this log entry.
+    Log(u64),
     /// At this key.
     Rows(Vec<u8>),
     /// At this audit record.
@@ -24,7 +27,7 @@ pub enum Verification {
 
 impl Default for Verification {
     fn default() -> Self {
-        Self::Rows(Vec::new())
+        Self::Log(0)
     }
 }
 
@@ -33,11 +36,14 @@ impl Verification {
     ///
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn step(&self, state: &StateStore) -> Result<Option<Self>, StorageError> {
+    pub fn step(&self, log: &LogStore, state: &StateStore) -> Result<Option<Self>, StorageError> {
         let (version, mut bytes, mut next) = (state.current(), 0, None);
         let view = version.view();
         let chain = view.audit_chain();
         match self {
+            Self::Log(from) => {
+                Ok(Some(log.verify(*from, STEP_BYTES)?.map_or(Self::Rows(Vec::new()), Self::Log)))
+            }
             Self::Rows(from) => {
                 chain.rows.scan(from, &[0xff], &mut |key, value| {
                     if bytes >= STEP_BYTES {
@@ -80,6 +86,9 @@ pub fn verify_after_damage(datadir: &Datadir) -> Result<(), StorageError> {
         if !datadir.disk().list_dir(&folder)?.is_empty() {
             datadir.disk().verify_tables(&folder, Tables::All)?;
         }
+    }
+    if !datadir.disk().list_dir(&datadir.log_dir())?.is_empty() {
+        log::verify_closed(datadir)?;
     }
     if let Some(snapshot) = snapshot::newest(datadir)? {
         let verified = snapshot.verify();

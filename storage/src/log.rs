@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Each record has a checksum over itself and its index, and the digest of the record before it, so that
-//! damage, gaps and records from another history are found at open.
+//! damage, gaps and records from another history are found. Opening checks only the newest records, so that its time does
+//! not grow with the log. [`LogStore::verify`] checks the others.
 //!
 //! Invariant: there are no gaps from `last_purged + 1` (in a new log from 0 or 1) to `last`.
 
@@ -26,12 +27,12 @@ use bytes::Bytes;
 
 pub use self::format::LogRecord;
 use self::format::{
-    COMMITTED, FENCING, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote,
-    TIMELINE, VOTE, decode_opaque, decode_record, digest_of, encode_opaque, encode_record,
-    index_of, key_of,
+    COMMITTED, FENCING, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SIZE_MARK,
+    SIZE_MARKS_END, SavedVote, TIMELINE, VOTE, decode_opaque, decode_record, digest_of,
+    encode_opaque, encode_record, index_of, key_of,
 };
 use self::peers::KnownPeers;
-use self::recovery::{RecoveredLog, open_engine, recover};
+use self::recovery::{RecoveredLog, open_engine, recover, verify_records};
 use self::synced_mark::SyncedMark;
 pub use self::tail::CACHE_BYTES_MAX;
 use self::tail::LogTail;
@@ -53,8 +54,11 @@ pub struct LogRecovery {
     pub last: Option<(u64, Bytes)>,
     /// Number of entries.
     pub entries: u64,
-    /// Their size in bytes.
-    pub bytes: u64,
+}
+
+/// Verifies every record of a log that is not open.
+pub(crate) fn verify_closed(datadir: &Datadir) -> Result<(), StorageError> {
+    verify_records(&*open_engine(datadir.disk(), &datadir.log_dir())?, 0, usize::MAX).map(drop)
 }
 
 /// The log of one node. Clones share it.
@@ -77,7 +81,7 @@ struct Inner {
 }
 
 impl LogStore {
-    /// Opens the log of a data directory and verifies every record in it.
+    /// Opens the log of a data directory and verifies its newest records.
     ///
     /// # Errors
     /// [`StorageError::Corrupt`] for damage, [`StorageError::OldDisk`] when synced data is missing,
@@ -91,14 +95,13 @@ impl LogStore {
         // read them.
         engine.sync()?;
 
-        let RecoveredLog { vote, tail, marker, entries, bytes } = recover(datadir, &*engine)?;
+        let RecoveredLog { vote, tail, marker, entries } = recover(datadir, &*engine)?;
         let peers = KnownPeers::load(&*engine)?;
         let recovery = LogRecovery {
             storage: marker.storage(),
             open_count: open_count(marker.generation()),
             last: tail.last(),
             entries,
-            bytes,
         };
         let store = Self(Arc::new(Inner {
             engine,
@@ -193,6 +196,7 @@ impl LogStore {
             )?;
         }
         tail.put_synced_mark(&mut batch);
+        tail.size.put_new_marks(&mut batch);
         self.write(&batch, Durability::Buffered)?;
         tail.last_digest = digest;
         for record in records {
@@ -265,8 +269,9 @@ impl LogStore {
         }
         self.fail_points().hit("log.truncate.marked")?;
         let mut batch = Batch::new();
-        let from = key_of(RECORD, last.map_or(0, |index| index + 1));
-        batch.delete_range(&from..RECORDS_END);
+        let from = last.map_or(0, |index| index + 1);
+        batch.delete_range(&key_of(RECORD, from)..RECORDS_END);
+        batch.delete_range(&key_of(SIZE_MARK, from)..SIZE_MARKS_END);
         if last.is_none_or(|index| tail.synced.index > index) {
             tail.synced = SyncedMark { index: last.unwrap_or(0), digest };
         }
@@ -310,9 +315,11 @@ impl LogStore {
         let mark = PurgeMark { index, digest: purge_digest, log_id: log_id.clone() };
         let mut batch = Batch::new();
         batch.put(PURGE, &mark.encode());
-        let next = key_of(RECORD, index + 1);
-        let end: &[u8] = if beyond { RECORDS_END } else { &next };
-        batch.delete_range(&[RECORD]..end);
+        for (table, table_end) in [(RECORD, RECORDS_END), (SIZE_MARK, SIZE_MARKS_END)] {
+            let next = key_of(table, index + 1);
+            let end: &[u8] = if beyond { table_end } else { &next };
+            batch.delete_range(&[table]..end);
+        }
         if beyond {
             tail.synced = SyncedMark { index, digest: purge_digest };
             tail.put_synced_mark(&mut batch);
@@ -425,6 +432,14 @@ impl LogStore {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(records)
+    }
+
+    /// Verifies about `bytes_max` bytes of entries from `from` on, and returns where to continue; `None` at the end.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], which stops the node; [`StorageError::Database`].
+    pub fn verify(&self, from: u64, bytes_max: usize) -> Result<Option<u64>, StorageError> {
+        self.0.datadir.alarm().watch(verify_records(&*self.0.engine, from, bytes_max))
     }
 
     /// Saves the committed position as a hint; durable with the next sync.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_storage::Premise;
+use conclave_storage::{LogStore, Premise};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use tokio::sync::watch;
@@ -133,6 +133,11 @@ impl RaftHandle {
     /// Index of the last applied entry; 0 on a new node.
     pub fn applied_index(&self) -> u64 {
         *self.0.applied.borrow()
+    }
+
+    /// This node's log, for its verification.
+    pub fn log(&self) -> LogStore {
+        LogStore::clone(&self.0.log)
     }
 
     /// The leader, as far as this node knows.

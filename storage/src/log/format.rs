@@ -26,6 +26,9 @@ pub(super) const SYNCED: &[u8] = &[0x06];
 pub(super) const TIMELINE: &[u8] = &[0x07];
 // b"\x08"                   fencing:   version | Raft's evidence for and against fences
 pub(super) const FENCING: &[u8] = &[0x08];
+// b"\x09" | index (u64)     size mark: version | bytes of the entries since the previous mark (u64)
+pub(super) const SIZE_MARK: u8 = 0x09;
+pub(super) const SIZE_MARKS_END: &[u8] = &[0x0a];
 // b"\x10" | index (u64)     record:    version | crc32c of index and what follows | digest of the
 //                                      previous record (16) | log id (u32 length) | payload
 pub(super) const RECORD: u8 = 0x10;

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::format::{
-    PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, VOTE, decode_record, digest_of,
-    index_of, key_of,
+    LogRecord, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, VOTE, decode_record,
+    digest_of, index_of, key_of,
 };
+use super::size::LogSize;
 use super::synced_mark::{self, SyncedMark};
-use super::tail::LogTail;
+use super::tail::{CACHE_BYTES_MAX, LogTail};
 use crate::datadir::Datadir;
 use crate::datadir::marker::{DurableState, Marker};
 use crate::disk::Disk;
@@ -23,11 +24,9 @@ pub(super) struct RecoveredLog {
     pub(super) marker: Marker,
     /// Number of entries.
     pub(super) entries: u64,
-    /// Their size in bytes.
-    pub(super) bytes: u64,
 }
 
-/// Reads and verifies every record.
+/// Reads and verifies the newest records, which fill the cache.
 pub(super) fn recover(
     datadir: &Datadir,
     engine: &dyn Engine,
@@ -41,38 +40,92 @@ pub(super) fn recover(
         tail.last_log_id = Some(log_id.clone());
         tail.purged = Some((index, log_id));
     }
-    let mut is_new = vote.is_none() && tail.purged.is_none();
-    let vote = vote.unwrap_or_default();
-    engine.scan(&[RECORD], RECORDS_END, &mut |_, _| {
-        is_new = false;
+    let mut first = None;
+    engine.scan(&[RECORD], RECORDS_END, &mut |key, _| {
+        first = Some(index_of(key)?);
         Ok(ControlFlow::Break(()))
     })?;
+    let is_new = vote.is_none() && tail.purged.is_none() && first.is_none();
+    let vote = vote.unwrap_or_default();
     let (marker, durable) = Marker::open(datadir, is_new)?;
+    let from = match first.filter(|first| tail.is_next_index(*first)) {
+        Some(first) => skip_old_records(engine, &mut tail, first, durable.last_index)?,
+        None => 0,
+    };
     let mut found_digest = None;
-    let (mut entries, mut bytes) = (0, 0);
-    engine.scan(&[RECORD], RECORDS_END, &mut |key, value| {
+    engine.scan(&key_of(RECORD, from), RECORDS_END, &mut |key, value| {
         let index = index_of(key)?;
         if !tail.is_next_index(index) {
-            let detail = format!("entry {index} follows entry {}", tail.last);
-            return Err(StorageError::corrupt("the log", detail));
+            return Err(gap(tail.last, index));
         }
-        let (record, previous) = decode_record(index, value)?;
-        if previous != tail.last_digest {
-            let detail = format!("entry {index} does not continue the entry before it");
-            return Err(StorageError::corrupt("the log", detail));
-        }
+        let record = decode_successor(index, value, &tail.last_digest)?;
         tail.last_digest = digest_of(value);
         if index == durable.last_index {
             found_digest = Some(tail.last_digest);
         }
-        entries += 1;
-        bytes += value.len() as u64;
         tail.push(record);
         Ok(ControlFlow::Continue(()))
     })?;
     check_durable(&vote, &tail, &durable, found_digest)?;
     tail.synced = SyncedMark { index: tail.last, digest: tail.last_digest };
-    Ok(RecoveredLog { vote, tail, marker, entries, bytes })
+    let entries = first.map_or(0, |first| tail.last + 1 - first);
+    Ok(RecoveredLog { vote, tail, marker, entries })
+}
+
+/// Advances `tail` past the records that would not fit into the cache, and returns the index of the next one. The last
+/// durable record is never skipped.
+fn skip_old_records(
+    engine: &dyn Engine,
+    tail: &mut LogTail,
+    first: u64,
+    last_durable: u64,
+) -> Result<u64, StorageError> {
+    let mut size = LogSize::load(engine, first)?;
+    let Some(last) = size.entry_before(last_durable, CACHE_BYTES_MAX as u64) else { return Ok(0) };
+    let Some(value) = engine.get(&key_of(RECORD, last))? else { return Ok(0) };
+    size.truncate(last);
+    (tail.last, tail.last_digest, tail.size) = (last, digest_of(&value), size);
+    tail.last_log_id = Some(decode_record(last, &value)?.0.log_id);
+    Ok(last + 1)
+}
+
+/// Verifies about `bytes_max` bytes of records from `from` on, and returns where to continue; `None` at the end.
+pub(super) fn verify_records(
+    engine: &dyn Engine,
+    from: u64,
+    bytes_max: usize,
+) -> Result<Option<u64>, StorageError> {
+    let (mut previous, mut bytes, mut next) = (None, 0, None);
+    engine.scan(&key_of(RECORD, from), RECORDS_END, &mut |key, value| {
+        let index = index_of(key)?;
+        match previous.replace((index, digest_of(value))) {
+            None => decode_record(index, value).map(drop)?,
+            Some((last, _)) if index != last + 1 => return Err(gap(last, index)),
+            Some((_, digest)) => decode_successor(index, value, &digest).map(drop)?,
+        }
+        // The next step begins with this record again, to check its successor.
+        next = (bytes >= bytes_max.max(1)).then_some(index);
+        bytes += value.len();
+        Ok(if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    Ok(next)
+}
+
+fn decode_successor(
+    index: u64,
+    value: &[u8],
+    previous: &RecordDigest,
+) -> Result<LogRecord, StorageError> {
+    let (record, named) = decode_record(index, value)?;
+    if named == *previous {
+        return Ok(record);
+    }
+    let detail = format!("entry {index} does not continue the entry before it");
+    Err(StorageError::corrupt("the log", detail))
+}
+
+fn gap(last: u64, next: u64) -> StorageError {
+    StorageError::corrupt("the log", format!("entry {next} follows entry {last}"))
 }
 
 /// Opens the log database. After a power cut a torn tail that was never synced is dropped, because nobody

@@ -1,7 +1,15 @@
 //! Tracks the size of the log, to decide when to build a snapshot and how much of the log to purge.
 //! Accurate to [`STEP_BYTES`].
+//!
+//! The marks are stored with the log, so that a start need not read all entries to find their size.
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use super::format::{SIZE_MARK, SIZE_MARKS_END, decode_opaque, encode_opaque, index_of, key_of};
+use crate::engine::{Batch, Engine};
+use crate::error::StorageError;
+use crate::util::encoding::Reader;
 
 /// Minimum number of bytes between two marks.
 const STEP_BYTES: u64 = 1 << 20;
@@ -14,9 +22,45 @@ pub(crate) struct LogSize {
     /// Bytes of the purged entries.
     purged_bytes: u64,
     total: u64,
+    /// The marks of the entries before this one are in the database.
+    unsaved_from: u64,
+    /// Until then, the database may have later marks of an earlier run, at other entries.
+    has_saved: bool,
 }
 
 impl LogSize {
+    /// Loads the marks of the entries from `first` on. A log of an earlier release has none.
+    pub(super) fn load(engine: &dyn Engine, first: u64) -> Result<Self, StorageError> {
+        const WHAT: &str = "a size mark of the log";
+        let mut size = Self::default();
+        engine.scan(&key_of(SIZE_MARK, first), SIZE_MARKS_END, &mut |key, value| {
+            let (index, value) = (index_of(key)?, decode_opaque(value, WHAT)?);
+            size.total = size.total.saturating_add(Reader::new(&value, WHAT).u64()?);
+            size.marks.push_back((index, size.total));
+            size.unsaved_from = index.saturating_add(1);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(size)
+    }
+
+    /// Adds the marks that are not in the database to a batch.
+    pub(super) fn put_new_marks(&mut self, batch: &mut Batch) {
+        let Some(&(last, _)) = self.marks.back().filter(|(last, _)| *last >= self.unsaved_from)
+        else {
+            return;
+        };
+        if !std::mem::replace(&mut self.has_saved, true) {
+            batch.delete_range(&key_of(SIZE_MARK, self.unsaved_from)..SIZE_MARKS_END);
+        }
+        let saved = self.marks.partition_point(|(index, _)| *index < self.unsaved_from);
+        let mut previous = saved.checked_sub(1).map_or(self.purged_bytes, |at| self.marks[at].1);
+        for &(index, bytes) in self.marks.range(saved..) {
+            batch.put(&key_of(SIZE_MARK, index), &encode_opaque(&(bytes - previous).to_be_bytes()));
+            previous = bytes;
+        }
+        self.unsaved_from = last + 1;
+    }
+
     /// Counts the next entry.
     pub(crate) fn push(&mut self, index: u64, bytes: usize) {
         self.total = self.total.saturating_add(bytes as u64);
@@ -31,6 +75,7 @@ impl LogSize {
             self.marks.pop_back();
         }
         self.total = self.marked_bytes();
+        self.unsaved_from = self.unsaved_from.min(last + 1);
     }
 
     /// Removes the entries up to this one.

@@ -124,6 +124,9 @@ fn repair_refuses_records_that_do_not_lead_to_the_hash_in_the_state() {
     }
     store.repair_segment(&segment(&store, 20), &right).unwrap();
     assert_eq!(missing(&store), [(1, 10), (21, 30)]);
+    let parts = [pack(&sender, 21, 23).unwrap(), pack(&sender, 24, 30).unwrap()];
+    store.repair_segment(&segment(&store, 30), &parts.concat()).unwrap();
+    assert_eq!(missing(&store), [(1, 10)]);
 }
 
 #[test]
@@ -141,11 +144,12 @@ fn verification_finds_any_changed_byte_and_the_node_continues() {
         [&intact[..], b"\n"].concat(),
         read(&store, 0),
     ];
+    let (log, _) = conclave_storage::LogStore::open(store.datadir()).unwrap();
     for bytes in flipped.chain(others) {
         store.datadir().disk().replace_file(path, &bytes).unwrap();
         let mut position = Some(Verification::default());
         while let Some(current) = position {
-            position = current.step(&store).unwrap();
+            position = current.step(&log, &store).unwrap();
         }
         assert_eq!(missing(&store), [(11, 20)]);
         assert!(!store.recheck_segment(&segment(&store, 20)).unwrap());

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use conclave_storage::datadir::marker::{DiskCheck, DiskState, LogProgress};
 use conclave_storage::disk::sim::SimDisk;
+use conclave_storage::engine::{Batch, Durability, Profile};
 use conclave_storage::{Datadir, LogRecord, LogStore, StorageError};
 
 use crate::fixtures::{real_datadir, record, records, simulated_datadir};
@@ -164,6 +165,72 @@ fn entries_outside_the_cache_are_read_from_disk() {
         log.append(&[large(3)]).unwrap();
         assert_eq!(indexes(&log.read(1..9, usize::MAX).unwrap()), [1, 2, 3]);
     });
+}
+
+const MIB: usize = 1 << 20;
+
+fn append_mebibytes(log: &LogStore, indexes: std::ops::RangeInclusive<u64>) {
+    for index in indexes {
+        log.append(&[LogRecord { payload: vec![7; MIB].into(), ..record(index) }]).unwrap();
+    }
+}
+
+fn verify(log: &LogStore) -> Result<(), StorageError> {
+    let mut next = Some(0);
+    while let Some(from) = next {
+        next = log.verify(from, 3 * MIB)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn sizes_survive_a_reopen_after_a_truncation_and_a_purge() {
+    on_both_disks(|datadir| {
+        let first = datadir();
+        first.fail_points().arm("bug=purge_before_snapshot").unwrap();
+        let (log, _) = LogStore::open(&first).unwrap();
+        append_mebibytes(&log, 1..=30);
+        log.truncate_after(Some(8)).unwrap();
+        log.append(&records(9..=35)).unwrap();
+        append_mebibytes(&log, 36..=60);
+        log.purge_upto(3, b"id-3").unwrap();
+        log.close().unwrap();
+        let sizes = |log: &LogStore| [0, 5, 20, 40, 59].map(|index| log.bytes_after(index));
+        let before = sizes(&log);
+        drop((log, first));
+        let (log, found) = LogStore::open(&datadir()).unwrap();
+        assert_eq!((found.entries, sizes(&log)), (57, before));
+        log.append(&records(61..=62)).unwrap();
+        assert_eq!(indexes(&log.read(0..7, usize::MAX).unwrap()), [4, 5, 6]);
+        verify(&log).unwrap();
+    });
+}
+
+#[test]
+fn damage_among_old_entries_is_left_to_the_verification() {
+    for (index, is_deleted) in [(4_u64, false), (4, true), (5, true), (24, false)] {
+        let disk = SimDisk::new(1);
+        let datadir = simulated_datadir(&disk).0;
+        let (log, _) = LogStore::open(&datadir).unwrap();
+        append_mebibytes(&log, 1..=25);
+        log.close().unwrap();
+        drop(log);
+        let engine = datadir.disk().open_engine(&datadir.log_dir(), Profile::Log).unwrap();
+        let (key, mut batch) = ([&[0x10][..], &index.to_be_bytes()].concat(), Batch::new());
+        let mut value = engine.get(&key).unwrap().unwrap();
+        value[100] ^= 1;
+        if is_deleted {
+            batch.delete(&key);
+        } else {
+            batch.put(&key, &value);
+        }
+        engine.write(&batch, Durability::Synced).unwrap();
+        drop(engine);
+        let opened = LogStore::open(&datadir);
+        assert_eq!(opened.is_ok(), index < 24);
+        let result = opened.and_then(|(log, _)| verify(&log));
+        assert!(matches!(result, Err(StorageError::Corrupt { .. })), "{index}: {result:?}");
+    }
 }
 
 #[test]

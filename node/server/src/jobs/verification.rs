@@ -1,4 +1,4 @@
-//! Slowly reads the state's database and the audit segments, so that damage is found before a request needs the data.
+//! Slowly reads the log, the state's database and the audit segments, so that damage is found before a request needs the data.
 
 use std::time::Duration;
 
@@ -20,7 +20,9 @@ impl Job for VerifyStorage {
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let (state, position) = (control.state().clone(), self.0.clone());
-        let step = move || position.step(&state).context(Exit::Fault, "cannot verify the data");
+        let log = control.raft().log();
+        let step =
+            move || position.step(&log, &state).context(Exit::Fault, "cannot verify the data");
         let next = control.blocking(step).await?;
         let pause = if next.is_some() { STEP_PAUSE } else { PASS_PAUSE };
         self.0 = next.unwrap_or_default();
