@@ -19,6 +19,10 @@ use crate::wire::node_info::{NodeInfo, NodeRole};
 
 /// How long a leadership transfer waits until the target has caught up with this node's log.
 const TRANSFER_CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// A new member gets a fresh snapshot if it would otherwise replay more than this many bytes of the log.
+const REPLAY_BYTES_MAX: u64 = 4 << 20;
+/// If that snapshot takes longer, the member is added anyway.
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(10);
 
 impl RaftHandle {
     /// Adds a member without a vote. Returns when the change is committed; the member then catches up.
@@ -31,7 +35,24 @@ impl RaftHandle {
         if self.0.members.get(id).is_some() || is_omitted {
             return Err(ChangeError::AlreadyAMember(id));
         }
+        self.shorten_replay().await?;
         self.0.change(ChangeMembers::AddNodes(BTreeMap::from([(id, info)])), false).await
+    }
+
+    /// Lets a new member start from a recent snapshot. The log is mostly audit records, which snapshots leave out.
+    async fn shorten_replay(&self) -> Result<(), ChangeError> {
+        let (node, raft) = (&self.0, self.0.raft().ok_or(ChangeError::Closed)?);
+        let is_long = |after| node.log.bytes_after(after) > REPLAY_BYTES_MAX;
+        if !node.is_leader() || node.is_disk_full() || !is_long(0) {
+            return Ok(());
+        }
+        if is_long(node.state.current_snapshot().map_or(0, |snapshot| snapshot.mark().index))
+            && let Err(error) = self.create_snapshot(SNAPSHOT_WAIT_MAX).await
+        {
+            tracing::debug!(%error, "adding a member without a fresh snapshot");
+        }
+        // The engine sends a snapshot only in place of purged entries. Nobody else needs the first one.
+        raft.trigger().purge_log(0).await.map_err(|_| ChangeError::Closed)
     }
 
     /// Waits until a member has caught up with the current log, and makes it a voter.

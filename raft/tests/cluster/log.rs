@@ -86,6 +86,27 @@ async fn log_with_large_commands_is_purged_by_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_member_gets_a_fresh_snapshot_instead_of_a_long_log() {
+    let mut cluster = TestCluster::start(1).await;
+    let rarely =
+        |config: &mut Config| (config.snapshot_every, config.entries_kept) = (50_000, 25_000);
+    cluster.restart(1, |node| node.settings = rarely).await;
+    // First without a snapshot, and then with an old one.
+    for _ in 0..2 {
+        let mut last = cluster.write(1, next_tag()).await.index;
+        for _ in 0..12 {
+            let command = large_command(next_tag(), 512 << 10);
+            last = cluster.node(1).handle().propose(command).await.unwrap().index;
+        }
+        let follower = cluster.add(NodeRole::Follower).await;
+        let snapshot = cluster.node(follower).state().current_snapshot().unwrap();
+        assert!(snapshot.mark().index >= last);
+        assert!(cluster.node(1).handle().status().purged <= Some(1), "others may need the log");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_appends_a_command_only_if_its_premise_holds() {
     let cluster = TestCluster::start(3).await;
     let leader = cluster.leader().await;
