@@ -42,11 +42,12 @@ impl Perform for ReadAudit {
 
 impl Perform for ResendAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let newest = call.node.core.state.read(|view| view.state.audit_head().last);
+        let head = call.node.core.state.read(|view| view.state.audit_head());
+        let (oldest, newest) = (head.first, head.last);
         let (from, to) = (self.from, self.to.unwrap_or(newest));
-        if from == 0 || from > to || to > newest {
+        if from < oldest.max(1) || from > to || to > newest {
             let text = format!(
-                "cannot send the records {from} to {to}; specify an ascending range within 1 to {newest}"
+                "cannot send the records {from} to {to}; specify an ascending range within the chain, {oldest} to {newest}"
             );
             return Err(Failure::new(Exit::Refused, text));
         }
