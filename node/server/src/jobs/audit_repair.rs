@@ -26,7 +26,10 @@ pub(super) struct AuditRepair {
     position: Option<u64>,
     /// The records for which no member has sent a valid copy.
     refused: RangeSet<u64>,
-    /// Those that no reachable member supplies.
+    /// The segments of which the members have only some records. They never count as lost, or retention would delete those
+    /// records without an archive.
+    partial: RangeSet<u64>,
+    /// The records that no reachable member supplies.
     unsupplied: Shortage,
     /// Those that every member has reported as missing.
     absent: Shortage,
@@ -81,6 +84,9 @@ impl Job for AuditRepair {
         let (unavailable, lost) =
             self.classify(&missing, &members, has_all_responses, control.uptime());
         let next = match (describe(&unavailable), describe(&missing)) {
+            (Some(records), _) if !self.partial.is_empty() => {
+                Next::Degraded(format!("No reachable member has more than a part of {records}."))
+            }
             (Some(records), _) => Next::Degraded(format!("No reachable member has {records}.")),
             (None, Some(records)) => {
                 Next::Degraded(format!("A member has yet to fetch {records}."))
@@ -107,9 +113,6 @@ impl AuditRepair {
             let Some(number) = waiting.last().map(|numbers| numbers.end - 1) else { break };
             let found = on_disk(control, move |state| locate(state, number)).await?;
             let Some((segment, numbers)) = found else { break };
-            if control.raft().is_disk_full() {
-                break;
-            }
             waiting.remove(numbers.start..u64::MAX);
             self.repair(control, members, segment, numbers).await?;
             self.position = waiting.last().map(|numbers| numbers.end);
@@ -127,12 +130,20 @@ impl AuditRepair {
         if on_disk(control, move |state| state.recheck_segment(&segment)).await? {
             return Ok(());
         }
-        let mut may_succeed = false;
-        for (member, held) in members {
-            if held.gaps(&numbers).next().is_some() {
-                continue;
+        let plans = plans(members, &numbers);
+        self.partial.remove(numbers.clone());
+        if plans.is_empty() {
+            if members.iter().any(|(_, held)| held.overlaps(&numbers)) {
+                self.partial.insert(numbers);
             }
-            let Some(packed) = fetch(control, *member, numbers.clone()).await else {
+            return Ok(());
+        }
+        if control.raft().is_disk_full() {
+            return Ok(());
+        }
+        let mut may_succeed = false;
+        for plan in plans {
+            let Some(packed) = fetch_all(control, &plan).await else {
                 may_succeed = true;
                 continue;
             };
@@ -142,10 +153,10 @@ impl AuditRepair {
             };
             match on_disk(control, store).await? {
                 Ok(()) => return Ok(()),
-                Err(detail) => tracing::warn!(member, detail, "audit.segment_refused"),
+                Err(detail) => tracing::warn!(sources = ?plan, detail, "audit.segment_refused"),
             }
         }
-        if !may_succeed && members.iter().any(|(_, held)| held.overlaps(&numbers)) {
+        if !may_succeed {
             self.refused.insert(numbers);
         }
         Ok(())
@@ -159,18 +170,55 @@ impl AuditRepair {
         has_all_responses: bool,
         now: Duration,
     ) -> (RangeSet<u64>, RangeSet<u64>) {
-        self.refused = &self.refused & missing;
+        (self.refused, self.partial) = (&self.refused & missing, &self.partial & missing);
         let mut unsupplied = missing.clone();
         for numbers in members.iter().flat_map(|(_, held)| held.iter()) {
             unsupplied.remove(numbers.clone());
         }
         unsupplied = &unsupplied | &self.refused;
-        let unavailable = self.unsupplied.update(&unsupplied, now, UNAVAILABLE_AFTER);
+        let unavailable =
+            self.unsupplied.update(&(&unsupplied | &self.partial), now, UNAVAILABLE_AFTER);
+        for numbers in self.partial.iter() {
+            unsupplied.remove(numbers.clone());
+        }
         // A member that has since become unreachable still lacks them.
         let absent =
             if has_all_responses { unsupplied } else { &unsupplied & &self.absent.records() };
         (unavailable, self.absent.update(&absent, now, LOST_AFTER))
     }
+}
+
+/// The parts of a segment in order, each with the member that sends it.
+type Plan = Vec<(u64, Range<u64>)>;
+
+/// The ways to get these records, one for each member that may be preferred. Members can cut their segments at different
+/// records, so perhaps none has them all.
+fn plans(members: &[(u64, RangeSet<u64>)], numbers: &Range<u64>) -> Vec<Plan> {
+    let preferring = |preferred: usize| {
+        let (mut plan, mut next) = (Plan::new(), numbers.start);
+        while next < numbers.end {
+            let mut in_order = members[preferred..].iter().chain(&members[..preferred]);
+            let (member, held) = in_order.find_map(|(id, held)| Some((*id, held.get(&next)?)))?;
+            plan.push((member, next..held.end.min(numbers.end)));
+            next = held.end;
+        }
+        Some(plan)
+    };
+    let mut plans = Vec::new();
+    for plan in (0..members.len()).filter_map(preferring) {
+        if !plans.contains(&plan) {
+            plans.push(plan);
+        }
+    }
+    plans
+}
+
+async fn fetch_all(control: &Control, plan: &Plan) -> Option<Vec<u8>> {
+    let mut packed = Vec::new();
+    for (member, numbers) in plan {
+        packed.extend(fetch(control, *member, numbers.clone()).await?);
+    }
+    Some(packed)
 }
 
 fn missing(control: &Control) -> RangeSet<u64> {
@@ -209,9 +257,29 @@ async fn on_disk<T: Send + 'static>(
 mod tests {
     use super::*;
 
+    fn set(start: u64, end: u64) -> RangeSet<u64> {
+        RangeSet::from_iter(Some(start..end))
+    }
+
+    #[test]
+    fn segment_is_assembled_from_members_that_have_cut_theirs_differently() {
+        let members = [(2, set(1, 16)), (3, set(13, 40)), (4, set(1, 40))];
+        let joined = vec![(2, 11..16), (3, 16..21)];
+        assert_eq!(plans(&members, &(11..21)), [joined.clone(), vec![(4, 11..21)]]);
+        assert_eq!(plans(&members[..2], &(11..21)), [joined]);
+        assert!(plans(&members[..1], &(11..21)).is_empty());
+    }
+
+    #[test]
+    fn segment_is_not_lost_while_a_member_has_some_of_its_records() {
+        let mut job = AuditRepair { partial: set(11, 21), ..AuditRepair::default() };
+        let (missing, members) = (set(11, 31), [(2, set(1, 16))]);
+        job.classify(&missing, &members, true, Duration::ZERO);
+        assert_eq!(job.classify(&missing, &members, true, LOST_AFTER), (missing, set(21, 31)));
+    }
+
     #[test]
     fn records_are_lost_only_long_after_every_member_has_reported_them_missing() {
-        let set = |start, end| RangeSet::from_iter(Some(start..end));
         let (mut job, mut now) = (AuditRepair::default(), Duration::ZERO);
         let mut after = |pause, held_from, has_all_responses| {
             now += pause;
