@@ -1,7 +1,9 @@
 //! Hosts that read random secrets. Unlike the load generator, they repeat no sequence of requests, whose records
 //! would compress too well, and they know exactly which reads they have made.
 
-use std::cell::RefCell;
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::ops::Range;
 use std::time::Duration;
 
 use clap::value_parser;
@@ -12,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::benchmarks::stalls::writer::exchange;
 use crate::error::BenchError;
-use crate::servers::conclave::{ApiClient, AuthHeader};
+use crate::servers::conclave::{ApiClient, AuthHeader, encode_segment};
 use crate::servers::fleet;
 use crate::util::random::index_at;
 use crate::util::tls::SERVER_NAME;
@@ -34,6 +36,9 @@ pub struct ReaderSizes {
     /// Connections to all nodes together, one request in flight on each.
     #[arg(long, default_value_t = 64, value_parser = value_parser!(u16).range(1..=1024))]
     pub clients: u16,
+    /// Number of secrets in each request. Batches fill the trail faster.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=100))]
+    pub batch: u8,
 }
 
 /// One read, by the indexes of its host and its secret.
@@ -46,6 +51,7 @@ pub(super) struct Read {
 pub(super) struct Readers<'a> {
     leader: &'a ApiClient,
     clients: usize,
+    batch: usize,
     /// Login and API key of each host.
     hosts: Vec<(String, String)>,
     tokens: Vec<AuthHeader>,
@@ -68,6 +74,7 @@ impl<'a> Readers<'a> {
         Ok(Self {
             leader,
             clients: sizes.clients.into(),
+            batch: usize::from(sizes.batch).min(secrets),
             hosts: leader.create_fleet(&admin, sizes.hosts.into(), secrets, VALUE_BYTES).await?,
             tokens: Vec::new(),
             renew_at: Instant::now(),
@@ -99,12 +106,16 @@ impl<'a> Readers<'a> {
         connections: &mut [Connection],
         count: usize,
     ) -> Result<(), BenchError> {
-        let numbers = RefCell::new(self.completed..self.completed + count);
-        let next = || numbers.borrow_mut().next().map(|number| self.nth(number));
+        let (first, end) = (Cell::new(self.completed), self.completed + count);
+        let next = || {
+            let batch_end = (first.get() + 1).next_multiple_of(self.batch).min(end);
+            Some(first.replace(batch_end)..batch_end).filter(|numbers| !numbers.is_empty())
+        };
         let clients = connections.iter_mut().map(async |connection| {
-            while let Some(Read { host, secret }) = next() {
-                let (path, headers) = (&self.secret_paths[secret], [self.tokens[host].header()]);
-                let mut request = Request::http1("GET", SERVER_NAME, path, &headers, b"");
+            while let Some(numbers) = next() {
+                let headers = [self.tokens[self.nth(numbers.start).host].header()];
+                let mut request =
+                    Request::http1("GET", SERVER_NAME, &self.path(numbers), &headers, b"");
                 exchange(connection, &mut request).await?;
             }
             Ok::<_, BenchError>(())
@@ -114,11 +125,21 @@ impl<'a> Readers<'a> {
         Ok(())
     }
 
+    /// The reads of a batch have one host, and consecutive secrets.
     fn nth(&self, number: usize) -> Read {
+        let (request, secrets) = (number / self.batch, self.secret_paths.len());
         Read {
-            host: index_at(1, number, self.hosts.len()),
-            secret: index_at(2, number, self.secret_paths.len()),
+            host: index_at(1, request, self.hosts.len()),
+            secret: (index_at(2, request, secrets) + number % self.batch) % secrets,
         }
+    }
+
+    fn path(&self, numbers: Range<usize>) -> Cow<'_, str> {
+        if numbers.len() == 1 {
+            return Cow::Borrowed(&self.secret_paths[self.nth(numbers.start).secret]);
+        }
+        let ids = numbers.map(|number| encode_segment(&self.ids(self.nth(number))[1]));
+        format!("/secrets?variable_ids={}", ids.collect::<Vec<_>>().join(",")).into()
     }
 
     /// All reads that have been made.
