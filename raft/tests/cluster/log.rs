@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::process;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use conclave_domain::model::command::{self, Command};
 use conclave_domain::model::feature_level::LEADER_VALIDATES_COMMANDS;
@@ -11,6 +11,7 @@ use conclave_domain::model::outcome;
 use conclave_domain::types::id::AccountName;
 use conclave_raft::{Config, NodeRole, ProposeError, apply_committed};
 use conclave_storage::{Datadir, FailPoints, LogStore, Premise, StateStore};
+use tokio::time::Instant;
 
 use crate::support::{TestCluster, envelope, large_command, next_tag};
 
