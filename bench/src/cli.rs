@@ -165,7 +165,7 @@ struct CapacityArgs {
     server: Option<PathBuf>,
     /// Path of an earlier `conclave`, which fills the node. Its restart is measured too, and the node is then upgraded.
     #[arg(long, value_name = "PATH")]
-    previous: Option<PathBuf>,
+    earlier: Option<PathBuf>,
     /// Number of secrets.
     #[arg(long, default_value_t = 1_000_000)]
     secrets: usize,
@@ -311,9 +311,8 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Capacity(args) => {
-            let (server, previous) = (args.server.as_deref(), args.previous.as_deref());
-            let report =
-                scale::capacity::run(args.secrets, server, previous, &scratch, say).await?;
+            let (server, earlier) = (args.server.as_deref(), args.earlier.as_deref());
+            let report = scale::capacity::run(args.secrets, server, earlier, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Folders(args) => {

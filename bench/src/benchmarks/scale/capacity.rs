@@ -52,7 +52,7 @@ pub struct CapacityReport {
     /// From the start of the process, after SIGKILL, to the first secret that it returns; the median of five.
     pub restart_ms: f64,
     /// The same for the earlier version, if one was given.
-    pub previous_restart_ms: Option<f64>,
+    pub earlier_restart_ms: Option<f64>,
     /// Memory then.
     pub resident_bytes_after_restart: u64,
 }
@@ -64,18 +64,18 @@ pub struct CapacityReport {
 pub async fn run(
     secrets: usize,
     server: Option<&Path>,
-    previous: Option<&Path>,
+    earlier: Option<&Path>,
     scratch: &ScratchDir,
     say: impl Fn(String),
 ) -> Result<CapacityReport, BenchError> {
     let provenance = Provenance::now();
-    let (cluster, client) = start_node(previous.or(server), scratch).await?;
+    let (cluster, client) = start_node(earlier.or(server), scratch).await?;
     let mut node = Node { cluster, client, secrets: secrets.max(1).next_multiple_of(VARIABLES) };
     let report = async {
         node.fill(&say).await?;
-        let mut previous_restart_ms = None;
-        if previous.is_some() {
-            previous_restart_ms = Some(node.restart_ms().await?);
+        let mut earlier_restart_ms = None;
+        if earlier.is_some() {
+            earlier_restart_ms = Some(node.restart_ms().await?);
             node.cluster.set_program(program(server));
             node.restart().await?;
         }
@@ -95,7 +95,7 @@ pub async fn run(
             read_p99_with_snapshots_ms: to_millis(with_snapshots.latencies.quantile(990)),
             resident_bytes: node.resident_bytes(),
             restart_ms: node.restart_ms().await?,
-            previous_restart_ms,
+            earlier_restart_ms,
             resident_bytes_after_restart: node.resident_bytes(),
         })
     };
@@ -212,8 +212,8 @@ impl Node {
 impl CapacityReport {
     /// The report as text.
     pub fn text(&self) -> String {
-        let comparison = self.previous_restart_ms.map(|previous| {
-            format!(", {:.2} times the earlier {previous:.0} ms", self.restart_ms / previous)
+        let comparison = self.earlier_restart_ms.map(|earlier| {
+            format!(", {:.2} times the earlier {earlier:.0} ms", self.restart_ms / earlier)
         });
         format!(
             "{} secrets, {} on {}\n\
