@@ -476,7 +476,7 @@ operations! {
         to: Option<u64>,
     } -> ResentAudit {
         Spec::new("resend-audit").answer("audit-resent").deadline(Duration::from_mins(2)),
-        audit "resend-audit" => Description::new("sent audit records to the collector again").with("first", from.to_string()),
+        audit "resend-audit" => Description::new("tried to send audit records to the collector again").with("first", from.to_string()),
     }
 
     /// Get a page of the audit records that match a filter

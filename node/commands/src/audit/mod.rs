@@ -52,7 +52,7 @@ pub enum AuditCommand {
     Export(ExportArgs),
     /// Send audit records to the cluster's collector again.
     ///
-    /// Use it if the collector has discarded or lost records. Run it on a voter. The delivery of new records continues.
+    /// Use it if the collector has discarded or lost records. Run it on any member. The delivery of new records continues.
     Resend(ResendArgs),
 }
 

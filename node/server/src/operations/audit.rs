@@ -46,12 +46,14 @@ impl Perform for ResendAudit {
         let (oldest, newest) = (head.first, head.last);
         let (from, to) = (self.from, self.to.unwrap_or(newest));
         if from < oldest.max(1) || from > to || to > newest {
+            let end = self.to.map(|to| format!(" to {to}")).unwrap_or_default();
             let text = format!(
-                "cannot send the records {from} to {to}; specify an ascending range within the chain, {oldest} to {newest}"
+                "cannot send the records from {from}{end}; specify an ascending range within the chain, {oldest} to {newest}"
             );
             return Err(Failure::new(Exit::Refused, text));
         }
         let last = resend(call.node, from..=to).await?;
+        call.describe(format!("sent the audit records {from} to {last} to the collector again"));
         call.note("last", last.to_string());
         Ok(ResentAudit { last, to })
     }
