@@ -221,6 +221,7 @@ impl Batch {
         self.buffer.reserve(bytes);
     }
 
+    #[inline]
     pub(crate) fn get(&self, position: usize) -> BatchWrite<'_> {
         let (write, middle, end) = self.writes[position];
         let (first, second) =

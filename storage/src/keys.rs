@@ -16,11 +16,11 @@ mod v1;
 mod v2;
 
 use conclave_domain::model::effect::Row;
-use conclave_domain::model::records::{Sealed, Version};
-use conclave_domain::types::id::ResourceId;
+use conclave_domain::model::records::{Sealed, SecretVersion, Version};
+use conclave_domain::types::id::IdError;
 
 pub use self::layout::{Table, certificate_der_key, put_key, secret_value_key};
-pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_permission};
+pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_resource};
 use self::parser::Parser;
 use crate::engine::Batch;
 use crate::error::StorageError;
@@ -68,9 +68,25 @@ pub fn decode_row(key: &[u8], value: &[u8]) -> Result<Row, StorageError> {
     }
 }
 
-/// Decodes the resource that [`split_permission`] has returned.
-pub(crate) fn decode_permitted_resource(bytes: &[u8]) -> Result<ResourceId, StorageError> {
-    Parser { table: Table::Permission }.id(bytes)
+/// The resource from [`split_resource`] as text.
+pub(crate) fn resource_text(table: Table, resource: &[u8]) -> Result<&str, StorageError> {
+    Parser { table }.text(resource)
+}
+
+/// Makes the error for a row whose [`resource_text`] is not a valid id.
+pub(crate) fn invalid_id(table: Table) -> impl Fn(IdError) -> StorageError {
+    move |error| Parser { table }.damaged(error)
+}
+
+/// Decodes a version of a secret from its value and the rest of its key after [`split_resource`]; `None` if only
+/// [`decode_row`] can decode the row.
+pub(crate) fn decode_secret_version(
+    rest: &[u8],
+    value: &[u8],
+) -> Result<Option<(Version, SecretVersion)>, StorageError> {
+    const RECORD: u8 = layout::SecretPart::Record as u8;
+    let ([0, slot, RECORD], [v2::VERSION, body @ ..]) = (rest, value) else { return Ok(None) };
+    v2::decode_secret_version(&Parser { table: Table::Secret }, *slot, body).map(Some)
 }
 
 /// The sealed bytes in a secret value's row; `None` if the row holds another version.

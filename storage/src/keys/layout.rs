@@ -35,10 +35,10 @@ pub(crate) fn is_secret_value_key(key: &[u8]) -> bool {
     key.first() == Some(&(Table::Secret as u8)) && key.last() == Some(&(SecretPart::Value as u8))
 }
 
-/// The resource in the key of a permission, and the rest of that key; `None` for other keys.
-pub(crate) fn split_permission(key: &[u8]) -> Option<(&[u8], &[u8])> {
-    let key = key.strip_prefix(&[Table::Permission as u8])?;
-    Some(key.split_at(memchr::memchr(0, key)?))
+/// The resource with which the key of a resource, permission or secret begins, and the rest of that key.
+pub(crate) fn split_resource(key: &[u8]) -> (&[u8], &[u8]) {
+    let key = key.get(1..).unwrap_or_default();
+    key.split_at(memchr::memchr(0, key).unwrap_or(key.len()))
 }
 
 /// The key of one entry's history.

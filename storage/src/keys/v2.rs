@@ -233,26 +233,39 @@ fn decode_audit_block(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, S
 }
 
 fn decode_secret(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
-    let (id, [place, part]): (_, [u8; 2]) = parser.key(key)?;
-    let (version, row) = if part == SecretPart::Value as u8 {
+    let (id, [slot, part]): (_, [u8; 2]) = parser.key(key)?;
+    if part == SecretPart::Value as u8 {
         let (version, sealed) = split_secret_value(body)?;
-        (version, Row::SecretValue(id, version, Sealed(sealed.to_vec())))
+        check_slot(parser, slot, version)?;
+        Ok(Row::SecretValue(id, version, Sealed(sealed.to_vec())))
     } else if part == SecretPart::Record as u8 {
-        let SecretVersionV2 { version, fingerprint, expires_at, created_at } = parser.body(body)?;
-        let version = Version(version);
-        let record = SecretVersion {
-            fingerprint: Fingerprint(fingerprint),
-            expires_at: expires_at.map(Timestamp),
-            created_at: Timestamp(created_at),
-        };
-        (version, Row::SecretVersion(id, version, record))
+        let (version, record) = decode_secret_version(parser, slot, body)?;
+        Ok(Row::SecretVersion(id, version, record))
     } else {
-        return Err(parser.damaged("its part is unknown"));
-    };
-    if secret_slot(version) != place {
-        return Err(parser.damaged("it is in the slot of another version"));
+        Err(parser.damaged("its part is unknown"))
     }
-    Ok(row)
+}
+
+pub(super) fn decode_secret_version(
+    parser: &Parser,
+    slot: u8,
+    body: &[u8],
+) -> Result<(Version, SecretVersion), StorageError> {
+    let SecretVersionV2 { version, fingerprint, expires_at, created_at } = parser.body(body)?;
+    check_slot(parser, slot, Version(version))?;
+    let record = SecretVersion {
+        fingerprint: Fingerprint(fingerprint),
+        expires_at: expires_at.map(Timestamp),
+        created_at: Timestamp(created_at),
+    };
+    Ok((Version(version), record))
+}
+
+fn check_slot(parser: &Parser, slot: u8, version: Version) -> Result<(), StorageError> {
+    if secret_slot(version) == slot {
+        return Ok(());
+    }
+    Err(parser.damaged("it is in the slot of another version"))
 }
 
 /// The version and the sealed bytes of a secret value.

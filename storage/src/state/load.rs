@@ -1,17 +1,20 @@
 //! Loads the state database into memory, and migrates old rows before.
 
-use std::collections::HashMap;
-use std::mem::take;
+mod decode;
+mod scan;
+#[cfg(test)]
+mod tests;
+
 use std::ops::ControlFlow;
-use std::panic::resume_unwind;
-use std::sync::mpsc::sync_channel;
 use std::thread;
 
 use conclave_domain::state::State;
-use conclave_domain::state::builder::{InternedPermission, StateBuilder};
+use conclave_domain::state::builder::StateBuilder;
 
+use self::decode::add_rows;
+use self::scan::{Chunk, scan_ahead};
 use super::digest::RunningDigest;
-use crate::engine::{Batch, BatchWrite, Durability, Engine};
+use crate::engine::{Batch, Durability, Engine};
 use crate::error::StorageError;
 use crate::keys::{self, Table};
 use crate::snapshot::applied_mark::AppliedMark;
@@ -19,27 +22,11 @@ use crate::snapshot::applied_mark::AppliedMark;
 /// Bytes per batch when old rows are migrated.
 const MIGRATION_BATCH_BYTES: usize = 1 << 20;
 
-/// Bytes of rows that go from the reading thread to the decoding one at a time.
-const CHUNK_BYTES: usize = 256 << 10;
-/// Most chunks between the two.
-const CHUNKS_WAITING: usize = 16;
+/// The large tables that are sorted by resource. They are read beside the table of resources, so that the rows of a
+/// resource arrive while it is still in the processor's cache.
+const BESIDE_RESOURCES: [Table; 2] = [Table::Permission, Table::Secret];
 
 pub(super) type Loaded = (State, Option<AppliedMark>, RunningDigest);
-
-fn tables_in_memory() -> impl Iterator<Item = Table> {
-    Table::ROWS.into_iter().filter(|table| table.is_in_memory())
-}
-
-/// Runs `other` on a thread while `own` runs on this one.
-fn in_parallel<T>(
-    other: impl FnOnce() -> Result<(), StorageError> + Send,
-    own: impl FnOnce() -> T,
-) -> Result<T, StorageError> {
-    thread::scope(|scope| {
-        let (other, result) = (scope.spawn(other), own());
-        other.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| result)
-    })
-}
 
 /// Migrates rows of an earlier version whose keys have changed. After a crash the next start continues:
 /// as long as any old row is left, there is one in the last table.
@@ -83,31 +70,7 @@ fn migrate_rows(engine: &dyn Engine) -> Result<(), StorageError> {
 /// Migrates old rows and loads the state into memory, except for secret values and audit records.
 pub(super) fn load_state(engine: &dyn Engine) -> Result<Loaded, StorageError> {
     migrate_rows(engine)?;
-    let (sender, chunks) = sync_channel::<Batch>(CHUNKS_WAITING);
-    let read = move || {
-        let mut chunk = Batch::new();
-        for (from, to) in tables_in_memory().map(Table::bounds) {
-            engine.scan(&from, &to, &mut |key, value| {
-                if !keys::is_secret_value_key(key) {
-                    chunk.put(key, value);
-                }
-                // The receiver is gone if it has found a damaged row.
-                let is_gone =
-                    chunk.bytes() >= CHUNK_BYTES && sender.send(take(&mut chunk)).is_err();
-                Ok(if is_gone { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-            })?;
-        }
-        drop(sender.send(chunk));
-        Ok(())
-    };
-    let decode = move || {
-        let mut builder = StateBuilder::default();
-        for chunk in chunks {
-            add_rows(&mut builder, &chunk)?;
-        }
-        Ok::<_, StorageError>(builder.finish())
-    };
-    let state = in_parallel(read, decode)??;
+    let state = build_state(engine)?;
     let Some(row) = engine.get(&[Table::Mark as u8])? else {
         return Ok((state, None, RunningDigest::resume(0, None)));
     };
@@ -116,30 +79,31 @@ pub(super) fn load_state(engine: &dyn Engine) -> Result<Loaded, StorageError> {
     Ok((state, Some(mark), digest))
 }
 
-/// Decodes consecutive rows. Most are permissions that differ from an earlier one only in their resource, and of
-/// those only the resource is decoded.
-fn add_rows(builder: &mut StateBuilder, chunk: &Batch) -> Result<(), StorageError> {
-    let rows = chunk.iter().filter_map(|write| {
-        let BatchWrite::Put(key, value) = write else { return None };
-        Some((key, value, keys::split_permission(key).unzip()))
-    });
-    let rows: Vec<_> = rows.collect();
-    let mut interned = HashMap::<(&[u8], &[u8]), InternedPermission>::new();
-    let mut known = Vec::new();
-    for run in rows.chunk_by(|(.., (one, _)), (.., (next, _))| one == next) {
-        for (key, value, (_, rest)) in run {
-            let bytes = rest.map(|rest| (rest, *value));
-            if let Some(permission) = bytes.and_then(|bytes| interned.get(&bytes)) {
-                known.push(permission.clone());
-            } else {
-                interned.extend(bytes.zip(builder.add(&keys::decode_row(key, value)?)));
+/// Reads all tables into a state. Each chunk of resources is followed by the chunks of permissions and secrets that end
+/// no later, so the order of the rows does not depend on the speed of the threads.
+fn build_state(engine: &dyn Engine) -> Result<State, StorageError> {
+    thread::scope(|scope| {
+        let mut beside =
+            BESIDE_RESOURCES.map(|table| scan_ahead(scope, engine, [table]).peekable());
+        let others = (Table::ROWS.into_iter())
+            .filter(|table| table.is_in_memory() && !BESIDE_RESOURCES.contains(table));
+        let mut builder = StateBuilder::default();
+        for chunk in scan_ahead(scope, engine, others) {
+            let chunk = chunk?;
+            add_rows(&mut builder, &chunk)?;
+            if chunk.table != Table::Resource {
+                continue;
+            }
+            let is_later = |next: &Chunk| next.last_resource() > chunk.last_resource();
+            for chunks in &mut beside {
+                while let Some(next) = chunks.next_if(|next| !next.as_ref().is_ok_and(is_later)) {
+                    add_rows(&mut builder, &next?)?;
+                }
             }
         }
-        if let [(.., (Some(resource), _)), ..] = run
-            && !known.is_empty()
-        {
-            builder.permit(&keys::decode_permitted_resource(resource)?, known.drain(..));
+        for chunk in beside.into_iter().flatten() {
+            add_rows(&mut builder, &chunk?)?;
         }
-    }
-    Ok(())
+        Ok(builder.finish())
+    })
 }

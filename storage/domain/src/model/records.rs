@@ -496,6 +496,10 @@ impl SecretVersions {
 
     /// Inserts or overwrites, and drops the version that this one evicts.
     pub(crate) fn insert(&mut self, version: Version, record: SecretVersion) {
+        if self.is_empty() {
+            self.0 = Arc::new([(version, record)]);
+            return;
+        }
         let is_kept = |number: Version| number != version && Some(number) != version.evicted();
         let mut all = Vec::with_capacity(self.0.len() + 1);
         all.extend(self.0.iter().filter(|(number, _)| is_kept(*number)).cloned());

@@ -2,66 +2,119 @@
 
 use super::State;
 use super::handle::Handle;
-use super::slots::PermissionEntry;
+use super::slots::{PermissionEntry, ResourceEntry};
 use crate::model::effect::Row;
-use crate::types::id::ResourceId;
+use crate::model::records::{Permission, PermissionKey, Resource, SecretVersion, Version};
+use crate::types::id::{IdError, ResourceId};
 
 /// Resources that are added to the sorted list at once, while they are still in the processor's cache.
 const UNSORTED_MAX: usize = 1024;
 
 /// A state that is being built. No two of its rows may have the same key. It is fastest if they arrive sorted.
+///
+/// Some methods take the id of a resource as text, and parse it only if necessary. If it is invalid, they fail, and
+/// the builder must be discarded.
 #[derive(Debug, Default)]
 pub struct StateBuilder {
     state: State,
     unsorted: Vec<Handle>,
+    /// The resource that was given as text last.
+    previous: Option<Handle>,
 }
+
+/// The record of a resource. It is valid only in the builder that returned it.
+#[derive(Debug)]
+pub struct InternedResource(ResourceEntry);
 
 /// The role, privilege and policy of a permission. It is valid only in the builder that returned it.
 #[derive(Debug, Clone)]
 pub struct InternedPermission(PermissionEntry);
 
 impl StateBuilder {
-    /// Adds a row. A permission is returned, so that other resources can get it through [`Self::permit`].
-    pub fn add(&mut self, row: &Row) -> Option<InternedPermission> {
-        if let Row::Permission(key, permission) = row {
-            let (resource, entry) = self.state.acquire_permission(key, permission);
-            self.state.add_permission(resource, entry.clone());
-            return Some(InternedPermission(entry));
-        }
-        if let Row::Resource(id, resource) = row {
-            self.unsorted.push(self.state.put_unsorted_resource(id, resource));
-            if self.unsorted.len() == UNSORTED_MAX {
-                self.sort_resources();
-            }
-        } else {
-            self.state.put(row);
-        }
-        None
+    /// Adds any row.
+    pub fn add(&mut self, row: &Row) {
+        self.state.put(row);
     }
 
-    /// Adds a row on this resource for each of the permissions.
-    pub fn permit(
-        &mut self,
-        resource: &ResourceId,
-        permissions: impl ExactSizeIterator<Item = InternedPermission>,
-    ) {
-        let state = &mut self.state;
-        let resource = state.slots.acquire(resource);
-        state.slots[resource].permissions.reserve_exact(permissions.len());
-        for InternedPermission(entry) in permissions {
-            for handle in [resource, entry.role].into_iter().chain(entry.policy) {
-                state.slots.retain(handle);
-            }
-            *state.privileges.get_or_default(entry.privilege.clone()) += 1;
-            state.add_permission(resource, entry);
+    /// Adds a resource, and returns its record for [`Self::copy_resource`].
+    pub fn add_resource(&mut self, id: &ResourceId, resource: &Resource) -> InternedResource {
+        let (handle, entry) = self.state.acquire_resource(id, resource);
+        self.add_unsorted(handle, entry.clone());
+        InternedResource(entry)
+    }
+
+    /// Adds a resource with the same record as an earlier one.
+    pub fn copy_resource(&mut self, id: &str, record: &InternedResource) -> Result<(), IdError> {
+        let (resource, InternedResource(entry)) = (self.find_or_allocate(id)?, record);
+        for handle in [resource, entry.owner].into_iter().chain(entry.policy) {
+            self.state.slots.retain(handle, 1);
         }
-        state.slots.release(resource);
+        self.add_unsorted(resource, entry.clone());
+        Ok(())
+    }
+
+    /// Adds a permission, and returns it for [`Self::copy_permissions`].
+    pub fn add_permission(&mut self, key: &PermissionKey, row: &Permission) -> InternedPermission {
+        let (resource, entry) = self.state.acquire_permission(key, row);
+        self.state.add_permission(resource, entry.clone());
+        InternedPermission(entry)
+    }
+
+    /// Gives each of the resources each of the permissions.
+    pub fn copy_permissions(
+        &mut self,
+        resources: &[&str],
+        permissions: &[InternedPermission],
+    ) -> Result<(), IdError> {
+        if resources.is_empty() || permissions.is_empty() {
+            return Ok(());
+        }
+        for InternedPermission(entry) in permissions {
+            for handle in std::iter::once(entry.role).chain(entry.policy) {
+                self.state.slots.retain(handle, resources.len());
+            }
+            *self.state.privileges.get_or_default(entry.privilege.clone()) += resources.len();
+        }
+        for resource in resources {
+            let resource = self.find_or_allocate(resource)?;
+            self.state.slots.retain(resource, permissions.len());
+            self.state.slots[resource].permissions.reserve_exact(permissions.len());
+            for InternedPermission(entry) in permissions {
+                self.state.add_permission(resource, entry.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a version of a secret.
+    pub fn add_secret_version(
+        &mut self,
+        resource: &str,
+        version: Version,
+        record: SecretVersion,
+    ) -> Result<(), IdError> {
+        let resource = self.find_or_allocate(resource)?;
+        self.state.slots.acquire_secret(resource).versions.insert(version, record);
+        Ok(())
     }
 
     /// The state with all rows.
     pub fn finish(mut self) -> State {
         self.sort_resources();
         self.state
+    }
+
+    fn find_or_allocate(&mut self, id: &str) -> Result<Handle, IdError> {
+        let handle = self.state.slots.find_or_allocate_text(id, self.previous)?;
+        Ok(*self.previous.insert(handle))
+    }
+
+    fn add_unsorted(&mut self, resource: Handle, entry: ResourceEntry) {
+        self.state.add_unsorted_resource(resource, entry);
+        self.unsorted.push(resource);
+        if self.unsorted.len() == UNSORTED_MAX {
+            self.sort_resources();
+        }
     }
 
     fn sort_resources(&mut self) {
@@ -80,7 +133,7 @@ impl StateBuilder {
 mod tests {
     use super::*;
     use crate::model::effect::Effect;
-    use crate::model::records::{Permission, PermissionKey, Resource};
+    use crate::model::records::Fingerprint;
     use crate::types::id::Id;
     use crate::types::time::Timestamp;
 
@@ -96,30 +149,42 @@ mod tests {
             created_at: Timestamp(1),
             policy: policy.clone(),
         };
-        let permissions = |resource: &Id| {
+        let keys = |resource: &Id| {
             [("a:host:one", "read"), ("a:host:one", "execute"), ("a:group:all", "read")].map(
-                |(role, privilege)| {
-                    let key = PermissionKey {
-                        resource: resource.clone(),
-                        role: id(role),
-                        privilege: privilege.into(),
-                    };
-                    Row::Permission(key, Permission { policy: policy.clone() })
+                |(role, privilege)| PermissionKey {
+                    resource: resource.clone(),
+                    role: id(role),
+                    privilege: privilege.into(),
                 },
             )
         };
-        let (mut builder, mut rows) =
-            (StateBuilder::default(), permissions(&id("a:variable:first")).to_vec());
-        let interned: Vec<_> = rows.iter().filter_map(|row| builder.add(row)).collect();
+        let permission = Permission { policy: policy.clone() };
+        let rows_of = |resource: &Id| {
+            let permissions = keys(resource).map(|key| Row::Permission(key, permission.clone()));
+            permissions.into_iter().chain([Row::Resource(resource.clone(), record.clone())])
+        };
+        let (mut builder, first) = (StateBuilder::default(), id("a:variable:first"));
+        let mut rows: Vec<_> = rows_of(&first).collect();
+        let interned = builder.add_resource(&first, &record);
+        let permissions = keys(&first).map(|key| builder.add_permission(&key, &permission));
         for list in ["a:variable", "a:webservice", "b:variable"] {
+            let mut resources = Vec::new();
             for number in 0..UNSORTED_MAX + 100 {
-                let resource = id(&format!("{list}:{number}"));
-                let row = Row::Resource(resource.clone(), record.clone());
-                builder.add(&row);
-                builder.permit(&resource, interned.iter().cloned());
-                rows.push(row);
-                rows.extend(permissions(&resource));
+                let resource = format!("{list}:{number}");
+                builder.copy_resource(&resource, &interned).unwrap();
+                rows.extend(rows_of(&id(&resource)));
+                resources.push(resource);
             }
+            let resources: Vec<_> = resources.iter().map(String::as_str).collect();
+            builder.copy_permissions(&resources, &permissions).unwrap();
+        }
+        for (resource, version) in
+            [("a:variable:1", 1), ("a:variable:1", 2), ("a:variable:none", 1)]
+        {
+            let (fingerprint, version) = (Fingerprint([0; 16]), Version(version));
+            let record = SecretVersion { fingerprint, expires_at: None, created_at: Timestamp(1) };
+            builder.add_secret_version(resource, version, record.clone()).unwrap();
+            rows.push(Row::SecretVersion(id(resource), version, record));
         }
         let (mut built, expected) = (builder.finish(), State::from_rows(rows.clone()));
         assert_eq!(built.rows(), expected.rows());

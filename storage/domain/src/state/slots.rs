@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::handle::{Handle, HandleSet};
 use crate::model::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
-use crate::types::id::{AccountName, Id, ResourceKind};
+use crate::types::id::{AccountName, Id, IdError, ResourceKind};
 use crate::types::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
 
 /// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
@@ -35,6 +35,14 @@ pub(super) struct Slot {
     pub(crate) annotations: Box<[(Box<str>, Annotation)]>,
     pub(crate) role_data: Option<Box<RoleData>>,
     pub(crate) policy_data: Option<Box<PolicyData>>,
+}
+
+/// A resource's record, with the handles of the ids in it.
+#[derive(Debug, Clone)]
+pub(super) struct ResourceEntry {
+    pub(super) record: Arc<Resource>,
+    pub(super) owner: Handle,
+    pub(super) policy: Option<Handle>,
 }
 
 /// One permission row of a resource.
@@ -203,7 +211,7 @@ pub(super) struct Slots {
     allocated: usize,
     free: HandleSet,
     by_id: HashIndex<Handle>,
-    /// The slot of each kind that was acquired last.
+    /// The slot of each kind that [`Self::find_or_allocate`] returned last.
     recent: [Option<Handle>; ResourceKind::ALL.len()],
     /// Interned account names, with the number of ids that use each.
     ids_per_account: InlineMap<AccountName, usize>,
@@ -235,12 +243,13 @@ impl Slots {
         self.by_id.candidates(hash).find(|handle| self[*handle].id == *id)
     }
 
-    /// Looks at the slot of this kind that was acquired last, and at the next one. That finds most
-    /// ids while the state is loaded, since all tables name them in the same order.
-    fn find_near_recent(&self, id: &Id) -> Option<Handle> {
-        let recent = self.recent[id.kind() as usize]?.index();
-        let mut near = (recent..self.allocated).take(2).map(Handle::from_index);
-        near.find(|handle| self[*handle].reference_count > 0 && self[*handle].id == *id)
+    /// Looks at a slot and at the next one. That finds most ids while the state is loaded, since all tables name them
+    /// in the same order.
+    fn find_near(&self, near: Handle, parts: (&AccountName, ResourceKind, &str)) -> Option<Handle> {
+        (near.index()..self.allocated).take(2).map(Handle::from_index).find(|handle| {
+            let slot = &self[*handle];
+            slot.reference_count > 0 && parts_of(&slot.id) == parts
+        })
     }
 
     pub(crate) fn secret(&self, handle: Handle) -> Option<&Secret> {
@@ -265,31 +274,53 @@ impl Slots {
     /// Adds a reference to an id and allocates a slot if needed.
     pub(crate) fn acquire(&mut self, id: &Id) -> Handle {
         let handle = self.find_or_allocate(id);
-        self.retain(handle);
+        self.retain(handle, 1);
         handle
     }
 
-    /// Adds a reference to a slot.
-    pub(crate) fn retain(&mut self, handle: Handle) {
-        self[handle].reference_count += 1;
+    /// Adds references to a slot.
+    pub(crate) fn retain(&mut self, handle: Handle, rows: usize) {
+        #[expect(clippy::expect_used, reason = "four billion rows do not fit into memory")]
+        let rows = u32::try_from(rows).expect("few rows");
+        self[handle].reference_count += rows;
     }
 
-    /// The secret of an id, which is created if there is none. All its versions share one reference.
-    pub(crate) fn acquire_secret(&mut self, id: &Id) -> &mut Secret {
-        let handle = self.find_or_allocate(id);
+    /// The secret of a slot, which is created if there is none. All its versions share one reference.
+    pub(crate) fn acquire_secret(&mut self, handle: Handle) -> &mut Secret {
         if self.secret(handle).is_none() {
-            self[handle].reference_count += 1;
+            self.retain(handle, 1);
         }
         self.secret_mut(handle).get_or_insert_default()
     }
 
-    fn find_or_allocate(&mut self, id: &Id) -> Handle {
-        let handle = self.find_near_recent(id).unwrap_or_else(|| {
+    /// The slot of an id. The caller must add a reference to it.
+    pub(crate) fn find_or_allocate(&mut self, id: &Id) -> Handle {
+        let recent = self.recent[id.kind() as usize];
+        let handle = recent.and_then(|recent| self.find_near(recent, parts_of(id)));
+        let handle = handle.unwrap_or_else(|| {
             let hash = self.hash(id);
             self.find_hashed(id, hash).unwrap_or_else(|| self.allocate(id, hash))
         });
         self.recent[id.kind() as usize] = Some(handle);
         handle
+    }
+
+    /// The same for the text of an id, which is not parsed if its slot is `near` or the next one.
+    pub(crate) fn find_or_allocate_text(
+        &mut self,
+        text: &str,
+        near: Option<Handle>,
+    ) -> Result<Handle, IdError> {
+        let sibling = near.and_then(|near| Some((near, self[near].id.sibling_identifier(text)?)));
+        let Some((near, identifier)) = sibling else {
+            return Ok(self.find_or_allocate(&text.parse()?));
+        };
+        let (account, kind, _) = parts_of(&self[near].id);
+        if let Some(handle) = self.find_near(near, (account, kind, identifier)) {
+            return Ok(handle);
+        }
+        let id = Id::new(account.clone(), kind, identifier)?;
+        Ok(self.find_or_allocate(&id))
     }
 
     /// Releases a reference; the last one frees the slot.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::handle::Handle;
-use super::slots::{MembershipEntry, PermissionEntry, Privilege};
+use super::slots::{MembershipEntry, PermissionEntry, Privilege, ResourceEntry};
 use super::{
     CERTIFICATE_ANNOTATION, KV_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position,
 };
@@ -12,7 +12,7 @@ use crate::model::annotation::SYNC_UPSTREAM_NAME;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
-    PolicyVersion, Resource, Role, SecretVersion, Version,
+    PolicyVersion, Resource, Role, Version,
 };
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::types::persistent::InlineMap;
@@ -56,7 +56,8 @@ impl State {
                 self.slots[handle].role_data_mut().credential = Some(credential.clone());
             }
             Row::SecretVersion(id, version, record) => {
-                self.put_secret_version(id, *version, record);
+                let handle = self.slots.find_or_allocate(id);
+                self.slots.acquire_secret(handle).versions.insert(*version, record.clone());
             }
             Row::PolicyVersion(id, version, record) => {
                 self.put_policy_version(id, *version, record);
@@ -162,26 +163,37 @@ impl State {
     }
 
     fn put_resource(&mut self, id: &ResourceId, resource: &Resource) {
-        let handle = self.put_unsorted_resource(id, resource);
+        let (handle, entry) = self.acquire_resource(id, resource);
+        if self.slots[handle].resource.is_some() {
+            self.delete_resource(id);
+        }
+        self.add_unsorted_resource(handle, entry);
         let id = &self.slots[handle].id;
         let sorted = &mut self.resources.get_or_default(id.account().clone())[id.kind() as usize];
         sorted.insert(id.shared_identifier(), handle);
     }
 
-    /// The caller must add the resource to the sorted list.
-    pub(super) fn put_unsorted_resource(&mut self, id: &ResourceId, resource: &Resource) -> Handle {
+    /// Adds a reference to all that a resource's row names. Returns the resource, and the rest.
+    pub(super) fn acquire_resource(
+        &mut self,
+        id: &ResourceId,
+        resource: &Resource,
+    ) -> (Handle, ResourceEntry) {
         let policy = self.acquire_policy(resource.policy.as_ref());
         let owner = self.slots.acquire(&resource.owner);
-        let handle = self.slots.acquire(id);
-        if self.slots[handle].resource.is_some() {
-            self.delete_resource(id);
-        }
         let record =
             self.last_resource.take().filter(|last| **last == *resource).unwrap_or_else(|| {
                 let (owner, policy) = (self.slots[owner].id.clone(), self.id_of(policy));
                 Arc::new(Resource { owner, created_at: resource.created_at, policy })
             });
         self.last_resource = Some(Arc::clone(&record));
+        (self.slots.acquire(id), ResourceEntry { record, owner, policy })
+    }
+
+    /// The slot must have no record yet. The caller must have added the references, and must add the resource to the
+    /// sorted list.
+    pub(super) fn add_unsorted_resource(&mut self, handle: Handle, entry: ResourceEntry) {
+        let ResourceEntry { record, owner, policy } = entry;
         self.slots[owner].role_data_mut().owned_resources.insert(handle);
         let slot = &mut self.slots[handle];
         slot.owner = Some(owner);
@@ -189,7 +201,6 @@ impl State {
         if let Some(policy) = policy {
             self.slots[policy].policy_data_mut().resources.insert(handle);
         }
-        handle
     }
 
     fn delete_resource(&mut self, id: &ResourceId) {
@@ -445,10 +456,6 @@ impl State {
         if side.and_then(|side| side.credential.take()).is_some() {
             self.slots.release(handle);
         }
-    }
-
-    fn put_secret_version(&mut self, id: &ResourceId, version: Version, record: &SecretVersion) {
-        self.slots.acquire_secret(id).versions.insert(version, record.clone());
     }
 
     fn delete_secret_version(&mut self, id: &ResourceId, version: Version) {

@@ -382,6 +382,12 @@ impl Id {
         paths.map(|path| self.at_prefix(ResourceKind::Policy, path))
     }
 
+    /// The identifier in the text of another id, if that has the same account and kind.
+    pub(crate) fn sibling_identifier<'a>(&self, text: &'a str) -> Option<&'a str> {
+        let rest = text.strip_prefix(self.account.as_str())?.strip_prefix(':')?;
+        rest.strip_prefix(self.kind.as_str())?.strip_prefix(':')
+    }
+
     /// The identifier as a shared string.
     pub(crate) fn shared_identifier(&self) -> Arc<str> {
         Arc::clone(&self.identifier)
