@@ -1,8 +1,9 @@
 //! [`DevCluster`]: starts, monitors, kills and restarts the nodes of a cluster on this machine. The nodes exit when
 //! their standard input closes, so they cannot outlive this process.
 
+mod assembly;
+
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,8 +12,7 @@ use std::time::Duration;
 use conclave_client::config::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::model::feature_level;
-use conclave_operations::{HashState, IssueSeed, NameSite, RemoveMember};
+use conclave_operations::HashState;
 use conclave_server::admin::client as admin;
 use conclave_server::admin::protocol::{AdminStatus, StateHash};
 use conclave_server::membership::seed::SeedRole;
@@ -22,133 +22,17 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::layout::{Layout, NodeLayout, RaftTiming, create_private_dir, free_addresses};
+use super::layout::{Layout, NodeLayout, create_private_dir};
+use super::options::{ClusterOptions, Reexec, create_layout, reuse_layout};
 
 /// Time limit from the start of a node to its first response.
 const START_DEADLINE: Duration = Duration::from_secs(30);
-/// Time limit until all members have their role.
-const ASSEMBLE_DEADLINE: Duration = Duration::from_mins(1);
 /// Time limit for stopping nodes before they are killed.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
 /// Polling interval while nodes start.
 const POLL: Duration = Duration::from_millis(20);
 /// Time limit for the status of a running node.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
-/// Lifetime of seeds, which are used immediately.
-const SEED_LIFE_S: u32 = 600;
-
-/// How to start this program again as a child process.
-#[derive(Debug, Clone)]
-pub struct Reexec {
-    /// The program.
-    pub program: PathBuf,
-    /// Arguments that make it behave as `conclave`.
-    pub prefix_args: Vec<OsString>,
-}
-
-impl Reexec {
-    /// The running program, with `prefix_args` before its arguments. The path goes through `/proc`, so that nodes
-    /// keep running this version even if a rebuild replaces the file.
-    pub fn current(prefix_args: Vec<OsString>) -> Self {
-        let pid = std::process::id();
-        Self { program: PathBuf::from(format!("/proc/{pid}/exe")), prefix_args }
-    }
-}
-
-/// The options for a new node.
-#[derive(Debug, Clone)]
-pub struct NodeOptions {
-    /// Its name, unique in the cluster.
-    pub name: String,
-    /// Its role. The first node must be a voter.
-    pub role: SeedRole,
-    /// Its site, if the cluster has sites. The site of the first node starts as the active one.
-    pub site: Option<String>,
-    /// Address to bind; the ports are fixed unless it is loopback.
-    pub bind: IpAddr,
-    /// A command that runs the node, such as `ip netns exec n1`.
-    pub command_prefix: Vec<OsString>,
-    /// Its directory; by default a directory with its name in that of the cluster.
-    pub home: Option<PathBuf>,
-}
-
-impl NodeOptions {
-    /// A node on loopback.
-    pub fn loopback(name: impl Into<String>, role: SeedRole) -> Self {
-        Self {
-            name: name.into(),
-            role,
-            site: None,
-            bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            command_prefix: Vec::new(),
-            home: None,
-        }
-    }
-
-    fn layout(&self, folder: &Path, (peer, api): (SocketAddr, SocketAddr)) -> NodeLayout {
-        NodeLayout {
-            name: self.name.clone(),
-            role: self.role,
-            site: self.site.clone(),
-            peer,
-            api,
-            home: self.home.clone().unwrap_or_else(|| folder.join(&self.name)),
-        }
-    }
-}
-
-/// The options for a new cluster.
-#[derive(Debug, Clone)]
-pub struct ClusterOptions {
-    /// Directory for all data; by default a temporary one, which is removed with the cluster.
-    pub dir: Option<PathBuf>,
-    /// The nodes; the first one creates the cluster.
-    pub nodes: Vec<NodeOptions>,
-    /// The account to create.
-    pub account: String,
-    /// How to start nodes.
-    pub reexec: Reexec,
-    /// The setting `console.files` of the nodes.
-    pub console_files: Option<PathBuf>,
-    /// Raft timing.
-    pub timing: RaftTiming,
-    /// Additional environment variables for the nodes.
-    pub environment: Vec<(OsString, OsString)>,
-}
-
-impl ClusterOptions {
-    /// `voters` and `followers` on loopback: `n1`…, `f1`….
-    pub fn loopback(voters: u8, followers: u8, reexec: Reexec) -> Self {
-        let nodes = (1..=voters)
-            .map(|number| NodeOptions::loopback(format!("n{number}"), SeedRole::Voter))
-            .chain(
-                (1..=followers)
-                    .map(|number| NodeOptions::loopback(format!("f{number}"), SeedRole::Follower)),
-            )
-            .collect();
-        Self {
-            dir: None,
-            nodes,
-            account: "dev".to_owned(),
-            reexec,
-            console_files: None,
-            timing: RaftTiming::default(),
-            environment: Vec::new(),
-        }
-    }
-
-    /// As [`Self::loopback`], with `voters` in each of two sites: `a1`…, `b1`….
-    pub fn two_sites(voters: u8, followers: u8, reexec: Reexec) -> Self {
-        let voters = ["a", "b"].into_iter().flat_map(|site| {
-            (1..=voters).map(move |number| NodeOptions {
-                site: Some(site.to_owned()),
-                ..NodeOptions::loopback(format!("{site}{number}"), SeedRole::Voter)
-            })
-        });
-        let options = Self::loopback(0, followers, reexec);
-        Self { nodes: voters.chain(options.nodes).collect(), ..options }
-    }
-}
 
 /// A node in `nodes.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,172 +126,6 @@ impl DevCluster {
         cluster.assemble().await?;
         cluster.write_nodes_file().await?;
         Ok(cluster)
-    }
-
-    async fn assemble(&mut self) -> Result<(), Failure> {
-        let joined = self.layout().joined;
-        if joined == 0 {
-            self.init_cluster().await?;
-        }
-        let joined = self.layout().joined;
-        for index in 0..joined {
-            self.launch(index)?;
-        }
-        for index in 0..joined {
-            self.wait_started(index).await?;
-        }
-        if let (1, Some(site)) = (joined, &self.nodes[0].layout.site) {
-            self.name_first_site(site).await?;
-        }
-        for index in joined..self.nodes.len() {
-            self.join(index).await?;
-        }
-        self.wait_assembled().await
-    }
-
-    /// Creates the cluster with the first node, and the account.
-    async fn init_cluster(&mut self) -> Result<(), Failure> {
-        let account = self.account.clone();
-        let args = ["cluster", "init", "--output", "json", "--account", &account, "--config"];
-        let out = self.run_command(0, &args, &[self.nodes[0].layout.config()]).await?;
-        let founded: conclave_server::setup::bootstrap::InitResult =
-            serde_json::from_slice(&out)
-                .context(Exit::Failed, "cannot parse the output of `cluster init`")?;
-        let key = founded.account.map(|account| account.api_key).ok_or_else(|| {
-            Failure::new(Exit::Failed, "`cluster init` did not create an account")
-        })?;
-        let root = conclave_server::data_dir::NodeDir::new(&self.nodes[0].layout.data())
-            .root_certificate();
-        std::fs::copy(root, self.cert_file())
-            .context(Exit::Failed, "cannot copy the root certificate")?;
-        self.admin_key.clone_from(&key);
-        let mut layout = self.layout();
-        layout.admin_key = Some(key);
-        layout.joined = 1;
-        layout.write(&self.dir)
-    }
-
-    async fn name_first_site(&self, site: &str) -> Result<(), Failure> {
-        let deadline = Instant::now() + ASSEMBLE_DEADLINE;
-        while self.status(0).await?.level < feature_level::SITES && Instant::now() < deadline {
-            sleep(POLL).await;
-        }
-        admin::send(&self.data_dir(0), &NameSite { name: site.to_owned() }).await.map(drop)
-    }
-
-    /// Lets node `index` join and starts it.
-    async fn join(&self, index: usize) -> Result<(), Failure> {
-        let node = &self.nodes[index].layout;
-        let seed = node.home.join("join.seed");
-        // The certificate of a follower must include the names of loopback.
-        let names = match node.role {
-            SeedRole::Voter => Vec::new(),
-            SeedRole::Follower => ["localhost", "127.0.0.1"].map(str::to_owned).to_vec(),
-        };
-        let founder = self.nodes[0].layout.data();
-        let request = IssueSeed {
-            name: node.name.clone(),
-            role: node.role,
-            life_s: SEED_LIFE_S,
-            group: None,
-            names,
-            cidr: Vec::new(),
-            site: node.site.clone(),
-        };
-        let issued = admin::send(&founder, &request).await?;
-        conclave_server::membership::seed::write(&issued, &seed)?;
-        let args = ["cluster", "join", "--output", "json"];
-        let config = OsString::from("--config");
-        let rest = [config.into(), node.config(), "--seed".into(), seed.clone()];
-        let joined = self.run_command(index, &args, &rest).await;
-        std::fs::remove_file(&seed).context(Exit::Failed, "seed")?;
-        joined?;
-        self.launch(index)?;
-        self.wait_started(index).await?;
-        let mut layout = self.layout();
-        layout.joined = index + 1;
-        layout.write(&self.dir)
-    }
-
-    /// Joins a follower with the default timing, and returns its index. It may not serve clients yet.
-    pub async fn add_follower(&mut self, name: &str) -> Result<usize, Failure> {
-        let options = NodeOptions::loopback(name, SeedRole::Follower);
-        let layout = options.layout(&self.dir, free_addresses(&[options.bind])?[0]);
-        layout.write_config(
-            &certificate_names(&self.layout().nodes),
-            RaftTiming::default(),
-            None,
-        )?;
-        self.layout().nodes.push(layout.clone());
-        let node = DevNode { layout, command_prefix: Vec::new(), child: Mutex::new(None) };
-        let index = self.nodes.len();
-        self.nodes.push(Arc::new(node));
-        self.join(index).await.map(|()| index)
-    }
-
-    /// Kills the last node, removes it from the cluster, and deletes its files.
-    pub async fn remove_last(&mut self) -> Result<(), Failure> {
-        let index = self.nodes.len() - 1;
-        self.kill(index).await?;
-        let NodeLayout { name: member, home, .. } = self.nodes[index].layout.clone();
-        admin::send(&self.data_dir(0), &RemoveMember { member, lose_audit_records: false }).await?;
-        self.nodes.pop();
-        let mut layout = self.layout();
-        layout.nodes.pop();
-        layout.joined = index;
-        layout.write(&self.dir)?;
-        std::fs::remove_dir_all(&home).context(Exit::Failed, home.display())
-    }
-
-    /// Waits until all nodes are members, all voters of the active site vote, and all nodes know the leader.
-    async fn wait_assembled(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + ASSEMBLE_DEADLINE;
-        let mut last = String::new();
-        while Instant::now() < deadline {
-            match self.missing_for_assembly().await {
-                Ok(None) => return Ok(()),
-                Ok(Some(missing)) => last = missing,
-                Err(failure) => last = failure.message,
-            }
-            self.check_running()?;
-            sleep(POLL).await;
-        }
-        Err(Failure::new(
-            Exit::Unavailable,
-            format!("the cluster was not ready within {ASSEMBLE_DEADLINE:?}: {last}"),
-        ))
-    }
-
-    /// Why the cluster is not ready yet; `None` if it is.
-    async fn missing_for_assembly(&self) -> Result<Option<String>, Failure> {
-        let mut leaders = Vec::new();
-        for index in 0..self.nodes.len() {
-            let status = self.status(index).await?;
-            if status.members.len() != self.nodes.len() {
-                return Ok(Some(format!(
-                    "{} reports {} of {} members",
-                    status.name,
-                    status.members.len(),
-                    self.nodes.len()
-                )));
-            }
-            for member in &status.members {
-                let should_vote =
-                    member.role == SeedRole::Voter && member.site == status.active_site;
-                if member.votes != should_vote {
-                    return Ok(Some(format!("{} is not a voter yet", member.name)));
-                }
-            }
-            if status.sealed {
-                return Ok(Some(format!("{} has no keyring yet", status.name)));
-            }
-            leaders.push(status.leader);
-        }
-        let first = leaders.first().copied().flatten();
-        if first.is_none() || leaders.iter().any(|leader| *leader != first) {
-            return Ok(Some("the nodes do not agree on a leader".to_owned()));
-        }
-        Ok(None)
     }
 
     fn check_running(&self) -> Result<(), Failure> {
@@ -736,82 +454,6 @@ fn lock_directory(folder: &Path) -> Result<std::fs::File, Failure> {
         )),
         Err(std::fs::TryLockError::Error(error)) => Err(error).context(Exit::Fault, path.display()),
     }
-}
-
-/// Reuses the layout of an earlier run if it has the same nodes. Rewrites their configuration files, so that new
-/// timing options or a moved directory take effect.
-fn reuse_layout(mut layout: Layout, options: &ClusterOptions) -> Result<Layout, Failure> {
-    let before: Vec<_> = layout.nodes.iter().map(|node| (&node.name, node.role)).collect();
-    let now: Vec<_> = options.nodes.iter().map(|node| (&node.name, node.role)).collect();
-    if before != now {
-        let had_sites = layout.nodes.iter().any(|node| node.site.is_some());
-        let wants_sites = options.nodes.iter().any(|node| node.site.is_some());
-        let (sites, flag) = match (had_sites, wants_sites) {
-            (true, _) => (" in two sites", "--sites, "),
-            (false, true) => (" in one site", "--sites, "),
-            (false, false) => ("", ""),
-        };
-        let count = |role| before.iter().filter(|(_, of)| *of == role).count();
-        return Err(Failure::new(
-            Exit::Usage,
-            format!(
-                "the directory contains a cluster of {} voters{sites} and {} followers; \
-                 set {flag}--voters and --followers to match, or use a different directory",
-                count(SeedRole::Voter),
-                count(SeedRole::Follower)
-            ),
-        ));
-    }
-    if let Some(folder) = &options.dir {
-        let folder =
-            std::fs::canonicalize(folder).context(Exit::Configuration, folder.display())?;
-        for (stored, node) in layout.nodes.iter_mut().zip(&options.nodes) {
-            stored.home = node.home.clone().unwrap_or_else(|| folder.join(&stored.name));
-        }
-    }
-    let names = certificate_names(&layout.nodes);
-    for node in &layout.nodes {
-        node.write_config(&names, options.timing, options.console_files.as_deref())?;
-    }
-    Ok(layout)
-}
-
-fn create_layout(folder: &Path, options: &ClusterOptions) -> Result<Layout, Failure> {
-    if options.nodes.first().is_none_or(|node| node.role != SeedRole::Voter) {
-        return Err(Failure::new(Exit::Usage, "the first node must be a voter"));
-    }
-    let binds: Vec<IpAddr> = options.nodes.iter().map(|node| node.bind).collect();
-    let nodes: Vec<NodeLayout> = options
-        .nodes
-        .iter()
-        .zip(free_addresses(&binds)?)
-        .map(|(node, addresses)| node.layout(folder, addresses))
-        .collect();
-    let names = certificate_names(&nodes);
-    for node in &nodes {
-        node.write_config(&names, options.timing, options.console_files.as_deref())?;
-    }
-    let layout = Layout {
-        account: options.account.clone(),
-        admin_key: None,
-        nodes,
-        joined: 0,
-        policy_loaded: false,
-    };
-    layout.write(folder)?;
-    Ok(layout)
-}
-
-/// The names in the cluster certificate: loopback, and every address in use.
-fn certificate_names(nodes: &[NodeLayout]) -> Vec<String> {
-    let mut names = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
-    for node in nodes {
-        let address = node.api.ip().to_string();
-        if !names.contains(&address) {
-            names.push(address);
-        }
-    }
-    names
 }
 
 /// The last lines of a log.

@@ -21,7 +21,8 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::banner::Banner;
-use super::cluster::{ClusterOptions, DevCluster, NodeSnapshot, Reexec};
+use super::cluster::{DevCluster, NodeSnapshot};
+use super::options::{ClusterOptions, Reexec};
 
 /// The policy that is loaded at the first start.
 const SAMPLE_POLICY: &str = include_str!("../../deploy/sample-policy.yml");

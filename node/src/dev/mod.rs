@@ -5,9 +5,11 @@ mod banner;
 mod cluster;
 mod command;
 mod layout;
+mod options;
 mod ports;
 
-pub use cluster::{ClusterOptions, DevCluster, NodeOptions, NodeSnapshot, Reexec};
+pub use cluster::{DevCluster, NodeSnapshot};
 pub use command::{DevOptions, command};
 pub use layout::RaftTiming;
+pub use options::{ClusterOptions, NodeOptions, Reexec};
 pub use ports::reserve_port;
