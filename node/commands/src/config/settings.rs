@@ -85,7 +85,10 @@ pub(crate) async fn show(args: &ShowArgs, output: OutputFormat) -> Result<(), Fa
             let files: Vec<_> =
                 differing_files.iter().map(|(name, value)| format!("{name} has {value}")).collect();
             if !files.is_empty() {
-                print_note(format_args!("warning: files differ in {key}: {}", files.join(", ")));
+                print_note(format_args!(
+                    "warning: local values of {key} differ: {}",
+                    files.join(", ")
+                ));
             }
         }
         for key in &list.ignored {

@@ -26,7 +26,8 @@ impl Job for MemberFiles {
     const SPEC: Spec = Spec::new(
         "member-files",
         Scope::Leader,
-        "Run `conclave config show`. Store one value with `conclave config set`, and remove it from the files.",
+        "Run `conclave config show`. Store one value with `conclave config set`, \
+         and remove the setting from the files and the environment.",
     )
     .every(Duration::from_secs(1))
     .problem("settings-differ");
@@ -46,7 +47,11 @@ impl Job for MemberFiles {
             } else {
                 "each other"
             };
-            format!("The files of {} differ from {other} in {}.", names.join(", "), setting.key)
+            format!(
+                "The local values of {} on {} differ from {other}.",
+                setting.key,
+                names.join(", ")
+            )
         });
         let is_down = |id: u64| {
             self.0
