@@ -159,6 +159,14 @@ def is_failing(on):
     return "audit-collector" in newcomers.conclave("cluster", "status", on=on).stdout
 
 
+def wait_until_chained(asked, on):
+    def is_chained():
+        trail = newcomers.done("audit", "query", "--operation", "fetch", "--output", "json", on=on)
+        return all(one in trail for one in asked)
+
+    until("the records are not in the chain", is_chained)
+
+
 def cluster_collector():
     port, lines_port = free_port(), free_port()
     ca = (SCRATCH / "ca.crt").read_text()
@@ -180,12 +188,7 @@ def cluster_collector():
     lost = until("there is no leader", newcomers.leader)
     others = [name for name in ["n1", "n2", "n3", "f1"] if name != lost]
     asked = read(lost, 20)
-
-    def is_chained():
-        trail = newcomers.done("audit", "query", "--operation", "fetch", "--output", "json", on=others[0])
-        return all(one in trail for one in asked)
-
-    until("the records are not in the chain", is_chained)
+    wait_until_chained(asked, others[0])
     # This collector completes each handshake, and then refuses the cluster certificate.
     (SCRATCH / "ca.crt").write_text(ca)
     with collector(port, lines_port):
@@ -205,7 +208,8 @@ def cluster_collector():
     hosts = {line.split(" ")[1] for line in received()[1] if line.split(" ")[3] in asked}
     assert len(hosts) == 4 and hosts > set(others), hosts
     print(f"none of {len(numbers)} records is missing")
-    check_resending(others[0], min(numbers) - 1, port, lines_port)
+    check_resending("f1", min(numbers) - 1, port, lines_port)
+    check_restore(others[0], port, lines_port)
 
 
 def check_resending(on, last, port, lines_port):
@@ -217,9 +221,25 @@ def check_resending(on, last, port, lines_port):
 
     assert newcomers.conclave(*command, on=on).returncode == 1, "the collector is down"
     with collector(port, lines_port):
-        assert newcomers.conclave("audit", "resend", "--from", "999999", on=on).returncode == 7
+        refused = newcomers.conclave("audit", "resend", "--from", "999999", on=on)
+        assert refused.returncode == newcomers.REFUSED and "999999" in refused.stderr, refused
         newcomers.done(*command, on=on)
         until("records are not sent again", lambda: early_numbers() == set(range(2, last)))
+        until("no record names the range", lambda: any(f" 2 to {last - 1} " in line for line in received()[1]))
+
+
+def check_restore(on, port, lines_port):
+    """A restored cluster delivers the records that the collector had not received at the time of the backup."""
+    asked, backup = read(on, 20), newcomers.SCRATCH / "cluster.backup"
+    wait_until_chained(asked, on)
+    newcomers.done("backup", "create", "--out", backup, on=on)
+    newcomers.done("config", "unset", "audit.collector", on=on)
+    newcomers.blank("restored")
+    newcomers.done("restore", backup, "--backup-key-file", FOLDER / on / "master.key", on="restored")
+    with collector(port, lines_port), newcomers.serving("restored"):
+        arrive(asked)
+        until("the record of the restore is missing", lambda: any(
+            line.split(" ")[8] == "restore" for line in received()[1]))
 
 
 def node_outputs():
