@@ -30,6 +30,11 @@ fn backups_and_stopped_clusters_return_after_their_cas_have_expired() {
 }
 
 #[test]
+fn archives_skip_lost_records_after_a_day_and_the_trail_says_so() {
+    run_script("lost_records.py", &[]);
+}
+
+#[test]
 fn decade_needs_no_operator() {
     let is_set = std::env::var_os("CONCLAVE_YEARS").is_some();
     run_script("decade.py", if is_set { &[] } else { &[("CONCLAVE_YEARS", "1.5")] });
