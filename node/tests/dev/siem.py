@@ -3,6 +3,7 @@ never wait for it. Also tests a source that splits records at newlines. Runs ins
 are a directory for files, and `outputs` for the outputs of nodes or `collector` for the collector of the cluster."""
 
 import contextlib
+import json
 import os
 import pathlib
 import signal
@@ -13,6 +14,7 @@ import time
 import around
 import newcomers
 from around import ACCOUNT, FOLDER, LOGIN, SECRET, authenticate, by_name, exchange, free_port
+from slow_relay import delayed
 
 SCRATCH = pathlib.Path(sys.argv[1])
 RECEIVED = SCRATCH / "received.log"
@@ -209,6 +211,7 @@ def cluster_collector():
     assert len(hosts) == 4 and hosts > set(others), hosts
     print(f"none of {len(numbers)} records is missing")
     check_resending("f1", min(numbers) - 1, port, lines_port)
+    check_slow_resending(others[0], port, lines_port)
     check_restore(others[0], port, lines_port)
 
 
@@ -219,13 +222,33 @@ def check_resending(on, last, port, lines_port):
     def early_numbers():
         return {number for line in received()[1] if (number := int(line.split(" ")[7])) <= last}
 
-    assert newcomers.conclave(*command, on=on).returncode == 1, "the collector is down"
+    failed = newcomers.conclave(*command, on=on)
+    assert failed.returncode == 1 and f"--from 2 --to {last - 1}" in failed.stderr, "the collector is down"
     with collector(port, lines_port):
         refused = newcomers.conclave("audit", "resend", "--from", "999999", on=on)
         assert refused.returncode == newcomers.REFUSED and "999999" in refused.stderr, refused
         newcomers.done(*command, on=on)
         until("records are not sent again", lambda: early_numbers() == set(range(2, last)))
         until("no record names the range", lambda: any(f" 2 to {last - 1} " in line for line in received()[1]))
+        assert any("began to send" in line for line in received()[1]), "an interrupted resend would leave no record"
+
+
+def check_slow_resending(on, port, lines_port):
+    """All records fit into the buffers at once, and the collector then needs longer than one deadline to read them."""
+
+    def newest():
+        return json.loads(newcomers.done("audit", "verify", "--output", "json", on=on))["chain"]["last"]
+
+    first, url = newest(), by_name()[on]["url"]
+    last = first + 2000
+    around.set_up(url, "".join(f"- !variable bulk/{number}\n" for number in range(last - first)), {}, [])
+    until("the records are not in the chain", lambda: newest() >= last)
+    with collector(port, lines_port), delayed(f"127.0.0.1:{port}", 0, rate=60_000) as address:
+        newcomers.done("config", "set", "audit.collector", address.replace("127.0.0.1", "localhost"), on=on)
+        newcomers.done("audit", "resend", "--from", first, "--to", last, on=on)
+        until("records are missing", lambda: set(range(first, last + 1)) <= {
+            int(line.split(" ")[7]) for line in received()[1]})
+    newcomers.done("config", "set", "audit.collector", f"localhost:{port}", on=on)
 
 
 def check_restore(on, port, lines_port):

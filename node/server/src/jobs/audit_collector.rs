@@ -30,6 +30,11 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(30);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 const RESEND_TIME: Duration = Duration::from_secs(30);
+/// The parts of a resend grow until the collector needs this long to read one.
+const PART_TIME: Duration = Duration::from_secs(2);
+const PART_RECORDS_MIN: u64 = 64;
+/// A collector is fast until its own queue is full, and must then still read the rest of a part in time.
+const PART_RECORDS_MAX: u64 = 2048;
 
 pub(super) struct AuditCollector {
     node: Arc<RunningNode>,
@@ -45,14 +50,14 @@ struct Outage {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-struct Collector {
+pub(crate) struct Collector {
     address: String,
     ca: Option<String>,
     framing: SyslogFraming,
 }
 
 impl Collector {
-    fn of(node: &RunningNode) -> Option<Self> {
+    pub(crate) fn of(node: &RunningNode) -> Option<Self> {
         let audit = &node.config().audit;
         let (address, ca) = (audit.collector.clone()?, audit.collector_ca.clone());
         Some(Self { address, ca, framing: audit.collector_framing })
@@ -187,24 +192,48 @@ impl AuditCollector {
     }
 }
 
-/// Sends records on a connection of its own, for at most [`RESEND_TIME`]. Returns the last one that the collector has read.
+/// Sends records for about [`RESEND_TIME`] at most. Returns the last one that the collector has read.
+///
+/// A collector confirms only by closing the connection, after it has read all that its buffers hold. Each part therefore has
+/// a connection of its own.
 pub(crate) async fn resend(
     node: &RunningNode,
+    collector: &Collector,
     numbers: RangeInclusive<u64>,
 ) -> Result<u64, Failure> {
-    let collector = Collector::of(node).ok_or_else(|| {
-        Failure::new(Exit::Configuration, "the cluster has no collector; set audit.collector")
-    })?;
-    let (action, began) = (collector.action(), Instant::now());
-    let mut sink = collector.connect(node).await.context(Exit::Failed, &action)?;
-    let (mut next, last) = numbers.into_inner();
+    let ((mut next, last), began) = (numbers.into_inner(), Instant::now());
+    let mut size = PART_RECORDS_MIN;
     while next <= last && began.elapsed() < RESEND_TIME {
+        let (part, part_began) = (next..=last.min(next + size - 1), Instant::now());
+        next = resend_part(node, collector, part).await.map_err(|failure| {
+            let text = format!("{}; to continue, use --from {next} --to {last}", failure.message);
+            Failure::new(failure.exit, text)
+        })?;
+        let wanted = if part_began.elapsed() < PART_TIME { size * 2 } else { size / 2 };
+        size = wanted.clamp(PART_RECORDS_MIN, PART_RECORDS_MAX);
+    }
+    Ok(last.min(next - 1))
+}
+
+/// Returns the number after the records that the collector has read.
+async fn resend_part(
+    node: &RunningNode,
+    collector: &Collector,
+    numbers: RangeInclusive<u64>,
+) -> Result<u64, Failure> {
+    let ((mut next, last), action, began) =
+        (numbers.into_inner(), collector.action(), Instant::now());
+    let mut sink = collector.connect(node).await.context(Exit::Failed, &action)?;
+    loop {
         let lines;
         (next, lines) = read(node, next..=last).await?;
         sink.write(&lines).await.context(Exit::Failed, &action)?;
+        if next > last || began.elapsed() >= 2 * PART_TIME {
+            break;
+        }
     }
     sink.close().await.context(Exit::Failed, &action)?;
-    Ok(last.min(next - 1))
+    Ok(next)
 }
 
 async fn read(

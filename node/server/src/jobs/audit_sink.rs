@@ -9,6 +9,7 @@ use conclave_outbound::rehearsal;
 use conclave_x509::server_verifier::{NameCheck, config_builder, describe};
 use conclave_x509::{ReadError, TrustStore, file, rustls_chain};
 use rustls_pki_types::{CertificateDer, ServerName};
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -17,8 +18,11 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::{AuditOutput, SyslogConfig, SyslogFraming};
 
-/// How long connecting, or one write, may take.
+/// How long connecting, closing, or writing [`CHUNK_BYTES`] may take.
 const IO_DEADLINE: Duration = Duration::from_secs(10);
+/// Also keeps the unsent data in the kernel to tens of kilobytes. By default it grows to megabytes, which would count as
+/// delivered before a slow collector has received them.
+const CHUNK_BYTES: u16 = 16 << 10;
 /// How long sent data may stay unacknowledged by the peer's kernel.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
 
@@ -81,12 +85,14 @@ impl Sink {
                 file.flush().await
             }
             Self::Syslog(stream, framing) => {
-                let frames = frame(*framing, lines);
-                let sent = async {
-                    stream.write_all(frames.as_bytes()).await?;
-                    stream.flush().await
-                };
-                timeout(IO_DEADLINE, sent).await.map_err(|_late| timed_out("a write"))?
+                for chunk in frame(*framing, lines).as_bytes().chunks(CHUNK_BYTES.into()) {
+                    let sent = async {
+                        stream.write_all(chunk).await?;
+                        stream.flush().await
+                    };
+                    timeout(IO_DEADLINE, sent).await.map_err(|_late| timed_out("a write"))??;
+                }
+                Ok(())
             }
         }
     }
@@ -150,12 +156,18 @@ async fn connect(address: &str, config: rustls::ClientConfig) -> io::Result<TlsS
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name =
         ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+    let stream = connect_tcp(address).await?;
+    let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+    connected.map_err(|error| io::Error::new(error.kind(), describe(&error)))
+}
+
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let most = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).map_err(io::Error::other)?;
     rustix::net::sockopt::set_tcp_user_timeout(&stream, most)?;
-    let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    connected.map_err(|error| io::Error::new(error.kind(), describe(&error)))
+    SockRef::from(&stream).set_tcp_notsent_lowat(CHUNK_BYTES.into())?;
+    Ok(stream)
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -183,6 +195,16 @@ mod tests {
         let lines = ["<86>1 é".to_owned(), "<84>1 b".to_owned()];
         assert_eq!(frame(SyslogFraming::Lines, &lines), "<86>1 é\n<84>1 b\n");
         assert_eq!(frame(SyslogFraming::OctetCounting, &lines), "8 <86>1 é7 <84>1 b");
+    }
+
+    #[tokio::test]
+    async fn little_is_written_that_the_collector_has_not_received() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        SockRef::from(&listener).set_recv_buffer_size(4096).unwrap();
+        let stream = connect_tcp(&listener.local_addr().unwrap().to_string()).await.unwrap();
+        stream.writable().await.unwrap();
+        let written: usize = std::iter::from_fn(|| stream.try_write(&[0; 4096]).ok()).sum();
+        assert!((1..=2 * usize::from(CHUNK_BYTES)).contains(&written), "{written}");
     }
 
     async fn send_and_wait(output: &AuditOutput) -> io::Result<()> {

@@ -11,7 +11,7 @@ use conclave_operations::{ReadAudit, ResendAudit, SearchAudit};
 use super::call::{Call, Outcome, Perform};
 use crate::audit::failure::unreadable;
 use crate::audit::page::AuditPage;
-use crate::jobs::audit_collector::resend;
+use crate::jobs::audit_collector::{Collector, resend};
 
 impl Perform for ReadAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
@@ -52,7 +52,12 @@ impl Perform for ResendAudit {
             );
             return Err(Failure::new(Exit::Refused, text));
         }
-        let last = resend(call.node, from..=to).await?;
+        let collector = Collector::of(call.node).ok_or_else(|| {
+            Failure::new(Exit::Configuration, "the cluster has no collector; set audit.collector")
+        })?;
+        call.record_start(format!("began to send the audit records from {from} to the collector"))
+            .await?;
+        let last = resend(call.node, &collector, from..=to).await?;
         call.describe(format!("sent the audit records {from} to {last} to the collector again"));
         call.note("last", last.to_string());
         Ok(ResentAudit { last, to })

@@ -124,10 +124,19 @@ impl<'a> Call<'a> {
 
     /// Writes the audit record now, for an operation that must not proceed without it.
     pub(super) async fn record_first(&mut self) -> Result<(), Failure> {
-        let records =
-            Vec::from_iter(self.description.clone().map(|known| self.record_of(known, None)));
-        self.node.spool.append(&records).await.context(Exit::Unavailable, "audit record")?;
+        self.spool(self.description.clone()).await?;
         self.is_recorded = true;
+        Ok(())
+    }
+
+    /// Writes an additional record now, for an operation that the end of the process could interrupt.
+    pub(super) async fn record_start(&self, action: String) -> Result<(), Failure> {
+        self.spool(self.description.clone().map(|known| Description { action, ..known })).await
+    }
+
+    async fn spool(&self, description: Option<Description>) -> Result<(), Failure> {
+        let records = Vec::from_iter(description.map(|known| self.record_of(known, None)));
+        self.node.spool.append(&records).await.context(Exit::Unavailable, "audit record")?;
         Ok(())
     }
 
