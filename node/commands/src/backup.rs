@@ -57,6 +57,11 @@ pub fn show_list(
     for stored in backups.iter().filter(|stored| stored.verified == Some(false)) {
         print_note(format_args!("The contents of {} have not been verified.", stored.name));
     }
+    for StoredBackup { name, backup, .. } in &backups {
+        if let Some(count) = backup.as_ref().and_then(|info| info.missing_audit_records) {
+            print_note(format_args!("{name} is incomplete: it lacks {count} audit records."));
+        }
+    }
     let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY", "TIMELINE"]
         .map(str::to_owned)
         .to_vec();

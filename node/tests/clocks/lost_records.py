@@ -64,6 +64,8 @@ def main():
     until("the archive before the hole", lambda: archives(cluster))
     until("the warning", lambda: "No reachable member" in json.dumps(node.status()["health"]))
     assert archives(cluster)[-1][1] == before, archives(cluster)
+    stored, _ = node.run("backup", "create", "--store")
+    assert f"{stored['name']} is incomplete" in node.run("backup", "list")[1]
 
     cluster.advance(DAY)
     # A reload ends the pause between the rounds of the retention job.

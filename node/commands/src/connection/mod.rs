@@ -94,8 +94,13 @@ impl Connection {
 
     async fn https(node: Option<String>) -> Result<Self, Failure> {
         let operator = Operator::open().await.map_err(|failure| {
-            let hint = "To use a node's admin socket instead of HTTPS, pass --config FILE or set \
-                        CONCLAVE_CONFIG.";
+            let hint = if node.is_some() {
+                "--node always uses HTTPS. To use the admin socket, run the command on that member \
+                 with --config FILE instead of --node."
+            } else {
+                "To use a node's admin socket instead of HTTPS, pass --config FILE or set \
+                 CONCLAVE_CONFIG."
+            };
             Failure::with_text(failure.exit, &Text::document(&failure.message).then(hint))
         })?;
         Ok(Self::Https(Box::new(operator), node))

@@ -81,5 +81,11 @@ pub(crate) fn record_of(control: &Control, event: ClusterAuditEvent) -> Record {
 }
 
 pub(crate) fn log(record: &Record) {
-    tracing::info!(operation = &*record.operation, message = record.message, "cluster.deed");
+    let failed = (record.outcome == Outcome::Failure).then_some(true);
+    tracing::info!(
+        operation = &*record.operation,
+        failed,
+        message = record.message,
+        "cluster.deed"
+    );
 }

@@ -152,7 +152,11 @@ impl AuditRepair {
                 result => result.map(Ok),
             };
             match on_disk(control, store).await? {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    let (first, last) = (numbers.start, segment.last);
+                    tracing::info!(first, last, "audit.segment_fetched");
+                    return Ok(());
+                }
                 Err(detail) => tracing::warn!(sources = ?plan, detail, "audit.segment_refused"),
             }
         }
