@@ -57,8 +57,18 @@ voters:
   service: {type: ClusterIP, annotations: {}}
   # Kubernetes does not allow these values to be changed after installation.
   storage: {size: 10Gi, className: ""}
+  # The resources of the server container and of the init container.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
+  # How a change to the pod template is applied. With `RollingUpdate`, Kubernetes restarts the pods, and `helm upgrade`
+  # refuses the change while a voter is not ready. With `OnDelete`, the change is always accepted, and takes effect in
+  # each pod when you delete it.
+  updateStrategy: RollingUpdate
+  # Additional annotations and labels for the pods. They cannot replace those that the chart sets.
+  podAnnotations: {}
+  podLabels: {}
+  # The name of an existing PriorityClass for the pods.
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
   # How strictly pods are spread over availability zones: `preferred` or `required`. With `required`, a pod remains
@@ -73,9 +83,18 @@ followers:
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 100m, memory: 256Mi}
+  updateStrategy: RollingUpdate
+  podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
   zoneSpread: preferred
+
+seeds:
+  # The resources of the sidecar container in each voter's pod, which issues seeds to new members.
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
 
 # The number of seconds that a terminating pod continues to serve while it is removed from its Service.
 drainSeconds: 5

@@ -10,6 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from chart_member import ASSIGNED_ID, Member, secret_entries
+from chart_rollout import (
+    add_ready_voters,
+    pods_fit_a_quota_and_have_the_given_metadata,
+    voters_restart_only_if_all_are_ready,
+)
 from chart_unseal import every_kms_method_is_rendered, release_unseals_with_transit, wrong_unseal_values_are_refused
 from containers import isolate, require_root
 from control_plane import PACKAGES, api_server, get, next_chart
@@ -34,6 +39,7 @@ def install_and_upgrade() -> None:
     run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", input=rendered)
     run("helm", "install", "conclave", DEPLOY / "helm", "-f", "-", input=VALUES)
     key = master_key()
+    add_ready_voters("conclave", 3)
     run("helm", "upgrade", "conclave", next_chart(), "--reuse-values")
     assert master_key() == key
     assert get("statefulset", "conclave-voter")["spec"]["template"]["spec"]["containers"][0]["image"] == "conclave:99.0.0"
@@ -104,7 +110,8 @@ def platform_values_are_optional() -> None:
     # `helm upgrade --reuse-values` renders the templates with the values of the installed release, which lack these.
     earlier = shutil.copytree(DEPLOY / "helm", SCRATCH / "earlier-values")
     values = earlier / "values.yaml"
-    added = r"(?m)^ *(ipv6|openShift|podSecurityContext|zoneSpread):.*|^(unseal|serviceAccount):(\n .*)*"
+    added = r"(?m)^ *(ipv6|openShift|podSecurityContext|zoneSpread|updateStrategy|podAnnotations|podLabels|priorityClassName):.*"
+    added += r"|^(unseal|serviceAccount|seeds):(\n .*)*"
     values.write_text(re.sub(added, "", values.read_text()))
     default, rendered = voters(DEPLOY / "helm")
     assert voters(earlier)[0] == default
@@ -122,8 +129,8 @@ def platform_values_are_optional() -> None:
     _, rendered = voters(DEPLOY / "helm", "--set=ipv6=true,config.api.crl_listen=[::]:8080")
     assert rendered.count("{name: crl, port: 80, targetPort: 8080}") == 2
     for address in ["8080", "0.0.0.0:8443", "0.0.0.0:8080,ipv6=true"]:
-        values = f"--set=image.repository=conclave,config.api.crl_listen={address}"
-        assert "crl_listen" in refusal(1, "helm", "template", DEPLOY / "helm", values)
+        option = f"--set=image.repository=conclave,config.api.crl_listen={address}"
+        assert "crl_listen" in refusal(1, "helm", "template", DEPLOY / "helm", option)
 
 
 def form_cluster() -> None:
@@ -161,4 +168,5 @@ isolate()
 with api_server():
     run_all([backups_are_configured, platform_values_are_optional, install_and_upgrade,
              Case(form_cluster, needs=[install_and_upgrade]), every_kms_method_is_rendered,
-             wrong_unseal_values_are_refused, release_unseals_with_transit])
+             wrong_unseal_values_are_refused, release_unseals_with_transit, voters_restart_only_if_all_are_ready,
+             pods_fit_a_quota_and_have_the_given_metadata])

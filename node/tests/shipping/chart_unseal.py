@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 from chart_member import Member, secret_entries
+from chart_rollout import add_ready_voters
 from control_plane import FILES, get
 from openbao import BAO, ROOT_CERTIFICATE, openbao
 from tools import CONCLAVE, DEPLOY, SCRATCH, attempt, refusal, run, until
@@ -208,6 +209,7 @@ def release_unseals_with_transit() -> None:
                  "ipv6": True, "openShift": True, "config": {"node": {"disk_reserve_mb": 64}}} | transit.values
         notes = run("helm", "install", "kms", DEPLOY / "helm", "-f", "-", input=json.dumps(given))
         assert "recovery shares" in notes and "master-key" not in notes, notes
+        add_ready_voters("kms", 1)
         with Member("voter", 0, "fd00:2::1", "kms") as voter, Member("follower", 0, "fd00:2::2", "kms") as follower:
             with follower.setting_up():
                 set_up_fails_without_the_kms(voter, transit)

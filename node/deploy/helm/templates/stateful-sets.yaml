@@ -1,16 +1,13 @@
-{{- $security := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-{{- if not .Values.openShift }}
-  {{- $_ := set $security "fsGroup" 65532 }}
-{{- end }}
-{{- range $key, $value := .Values.podSecurityContext }}
-  {{- $_ := set $security $key $value }}
-{{- end }}
-{{- $unseal := include "conclave.unseal" . | fromJson }}
-{{- /* Not for the values of `unseal`: a pod must keep running until `keys rewrap` has applied its new key or method. */}}
-{{- $restartsFor := list .Values.config .Values.voters.hostNames (not .Values.ipv6) }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 {{- $labels := include "conclave.labels" (list $ $role) }}
+{{- $pod := include "conclave.pod" (list $ $role) }}
+{{- $strategy := $set.updateStrategy | default "RollingUpdate" }}
+{{- /* The API server adds defaults to a template, so only a checksum can show whether an upgrade changes it. */}}
+{{- $checksum := list $strategy (fromYaml $pod) | toJson | sha256sum }}
+{{- if and (eq $role "voter") (eq $strategy "RollingUpdate") }}
+  {{- include "conclave.checkRollingUpdate" (list $ $checksum) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -18,146 +15,20 @@ metadata:
   name: {{ $name }}
   labels: {{- $labels | nindent 4 }}
     app.kubernetes.io/version: {{ $.Chart.AppVersion | quote }}
+  annotations:
+    checksum/rollout: {{ quote $checksum }}
 spec:
   replicas: {{ $set.replicas }}
   serviceName: {{ $name }}-pods
   # Start pods in parallel, because no voter becomes ready until a majority is running.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: {{ $strategy }}
+    # Helm can remove this field for OnDelete, which forbids it, only if the chart has set it.
+    rollingUpdate: {{ eq $strategy "OnDelete" | ternary "null" "{partition: 0}" }}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
-  template:
-    metadata:
-      labels: {{- $labels | nindent 8 }}
-      annotations:
-        kubectl.kubernetes.io/default-container: server
-        checksum/config: {{ toJson $restartsFor | sha256sum | quote }}
-    spec:
-      serviceAccountName: {{ $name }}
-      # The token grants access to seeds. Keep it from the server, which users can configure to send it to Vault.
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 30 }}
-      imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
-      nodeSelector: {{ toJson $set.nodeSelector }}
-      tolerations: {{ toJson $set.tolerations }}
-      topologySpreadConstraints:
-      - topologyKey: kubernetes.io/hostname
-        maxSkew: 1
-        whenUnsatisfiable: ScheduleAnyway
-        labelSelector:
-          matchLabels: {{- $labels | nindent 12 }}
-      {{- if eq ($set.zoneSpread | default "preferred") "required" }}
-      - topologyKey: topology.kubernetes.io/zone
-        maxSkew: 1
-        whenUnsatisfiable: DoNotSchedule
-        labelSelector:
-          matchLabels: {{- $labels | nindent 12 }}
-      {{- else }}
-      # With a second ScheduleAnyway constraint, the scheduler would also ignore the first on nodes without a zone.
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - weight: 100
-            podAffinityTerm:
-              topologyKey: topology.kubernetes.io/zone
-              labelSelector:
-                matchLabels: {{- $labels | nindent 18 }}
-      {{- end }}
-      securityContext: {{ toJson $security }}
-      initContainers:
-      - name: set-up
-        args:
-        - kubernetes
-        - set-up
-        - --secret={{ $name }}-seeds
-        - --first-voter={{ $.Release.Name }}-voter-0
-        - --siblings=$(SIBLINGS)
-        envFrom:
-        - configMapRef: {name: {{ $.Release.Name }}-siblings}
-        resources: {{ toJson $set.resources }}
-        {{- include "conclave.container" $ | nindent 8 }}
-        - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-        {{- with include "conclave.kmsMounts" $ | trim }}{{ nindent 8 . }}{{ end }}
-      containers:
-      - name: server
-        args: [server]
-        resources: {{ toJson $set.resources }}
-        {{- include "conclave.container" $ | nindent 8 }}
-        {{- with include "conclave.kmsMounts" $ | trim }}{{ nindent 8 . }}{{ end }}
-        {{- if $.Values.backupSecret }}
-        - {name: backup-secret, mountPath: /run/backup, readOnly: true}
-        {{- end }}
-        ports:
-        - {name: https, containerPort: 8443}
-        - {name: health, containerPort: 8444}
-        - {name: peer, containerPort: 7443, protocol: UDP}
-        # Replaying a long log can be slow. A sealed node is live but not ready, so it can wait for its KMS or for shares.
-        startupProbe:
-          httpGet: {path: /health/live, port: health}
-          periodSeconds: 2
-          failureThreshold: 1800
-        livenessProbe:
-          httpGet: {path: /health/live, port: health}
-          timeoutSeconds: 5
-          failureThreshold: 6
-        readinessProbe:
-          httpGet: {path: /health/ready, port: health}
-          periodSeconds: 2
-        lifecycle:
-          preStop:
-            exec:
-              command: [conclave, cluster, drain, --wait={{ $.Values.drainSeconds }}]
-      {{- if eq $role "voter" }}
-      - name: seeds
-        args:
-        - kubernetes
-        - issue-seeds
-        - --voter-secret={{ $name }}-seeds
-        - --follower-secret={{ $.Release.Name }}-follower-seeds
-        - --follower-names={{ include "conclave.hostNames" (list $ "follower") }}
-        resources:
-          requests: {cpu: 10m, memory: 32Mi}
-        {{- include "conclave.container" $ | nindent 8 }}
-        - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-      {{- end }}
-      volumes:
-      - name: token
-        projected:
-          sources:
-          - serviceAccountToken: {path: token}
-          - configMap: {name: kube-root-ca.crt}
-          - downwardAPI:
-              items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
-      - name: config
-        configMap: {name: {{ $name }}}
-      {{- if $unseal.hasMasterKey }}
-      - name: master-key
-        secret:
-          secretName: {{ $.Values.masterKeySecret | default (print $.Release.Name "-master-key") }}
-          defaultMode: 0440
-      {{- end }}
-      {{- with $unseal.secret }}
-      - name: unseal-secret
-        secret:
-          secretName: {{ quote . }}
-          defaultMode: 0440
-      {{- end }}
-      {{- with $unseal.audience }}
-      # The API server rejects a token with this audience, so it grants no access to seeds.
-      - name: unseal-token
-        projected:
-          sources:
-          - serviceAccountToken: {path: token, audience: {{ quote . }}, expirationSeconds: 3600}
-      {{- end }}
-      {{- with $.Values.backupSecret }}
-      - name: backup-secret
-        secret:
-          secretName: {{ quote . }}
-          defaultMode: 0440
-      {{- end }}
-      {{- with $.Values.extraVolumes }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
+  template: {{- $pod | nindent 4 }}
   volumeClaimTemplates:
   - metadata:
       name: data
