@@ -1,16 +1,32 @@
-"""The commands of the page about Kubernetes, with real pods of the image. A secret survives an upgrade, the loss of all
-pods, and the loss of the first voter's volume."""
+"""The commands of the page about Kubernetes, with real pods of the image. A secret survives upgrades, the loss of all
+pods, and the loss of the first voter's volume, and a pod reads it after it has logged in with `authn-k8s`."""
 
+import functools
 import json
 import re
 import sys
 from typing import Any
 
-from containers import isolate, require_root
+from containers import Container, isolate, require_root
 from control_plane import PACKAGES, api_server, get, next_chart
 from kubelet import add_volumes, load_image, worker
-from tools import (CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, refusal, require, run, toolbox,
-                   until)
+from pod_login import pod_logs_in_with_an_injected_certificate
+from tools import (
+    CONCLAVE,
+    DEPLOY,
+    NODE,
+    SCRATCH,
+    Case,
+    attempt,
+    code_blocks,
+    from_conda,
+    refusal,
+    require,
+    run,
+    run_all,
+    toolbox,
+    until,
+)
 
 IMAGE = "images.test/conclave"
 
@@ -62,14 +78,79 @@ def budget_refuses_a_second_eviction() -> None:
     assert "disruption budget" in message
 
 
-def check() -> None:
-    api_key = install()
-    run("helm", "upgrade", "conclave", next_chart(), "--reuse-values", "--set=followers.replicas=1", "--wait")
-    before = until("the upgrade is complete", lambda: complete_status(api_key))
+def upgrade_command(*options: str) -> list[str]:
+    return ["helm", "upgrade", "conclave", str(next_chart()), "--reuse-values", *options]
+
+
+def voter_ids(*numbers: int) -> set[str]:
+    """The UIDs of these pods, none of which may be terminating."""
+    pods = [get("pod", f"conclave-voter-{number}")["metadata"] for number in numbers]
+    assert not any("deletionTimestamp" in pod for pod in pods), pods
+    return {pod["uid"] for pod in pods}
+
+
+def two_voters_serve(api_key: str) -> None:
+    def write_and_read() -> bool:
+        assert len(ready_addresses("conclave")) == 2
+        request("conclave", api_key, "/secrets/acme/variable/password", "-d", "s3cret")
+        return request("conclave", api_key, "/secrets/acme/variable/password") == "s3cret"
+
+    until("two voters serve", write_and_read, 60)
+
+
+def upgrade_waits_for_a_voter_that_is_down(api_key: str) -> None:
+    upgrade = upgrade_command("--set=config.log.format=json,seeds.resources.limits.memory=128Mi", "--wait")
+    others = voter_ids(1, 2)
+    # The replacement of the pod cannot be scheduled.
+    run("kubectl", "cordon", "worker")
+    run("kubectl", "delete", "pod", "conclave-voter-0")
+    two_voters_serve(api_key)
+    assert "while conclave-voter-0 is not ready" in refusal(1, *upgrade)
+    run(*upgrade_command("--set=voters.service.annotations.team=secrets"))
+    two_voters_serve(api_key)
+    assert voter_ids(1, 2) == others
+    # The manual recommends this check where the chart cannot make its own.
+    status = ["kubectl", "exec", "conclave-voter-1", "--", "conclave", "cluster", "status", "--check"]
+    until("the check fails", lambda: attempt(*status).returncode != 0, 30)
+
+    run("kubectl", "uncordon", "worker")
+    until("the voter is back", lambda: complete_status(api_key))
+    until("the check passes", lambda: run(*status), 30)
+    before = voter_ids(0, 1, 2)
+    run(*upgrade)
+    until("the upgrade is complete", lambda: complete_status(api_key))
+    assert not voter_ids(0, 1, 2) & before
+
+
+def on_delete_applies_the_fix_for_a_failed_upgrade(api_key: str) -> None:
+    others = voter_ids(0, 1)
+    run(*upgrade_command("--set=voters.nodeSelector.pool=missing"))
+    until("the rollout has stopped", lambda: get("pod", "conclave-voter-2")["status"]["phase"] == "Pending")
+    fix = ["--set=voters.nodeSelector.pool=secrets"]
+    assert "while conclave-voter-2 is not ready" in refusal(1, *upgrade_command(*fix))
+    run(*upgrade_command(*fix, "--set=voters.updateStrategy=OnDelete"))
+    two_voters_serve(api_key)
+    run("kubectl", "label", "node", "worker", "pool=secrets")
+    run("kubectl", "delete", "pod", "conclave-voter-2")
+    until("the voter is back", lambda: complete_status(api_key))
+    assert voter_ids(0, 1) == others
+
+    fixed = voter_ids(2)
+    run(*upgrade_command("--set=voters.updateStrategy=RollingUpdate", "--wait"))
+    until("the upgrade is complete", lambda: complete_status(api_key))
+    assert voter_ids(2) == fixed and not voter_ids(0, 1) & others
+
+
+def upgrade_drains_each_voter(api_key: str) -> None:
+    run(*upgrade_command("--set=followers.replicas=1", "--wait"))
+    until("the upgrade is complete", lambda: complete_status(api_key))
     assert {pod["spec"]["containers"][0]["image"] for pod in get("pods")["items"]} == {f"{IMAGE}:99.0.0"}
     trail = in_pod("voter-0", "audit", "query")
     assert all(f"took conclave-voter-{number} out of service" in trail for number in range(3)), trail
 
+
+def cluster_survives_the_loss_of_pods_and_a_volume(api_key: str) -> None:
+    before = until("the cluster is complete", lambda: complete_status(api_key))
     budget_refuses_a_second_eviction()
     run("kubectl", "delete", "pods", "--all")
     assert until("all pods are back", lambda: complete_status(api_key))["node_id"] == before["node_id"]
@@ -79,11 +160,26 @@ def check() -> None:
     assert after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"]
     assert list(get("secret", "conclave-voter-seeds")["data"]) == ["cluster-id"]
 
-    run("helm", "upgrade", "conclave", next_chart(), "--reuse-values", "--set=followers.replicas=0", "--wait")
+
+def uninstall_keeps_the_secrets() -> None:
+    run(*upgrade_command("--set=followers.replicas=0", "--wait"))
     in_pod("voter-0", "cluster", "remove", "conclave-follower-0")
     run("helm", "uninstall", "conclave")
     assert [secret["metadata"]["name"] for secret in get("secrets")["items"]] == [
         "conclave-follower-seeds", "conclave-master-key", "conclave-voter-seeds"]
+
+
+def check(machine: Container) -> None:
+    api_key = install()
+    upgraded = [upgrade_drains_each_voter]
+    run_all([
+        Case(pod_logs_in_with_an_injected_certificate, machine, functools.partial(request, "conclave", api_key)),
+        Case(upgrade_drains_each_voter, api_key),
+        Case(upgrade_waits_for_a_voter_that_is_down, api_key, needs=upgraded),
+        Case(on_delete_applies_the_fix_for_a_failed_upgrade, api_key, needs=upgraded),
+        Case(cluster_survives_the_loss_of_pods_and_a_volume, api_key, needs=upgraded),
+        Case(uninstall_keeps_the_secrets, needs=upgraded),
+    ])
 
 
 require_root()
@@ -96,9 +192,9 @@ with api_server(), worker(base) as machine:
     machine.run("ctr", "-n", "k8s.io", "images", "tag", f"{IMAGE}:{run(CONCLAVE, '--version').split()[1]}", f"{IMAGE}:99.0.0")
     add_volumes(machine, 5)
     try:
-        check()
+        check(machine)
     except AssertionError:
-        state = attempt("sh", "-c", "kubectl get pods; kubectl events | tail; "
+        state = attempt("sh", "-c", "kubectl get pods -A; kubectl events | tail; "
                         "kubectl logs -l app.kubernetes.io/name=conclave --all-containers --prefix --ignore-errors")
         print(state.stdout, file=sys.stderr)
         raise

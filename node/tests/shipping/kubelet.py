@@ -36,14 +36,15 @@ def load_image(machine: Container, archive: str | Path, name: str) -> None:
         run(*RUNC, "exec", machine.id, "ctr", "-n", "k8s.io", "images", "import", "--base-name", name, "-", stdin=file)
 
 
-def pause_image() -> Path:
-    layout = SCRATCH / "pause"
+def image_of(name: str, source: str | Path, target: str, program: str, argument: str) -> Path:
+    """An image archive with the tag 1, which contains the file or directory `source` at `target`."""
+    layout, archive = SCRATCH / name, SCRATCH / f"{name}.tar"
     run("umoci", "init", "--layout", layout)
     run("umoci", "new", "--image", f"{layout}:1")
-    run("umoci", "insert", "--image", f"{layout}:1", "/usr/bin/catatonit", "/pause")
-    run("umoci", "config", "--image", f"{layout}:1", "--config.entrypoint=/pause", "--config.cmd=-P")
-    run("tar", "-cf", SCRATCH / "pause.tar", "-C", layout, ".")
-    return SCRATCH / "pause.tar"
+    run("umoci", "insert", "--image", f"{layout}:1", source, target)
+    run("umoci", "config", "--image", f"{layout}:1", f"--config.entrypoint={program}", f"--config.cmd={argument}")
+    run("tar", "-cf", archive, "-C", layout, ".")
+    return archive
 
 
 def add_volumes(machine: Container, count: int) -> None:
@@ -77,7 +78,7 @@ def worker(base: Path) -> Iterator[Container]:
           background("scheduler", "kube-scheduler", *alone),
           background("dns", "coredns", "-conf", FILES / "Corefile"), machine.running(spec)):
         until("containerd answers", lambda: machine.run("ctr", "version"))
-        load_image(machine, pause_image(), "images.test/pause")
+        load_image(machine, image_of("pause", "/usr/bin/catatonit", "/pause", "/pause", "-P"), "images.test/pause")
         # The kubelet looks for out-of-memory events there. It gets an empty log instead of this machine's.
         machine.run("touch", "/dev/kmsg")
         for name, value in KERNEL_SETTINGS.items():
