@@ -33,7 +33,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
-    /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
+    /// restart-all, power-cut, calm, revocation, canary, disk-faults, damage, diagnosis, garbage, all-routes, certificates,
     /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed,
     /// company, growth, distance.
     Drill(DrillArgs),
@@ -63,7 +63,7 @@ struct DrillArgs {
     /// Writes per second, for failover and hand-over; for upgrade and jobs at most 100.
     #[arg(long, default_value_t = 500)]
     rate: u32,
-    /// Comma-separated faults of the drill failover, with `--trials` trials each. Default: all. The drill company
+    /// Comma-separated faults of the drills diagnosis and failover, which runs `--trials` trials of each. Default: all. The drill company
     /// supports kill, and has no faults by default.
     #[arg(long, value_delimiter = ',', value_parser =
         clap::builder::PossibleValuesParser::new(drill::failover::LEADER_FAULTS))]

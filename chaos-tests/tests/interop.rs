@@ -57,6 +57,11 @@ fn nodes_refuse_damaged_and_outdated_disks() {
 }
 
 #[test]
+fn damaged_members_repair_themselves_under_load() {
+    assert_nothing_lost(&drill("damage", &["--trials", "8", "--seed", "7"]));
+}
+
+#[test]
 fn certificate_rotation_survives_a_leader_kill_and_refuses_no_client() {
     let report = drill("certificates", &["--trials", "3", "--seed", "7"]);
     assert!(report["connections"].as_u64() > Some(50), "{report:#}");

@@ -24,6 +24,13 @@ fn isolated_leader_serves_no_stale_reads() {
 }
 
 #[test]
+fn status_names_the_cause_of_each_fault() {
+    require_root();
+    let report = drill("diagnosis", &[]);
+    assert_eq!(report["diagnoses"].as_array().map(Vec::len), Some(24), "{report:#}");
+}
+
+#[test]
 fn power_cut_loses_no_write() {
     require_root();
     assert_nothing_lost(&drill("power-cut", &["--trials", "1", "--seed", "7"]));

@@ -45,5 +45,10 @@ fn run(args: Vec<OsString>) -> ExitCode {
         scope.spawn(|| raft_runtime::stop_raft_runtime(within));
         runtime.shutdown_timeout(within);
     });
-    terminate(ended.unwrap_or_else(|failure| cli::fail(output, &failure)))
+    let is_log_read = conclave_server::process::log_queue::flush();
+    terminate(match ended {
+        Ok(code) => code,
+        Err(failure) if is_log_read => cli::fail(output, &failure),
+        Err(failure) => failure.exit.into(),
+    })
 }

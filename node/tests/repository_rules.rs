@@ -442,13 +442,16 @@ fn servers_open_connections_only_where_a_rehearsal_controls_them() {
         ["api/", "node/server/", "node/pki/", "node/control/", "node/databases/"];
     const CONNECTS: [&str; 5] =
         ["TcpStream::connect", "UdpSocket::", "reqwest::", "object_store::", "process::Command"];
-    const ALLOWED: [&str; 7] = [
+    const ALLOWED: [&str; 9] = [
         // These refuse in a rehearsal.
         "api/outbound/src/client/mod.rs",
         "node/databases/src/",
         "node/server/src/backup_store/",
         "node/server/src/cloud/",
+        "node/server/src/cluster/api_probe.rs",
         "node/server/src/jobs/audit_sink.rs",
+        // It only starts the server itself again.
+        "node/server/src/runtime/restart.rs",
         // It only fetches the challenge of the client that has asked for it.
         "api/src/acme/validation.rs",
         // `recover --rehearsal` probes no member.

@@ -3,8 +3,8 @@
 //! | request | current or future voter | other member | joining node |
 //! |---|---|---|---|
 //! | votes, transfers, appends, snapshots | yes, in its own name only | no | no |
-//! | proposals, read indexes, services | yes | yes | no |
-//! | member list | yes | yes | with a member's node key |
+//! | proposals, read indexes, services, a snapshot for a repair | yes | yes | no |
+//! | member list, the notice of a fault | yes | yes | with a member's node key |
 //! | the join service, the notice of a recovery | yes | yes | yes |
 //!
 //! A member that knows none of the current voters asks for the member list like a joining node.
@@ -36,11 +36,12 @@ use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
 use crate::transport::members::MemberList;
 use crate::transport::service::{
-    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FORWARD_IF, SERVICE_PREPARE,
+    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FAULT, SERVICE_FORWARD_IF, SERVICE_PREPARE,
     SERVICE_PREPARE_ALL, SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
 };
 use crate::transport::{
-    AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
+    AdmissionError, Lane, Origin, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation,
+    RefusedPeer,
 };
 use crate::wire::SERVICE_JOIN;
 use crate::wire::latest::{Append, Refusal, Request, Response, SnapshotFrame, Vote, VoteRequest};
@@ -59,13 +60,19 @@ impl NodeServer {
 }
 
 impl PeerServer for NodeServer {
-    fn admit(&self, id: u64, shown: Bytes) -> BoxFuture<'_, Result<(), AdmissionError>> {
+    fn admit(
+        &self,
+        id: u64,
+        shown: Bytes,
+        origin: Origin,
+    ) -> BoxFuture<'_, Result<(), AdmissionError>> {
         let node = self.0.upgrade();
         Box::pin(async move {
             let not_checked = |text: String| Err(AdmissionError::NotChecked(text));
             let Some(node) = node else { return not_checked("the node is stopping".to_owned()) };
             let log = Arc::clone(&node.log);
-            match run_blocking(move || disk_state::check_peer_disk(&log, id, &shown)).await {
+            match run_blocking(move || disk_state::check_peer_disk(&log, id, &shown, origin)).await
+            {
                 Ok(Ok(checked)) => checked,
                 Ok(Err(fault)) => {
                     node.fail(&fault.to_string());
@@ -127,7 +134,12 @@ impl PeerServer for NodeServer {
                 Lane::Control | Lane::Append => {
                     node.handle_appends(from, timeline, first, pipe).await;
                 }
-                Lane::Snapshot => node.handle_snapshot(from, timeline, first, pipe).await,
+                Lane::Snapshot => match SnapshotFrame::decode(first.clone()) {
+                    Ok(SnapshotFrame::Request(index)) => {
+                        node.supply_snapshot(from, timeline, index, pipe).await;
+                    }
+                    _ => node.handle_snapshot(from, timeline, first, pipe).await,
+                },
                 Lane::Join => {}
             }
         })
@@ -146,7 +158,8 @@ impl RaftNode {
             return self.call_service(from, SERVICE_RETIRE, body).await;
         }
         let is_open = matches!(request, Request::Service { kind: SERVICE_JOIN, .. })
-            || (request == Request::Members && self.has_member_key(from));
+            || matches!(request, Request::Members | Request::Service { kind: SERVICE_FAULT, .. })
+                && self.has_member_key(from);
         if !is_open && !self.is_member(from) {
             return self.forbid(from, RefusedOperation::Ask, NOT_A_MEMBER, true);
         }
@@ -438,7 +451,8 @@ impl RaftNode {
             drop(pipe.outgoing.send(last.encode()).await);
             return;
         }
-        let last = match receive_snapshot(&self.state, header, &mut pipe, stall, may_send).await {
+        let (datadir, own) = (self.state.datadir(), self.state.current_snapshot());
+        let last = match receive_snapshot(datadir, own, header, &mut pipe, stall, may_send).await {
             Ok((vote, snapshot)) => {
                 let files = Arc::clone(&snapshot.snapshot.0);
                 match raft.install_full_snapshot(vote, snapshot).await {

@@ -195,6 +195,11 @@ impl Datadir {
         self.0.root.join("segments")
     }
 
+    /// `set-aside/`: the damaged files that the last repair has replaced.
+    pub fn set_aside_dir(&self) -> PathBuf {
+        self.0.root.join("set-aside")
+    }
+
     /// `marker`: see [`crate::datadir::marker`].
     pub fn marker_path(&self) -> PathBuf {
         self.0.root.join("marker")

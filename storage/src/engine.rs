@@ -104,6 +104,14 @@ pub trait Engine: Send + Sync + 'static {
     /// As [`Engine::write`].
     fn rewrite(&self, keys: Range<&[u8]>) -> Result<Vec<PathBuf>, StorageError>;
 
+    /// Checks that no table was deleted, which reads do not notice while the file is open.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    fn ensure_files_exist(&self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// Whether flushes or compactions are so far behind that [`Engine::write`] may soon block. Writers call it
     /// regularly, which also tells compactions when to run at full speed.
     fn is_backlogged(&self) -> bool;

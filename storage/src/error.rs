@@ -3,10 +3,9 @@
 use std::path::{Path, PathBuf};
 
 /// What to do about a data directory that must not be used any more; the other members have all its data.
-const REBUILD: &str = "rebuild this node from the other members: remove the node from the cluster, empty its data \
- directory and join it again (on another member: conclave cluster seed --replace NAME --name \
- NAME --role voter --out FILE; here: conclave cluster join --seed FILE), or restore a backup if \
- there are no other members";
+const REBUILD: &str = "rebuild this node from the other members: move its data directory aside, run `conclave \
+ cluster seed --replace NAME --name NAME --role ROLE --out FILE` on another voter, and run `conclave cluster \
+ join --seed FILE` here. If there are no other members, run `conclave restore` with a backup";
 
 /// A storage error. After an error the caller must stop using the store that returned it.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +40,7 @@ pub enum StorageError {
         path: PathBuf,
     },
     /// Stored data is damaged.
-    #[error("{what} is damaged: {detail}. Do not use this copy: {REBUILD}")]
+    #[error("{what} is damaged: {detail}")]
     Corrupt {
         /// What is damaged.
         what: String,
@@ -58,17 +57,16 @@ pub enum StorageError {
         /// Whether it can expect to get them.
         status: MissingStatus,
     },
-    /// The snapshot is damaged, but the databases are not.
+    /// Damage that the node cannot repair by itself.
+    #[error("{0}. The files have been kept. Check the disk, and {REBUILD}")]
+    Unrepairable(String),
+    /// The state is damaged, and no other voter has a copy.
     #[error(
-        "snapshot {path} is damaged: {detail}. The databases have passed verification: check the \
-         disk, delete that directory, and start the node again"
+        "{0}. No other voter has a copy, so the files have been kept. Check the disk, move the data \
+         directory aside, and run `conclave restore` with a backup. If the cluster has a follower, \
+         `conclave cluster recover` on that follower keeps more recent data"
     )]
-    DamagedSnapshot {
-        /// Its directory.
-        path: PathBuf,
-        /// What is wrong with it.
-        detail: String,
-    },
+    OnlyCopyDamaged(String),
     /// The disk holds less than this node has already acknowledged: an old copy was restored, or synced
     /// data was lost.
     #[error(
@@ -170,6 +168,16 @@ impl StorageError {
 
     pub(crate) fn deleted(folder: &Path) -> Self {
         Self::corrupt(folder.display().to_string(), "its files were deleted while they were in use")
+    }
+
+    /// Adds the remedy to damage in a node's own files that it cannot repair.
+    #[must_use]
+    pub fn with_remedy(self) -> Self {
+        if matches!(self, Self::Corrupt { .. }) {
+            Self::Unrepairable(self.to_string())
+        } else {
+            self
+        }
     }
 
     /// Damage found in `what`.

@@ -2,27 +2,37 @@
 
 use std::ops::ControlFlow;
 
-use crate::datadir::Datadir;
-use crate::disk::Tables;
+use aws_lc_rs::digest::{Context, SHA256};
+
 use crate::error::StorageError;
-use crate::log::{self, LogStore};
-use crate::snapshot;
+use crate::log::LogStore;
+use crate::snapshot::{ManifestFile, SnapshotFiles};
 use crate::state::StateStore;
-use crate::state::generation::{generation_folder, read_current_generation};
+use crate::state::generation::generation_folder;
 
 /// The bytes that one step of a [`Verification`] reads.
 const STEP_BYTES: usize = 2 << 20;
 
-/// A position in the verification of all log entries, rows and audit segments of a running node. A damaged segment is
-/// replaced, and other damage stops the node.
-#[derive(Debug, Clone)]
+/// A position in the verification of all log entries, rows, snapshot files and audit segments of a running node. A
+/// damaged segment is replaced, and other damage raises the [alarm](crate::datadir::damage).
+#[derive(Clone)]
 pub enum Verification {
     /// At this log entry.
     Log(u64),
     /// At this key.
     Rows(Vec<u8>),
+    /// In this file of the snapshot; `None` before the first.
+    Snapshot(Option<Box<PartlyHashed>>),
     /// At this audit record.
     Segments(u64),
+}
+
+/// A file whose first bytes have been read.
+#[derive(Clone)]
+pub struct PartlyHashed {
+    file: ManifestFile,
+    offset: u64,
+    hash: Context,
 }
 
 impl Default for Verification {
@@ -53,6 +63,16 @@ impl Verification {
                     bytes += key.len() + value.len();
                     Ok(ControlFlow::Continue(()))
                 })?;
+                if next.is_none() {
+                    log.ensure_files_exist()?;
+                    state.engine().ensure_files_exist()?;
+                }
+                Ok(next.or(Some(Self::Snapshot(None))))
+            }
+            Self::Snapshot(from) => {
+                let snapshot = state.current_snapshot();
+                let next = snapshot.map(|files| hash_files(&files, from.as_deref())).transpose()?;
+                let next = next.flatten().map(|next| Self::Snapshot(Some(Box::new(next))));
                 Ok(next.or(Some(Self::Segments(0))))
             }
             Self::Segments(from) => {
@@ -70,34 +90,28 @@ impl Verification {
     }
 }
 
-/// If an earlier run has found damage, verifies every block of the databases and the snapshot. The stores must not
-/// be open yet. A node whose disk has only failed temporarily can therefore start again, and no other.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] or [`StorageError::DamagedSnapshot`] if the damage persists; errors of the disk.
-pub fn verify_after_damage(datadir: &Datadir) -> Result<(), StorageError> {
-    if !datadir.alarm().has_saved_finding()? {
-        return Ok(());
-    }
-    tracing::warn!("storage.verifying: this node has stopped because of damaged data");
-    let state = read_current_generation(datadir)?.map(|number| generation_folder(datadir, number));
-    for folder in state.into_iter().chain([datadir.log_dir()]) {
-        // The stores decide whether a missing database has held anything that is needed.
-        if !datadir.disk().list_dir(&folder)?.is_empty() {
-            datadir.disk().verify_tables(&folder, Tables::All)?;
+/// Continues by name, because a busy node replaces its snapshot more often than it can verify one.
+fn hash_files(
+    snapshot: &SnapshotFiles,
+    from: Option<&PartlyHashed>,
+) -> Result<Option<PartlyHashed>, StorageError> {
+    let (files, mut bytes) = (snapshot.manifest().files.iter().enumerate(), 0);
+    for (number, file) in files.filter(|(_, file)| from.is_none_or(|at| file.name >= at.file.name))
+    {
+        let new = || PartlyHashed { file: file.clone(), offset: 0, hash: Context::new(&SHA256) };
+        let mut read = from.filter(|at| at.file == *file).cloned().unwrap_or_else(new);
+        while read.offset < file.len {
+            if bytes >= STEP_BYTES {
+                return Ok(Some(read));
+            }
+            let chunk = snapshot.read_chunk(number, read.offset, STEP_BYTES)?;
+            read.hash.update(&chunk);
+            read.offset += chunk.len() as u64;
+            bytes += chunk.len();
         }
+        snapshot.check_hash(file, read.hash)?;
     }
-    if !datadir.disk().list_dir(&datadir.log_dir())?.is_empty() {
-        log::verify_closed(datadir)?;
-    }
-    if let Some(snapshot) = snapshot::newest(datadir)? {
-        let verified = snapshot.verify();
-        if let Err(StorageError::Corrupt { detail, .. }) = verified {
-            return Err(StorageError::DamagedSnapshot { path: snapshot.dir().to_owned(), detail });
-        }
-        verified?;
-    }
-    datadir.alarm().remove_saved_finding()
+    Ok(None)
 }
 
 /// Stops a node whose log, state or snapshot was deleted. Its open files would keep working until it exits.

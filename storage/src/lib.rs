@@ -35,6 +35,7 @@ mod former_paths;
 pub mod integrity;
 pub mod keys;
 pub mod log;
+pub mod repair;
 pub mod seal;
 pub mod snapshot;
 pub mod state;

@@ -371,6 +371,7 @@ impl LogStore {
                     }
                     None => format!("the state is empty, but the log begins after {purged}"),
                 };
+                self.0.datadir.alarm().raise(detail.clone());
                 Err(StorageError::OldDisk { detail })
             }
             _ => Ok(()),
@@ -440,6 +441,10 @@ impl LogStore {
     /// [`StorageError::Corrupt`], which stops the node; [`StorageError::Database`].
     pub fn verify(&self, from: u64, bytes_max: usize) -> Result<Option<u64>, StorageError> {
         self.0.datadir.alarm().watch(verify_records(&*self.0.engine, from, bytes_max))
+    }
+
+    pub(crate) fn ensure_files_exist(&self) -> Result<(), StorageError> {
+        self.0.engine.ensure_files_exist()
     }
 
     /// Saves the committed position as a hint; durable with the next sync.
@@ -516,6 +521,11 @@ impl LogStore {
         }
         peers.insert(node, state);
         Ok(DiskCheck::Current)
+    }
+
+    /// As [`LogStore::check_peer`], but saves nothing, because the peer may be a copy of the member.
+    pub fn compare_peer(&self, node: u64, shown: DiskState) -> DiskCheck {
+        self.peers().check(node, shown).err().unwrap_or(DiskCheck::Current)
     }
 
     /// Records what a peer has acknowledged as durable; kept in memory and written from time to time.

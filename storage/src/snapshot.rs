@@ -235,7 +235,7 @@ impl SnapshotFiles {
         if self.superseded.load(Ordering::Acquire) {
             return result;
         }
-        self.datadir.alarm().watch_snapshot(result)
+        self.datadir.alarm().watch(result)
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {

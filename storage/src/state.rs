@@ -54,8 +54,8 @@ use self::apply::{
 pub use self::digest::DigestSamples;
 use self::digest::{RunningDigest, checksum};
 use self::generation::{
-    CURRENT_FILE, Generation, generation_folder, generation_name, read_current_generation,
-    write_current_generation,
+    CURRENT_FILE, Generation, ensure_generation_exists, generation_folder, generation_name,
+    read_current_generation, write_current_generation,
 };
 pub use self::hash::StateHash;
 use self::hash::hash_state;
@@ -130,6 +130,10 @@ impl StateStore {
     /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`], [`StorageError::Diverged`].
     pub fn open(datadir: &Datadir) -> Result<Self, StorageError> {
         datadir.alarm().ensure_never_diverged()?;
+        datadir.alarm().watch(Self::open_files(datadir))
+    }
+
+    fn open_files(datadir: &Datadir) -> Result<Self, StorageError> {
         let disk = datadir.disk();
         disk.create_dir(&datadir.state_dir())?;
         disk.create_dir(&datadir.snapshots_dir())?;
@@ -139,14 +143,11 @@ impl StateStore {
             write_current_generation(datadir, 1)?;
             1
         };
+        ensure_generation_exists(datadir, number)?;
         for name in disk.list_dir(&datadir.state_dir())? {
             if name != CURRENT_FILE && name != generation_name(number) {
                 disk.remove(&datadir.state_dir().join(name))?;
             }
-        }
-        let folder = generation_folder(datadir, number);
-        if number > 1 && disk.list_dir(&folder)?.is_empty() {
-            return Err(StorageError::corrupt(folder.display().to_string(), "it is missing"));
         }
         let generation = Generation::open(datadir, number)?;
         disk.sync_dir(&datadir.state_dir())?;

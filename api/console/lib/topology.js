@@ -7,12 +7,13 @@ import { h, html } from './ui.js';
 
 /** The table of members lists the rest. */
 const GROUP_MAX = 6;
+const UNREACHABLE = ['member-unreachable', 'member-down', 'member-stopped', 'member-unresponsive', 'peer-port-blocked'];
 
 /** @param {Member} member @returns {import('./health.js').Verdict} */
 export function memberState({ name, contact, unhealthy_reason: reason }) {
   const problems = currentProblems()?.filter((problem) => problem.member === name);
   if (!problems) return { tone: 'plain', text: 'unknown' };
-  if (contact === 'silent' || problems.some(({ code }) => code === 'member-unreachable')) return { tone: 'bad', text: 'unreachable' };
+  if (contact === 'silent' || problems.some(({ code }) => UNREACHABLE.includes(code))) return { tone: 'bad', text: 'unreachable' };
   if (contact === 'unknown') return { tone: 'plain', text: 'unknown' };
   return reason || problems.length ? { tone: 'warn', text: reason ? 'not ready' : 'warning' } : { tone: 'good', text: 'healthy' };
 }

@@ -267,6 +267,9 @@ pub trait ClusterPort: Send + Sync + 'static {
     /// The leader and the members.
     fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
 
+    /// The cluster's problems as a metric, in the text format of Prometheus.
+    fn problem_metric(&self) -> BoxFuture<'_, String>;
+
     /// Asks all members to remove the values that were destroyed up to an entry from their files.
     fn scrub(&self, index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>>;
 

@@ -423,6 +423,16 @@ pub struct BackupInfo {
     /// The number of audit records that it lacks because no reachable member had them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_audit_records: Option<u64>,
+    /// Whether it is encrypted with the cluster's own backup key, which changes with the root key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_cluster_key: bool,
+}
+
+/// The cluster's own backup key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ExportedBackupKey {
+    /// The key, in hexadecimal.
+    pub key: crate::PrivateText,
 }
 
 /// A part of the history.

@@ -89,3 +89,6 @@ pub struct SitePromotion {
     /// The number of the new timeline; `None` in a plan.
     pub timeline: Option<u64>,
 }
+
+/// In the refusal of a removal that needs a confirmation, this follows the description of the risk.
+pub const CONFIRM_REMOVAL: &str = " To continue, run `conclave cluster remove` with --confirm";

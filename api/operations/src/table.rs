@@ -16,8 +16,9 @@ use crate::lost::LostReport;
 use crate::private_text::PrivateText;
 use crate::results::{
     AccountNames, AdminStatus, BackupInfo, BackupList, BalancerCertificate, ClusterCertificates,
-    ConfirmedTime, Count, CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader,
-    LiftedFence, NewBackup, Pem, Renewal, ResentAudit, ShareProgress, StateHash,
+    ConfirmedTime, Count, CreatedAccount, Done, ExportedBackupKey, HistoryPage, Imported,
+    KeysStatus, Leader, LiftedFence, NewBackup, Pem, Renewal, ResentAudit, ShareProgress,
+    StateHash,
 };
 use crate::seed::{Seed, SeedRole};
 use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
@@ -157,11 +158,15 @@ operations! {
         /// Whether to remove it even if it may have the last copy of audit records.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lose_audit_records: bool,
+        /// The ID of the cluster, which is required for the last voter of an unreachable site.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        confirm: Option<String>,
     } -> Done {
         Spec::new("remove").https(Operate, "/cluster/members/remove"),
         audit "remove-member" => {
             let loss = if *lose_audit_records { ", accepting the loss of audit records" } else { "" };
-            Description::new(format!("removed {member}{loss}")).with("name", member)
+            let confirmed = if confirm.is_some() { ", with confirmation" } else { "" };
+            Description::new(format!("removed {member}{loss}{confirmed}")).with("name", member)
         },
     }
 
@@ -609,6 +614,12 @@ operations! {
     StreamBackup {} -> BackupInfo {
         Spec::new("backup").answer("backup").deadline(Duration::from_mins(30)),
         audit "backup" => Description::new("created a backup of the cluster"),
+    }
+
+    /// Export the cluster's own backup key
+    ExportBackupKey {} -> ExportedBackupKey {
+        Spec::new("export-backup-key").answer("backup-key"),
+        audit "export-backup-key" => Description::new("exported the cluster's backup key"),
     }
 
     /// Create a backup in a node's backup store

@@ -16,10 +16,7 @@ use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper_util::rt::TokioIo;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -321,14 +318,9 @@ async fn start_tls(
     host: &str,
     protocols: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, ProofError> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let failed = |error: &dyn std::fmt::Display| missing("tls", format!("{host}: {error}"));
-    let mut config = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| failed(&error))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
-        .with_no_client_auth();
+    // The client has no certificate yet, and the proof is in the one that it presents, or behind it.
+    let mut config = conclave_x509::unverified::client_config().map_err(|error| failed(&error))?;
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(&error))?;
     let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
@@ -340,56 +332,6 @@ async fn start_tls(
         }
         Ok(Err(error)) => Err(failed(&error)),
         Err(_) => Err(failed(&"no response")),
-    }
-}
-
-/// Accepts any certificate: the client has none yet, and what counts is in it or behind it.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verify_tls13_signature(message, cert, dss)
-    }
-
-    /// By the bare key: certificates with a proof have a critical extension that is unknown elsewhere.
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let unreadable = || rustls::Error::InvalidCertificate(CertificateError::BadEncoding);
-        let (_, certificate) = X509Certificate::from_der(cert).map_err(|_| unreadable())?;
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(message, &key, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        // Those of TLS 1.3, since keys are checked by its rules.
-        let mut schemes = self.0.signature_verification_algorithms.supported_schemes();
-        schemes.retain(|scheme| {
-            use SignatureScheme::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
-            !matches!(scheme, RSA_PKCS1_SHA256 | RSA_PKCS1_SHA384 | RSA_PKCS1_SHA512)
-        });
-        schemes
     }
 }
 

@@ -140,6 +140,10 @@ impl ClusterPort for EmptyCluster {
         Box::pin(async { Ok(b"{}".to_vec().into()) })
     }
 
+    fn problem_metric(&self) -> BoxFuture<'_, String> {
+        Box::pin(async { String::new() })
+    }
+
     fn scrub(&self, _index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>> {
         Box::pin(async { Ok(ScrubStatus::default()) })
     }

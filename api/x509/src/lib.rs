@@ -26,6 +26,7 @@ pub mod server_verifier;
 mod signature;
 mod tls;
 mod trust_store;
+pub mod unverified;
 mod write;
 
 pub use alternative_names::AlternativeNames;

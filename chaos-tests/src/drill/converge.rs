@@ -598,7 +598,7 @@ impl FaultRun<'_> {
 fn start_removal(name: &str, voter_data: PathBuf) -> ChangeTask {
     let member = name.to_owned();
     tokio::spawn(async move {
-        let request = RemoveMember { member, lose_audit_records: false };
+        let request = RemoveMember { member, lose_audit_records: false, confirm: None };
         let removed = timeout(CHANGE_TIMEOUT, send(&voter_data, &request))
             .await
             .map_err(|_| HarnessError::new("the removal timed out"))?;

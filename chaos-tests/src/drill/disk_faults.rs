@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::bit_rot::{Damage, data_files};
 use super::canary::files_below;
 use super::report::DrillReport;
 use super::steps::{DrillOptions, finish, secret_names};
@@ -26,7 +27,8 @@ const WRITES_BETWEEN: usize = 60;
 /// The error must contain one of these words for a damaged disk.
 const DAMAGE: [&str; 6] = ["corrupt", "damage", "checksum", "match", "changed", "old copy"];
 /// The error must contain one of these remedies.
-const REMEDIES: [&str; 3] = ["join it again", "configure the master key", "restore the original"];
+const REMEDIES: [&str; 3] =
+    ["cluster seed --replace", "configure the master key", "restore the original"];
 
 /// What a node did after its restart.
 enum RestartOutcome {
@@ -361,26 +363,10 @@ fn restore(copy: &Path, data: &Path) -> Result<(), HarnessError> {
 
 /// Flips one random bit in a random file. Returns its location.
 fn flip_bit(data: &Path, rng: &mut Rng) -> Result<Option<String>, HarnessError> {
-    let files: Vec<PathBuf> = files_below(data)?
-        .into_iter()
-        // Skip files that nodes do not read back: text logs, locks, spooled audit records and
-        // the database's options file.
-        .filter(|file| {
-            let name = file.file_name().unwrap_or_default().to_string_lossy();
-            let path = file.to_string_lossy();
-            !(name.starts_with("LOG")
-                || name == "LOCK"
-                || name.starts_with("OPTIONS")
-                || path.contains("/audit/"))
-        })
-        .filter(|file| std::fs::metadata(file).is_ok_and(|metadata| metadata.len() > 0))
-        .collect();
-    let Some(file) = rng.pick(&files) else { return Ok(None) };
-    let mut bytes = std::fs::read(file)?;
-    let at = rng.index(bytes.len());
-    let bit = rng.below(8);
-    bytes[at] ^= 1 << bit;
-    std::fs::write(file, &bytes)?;
-    let name = file.strip_prefix(data).unwrap_or(file).display();
-    Ok(Some(format!("bit {bit} of byte {at} of {} in {name}", bytes.len())))
+    let mut files = data_files(data)?;
+    // The drill `damage` covers the files that a node repairs. Spooled audit records are not read back.
+    files.retain(|file| {
+        !["audit", "state", "snapshots"].iter().any(|name| file.starts_with(data.join(name)))
+    });
+    Ok(rng.pick(&files).map(|file| Damage::FlippedBit.apply(file, rng)).transpose()?)
 }

@@ -328,7 +328,8 @@ impl Operator<'_> {
     }
 
     async fn remove(&mut self, name: &str) -> Result<(), HarnessError> {
-        let request = RemoveMember { member: name.to_owned(), lose_audit_records: false };
+        let request =
+            RemoveMember { member: name.to_owned(), lose_audit_records: false, confirm: None };
         send(&self.leader_data().await?, &request).await?;
         self.cluster.remove_node(self.position(name)?);
         let is_gone =

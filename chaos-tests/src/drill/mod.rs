@@ -11,6 +11,7 @@
 mod all_routes;
 pub mod audit;
 mod background;
+mod bit_rot;
 mod calm;
 pub mod canary;
 pub mod certificates;
@@ -18,6 +19,8 @@ mod company;
 pub mod converge;
 pub mod cpu_times;
 mod credentials;
+mod damage;
+mod diagnosis;
 pub mod disk_faults;
 mod distance;
 pub mod failover;
@@ -52,7 +55,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 27] = [
+pub const DRILL_NAMES: [&str; 29] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -62,6 +65,8 @@ pub const DRILL_NAMES: [&str; 27] = [
     "revocation",
     "canary",
     "disk-faults",
+    "damage",
+    "diagnosis",
     "garbage",
     "all-routes",
     "certificates",
@@ -120,6 +125,8 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         "revocation" => revocation::run(&options, &mut report).await,
         "canary" => canary::run(&options, &mut report).await,
         "disk-faults" => disk_faults::run(&options, &mut report).await,
+        "damage" => Box::pin(damage::run(&options, &mut report)).await,
+        "diagnosis" => Box::pin(diagnosis::run(&options, &mut report)).await,
         "garbage" => garbage::run(&options, &mut report).await,
         "all-routes" => all_routes::run(&options, &mut report).await,
         "certificates" => certificates::run(&options, &mut report).await,

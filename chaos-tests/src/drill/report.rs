@@ -153,6 +153,9 @@ pub struct DrillReport {
     /// The results of the drill `distance`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub distance: Vec<Measurement>,
+    /// What the status has reported for each fault of the drill `diagnosis`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub diagnoses: Vec<String>,
     /// Duration in seconds.
     pub seconds: u64,
     /// The tested commit.
@@ -212,6 +215,7 @@ impl DrillReport {
             company: Vec::new(),
             growth: Vec::new(),
             distance: Vec::new(),
+            diagnoses: Vec::new(),
             seconds: 0,
             commit: commit(),
             verdict: Verdict::Valid,
@@ -277,6 +281,7 @@ impl DrillReport {
             self.lost,
             self.nonlinearizable,
         );
+        text.extend(self.diagnoses.iter().map(|one| format!("{one}\n")));
         text.extend(self.company.iter().map(|one| format!("{one}\n")));
         text.extend(self.growth.iter().map(|one| format!("{one}\n")));
         text.extend(self.distance.iter().map(|one| format!("{one}\n")));

@@ -134,12 +134,12 @@ impl NodeNetwork {
         run_command(&["ip", "-n", &name, "link", "set", "eth0", "up"]).map(drop)
     }
 
-    pub(super) fn hub(&self) -> String {
+    pub(crate) fn hub(&self) -> String {
         format!("{}hub", self.tag)
     }
 
     /// The bridge's end of a node's link, in the hub.
-    pub(super) fn link(&self, number: u8) -> String {
+    pub(crate) fn link(&self, number: u8) -> String {
         format!("{}v{number}", self.tag)
     }
 
@@ -242,7 +242,7 @@ impl NodeNetwork {
     }
 
     /// Runs a command in a node's namespace.
-    fn run_in_namespace(&self, node: u8, command: &[&str]) -> Result<(), HarnessError> {
+    pub(crate) fn run_in_namespace(&self, node: u8, command: &[&str]) -> Result<(), HarnessError> {
         let namespace = self.namespace(node);
         run_command(&[&["ip", "netns", "exec", &namespace][..], command].concat()).map(drop)
     }

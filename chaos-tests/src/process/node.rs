@@ -149,13 +149,22 @@ pub struct NodeProcess {
     pub id: u64,
     program: Program,
     environment: Vec<(&'static str, OsString)>,
+    /// A command that prepares the server's environment, and then executes its remaining arguments.
+    pub(crate) wrapper: Vec<String>,
     child: Option<Child>,
 }
 
 impl NodeProcess {
     /// A node that has not been started.
     pub fn new(place: NodeSpec, program: Program) -> Self {
-        Self { spec: place, id: 0, program, environment: Vec::new(), child: None }
+        Self {
+            spec: place,
+            id: 0,
+            program,
+            environment: Vec::new(),
+            wrapper: Vec::new(),
+            child: None,
+        }
     }
 
     /// Sets the program for the next start.
@@ -196,6 +205,14 @@ impl NodeProcess {
         if let Some(delay) = self.spec.disk_delay {
             command = delay.wrap(&command)?;
         }
+        if let Some((program, arguments)) = self.wrapper.split_first() {
+            let inner = std::mem::replace(&mut command, Command::new(program));
+            command
+                .args(arguments)
+                .arg(inner.as_std().get_program())
+                .args(inner.as_std().get_args());
+            command.kill_on_drop(true);
+        }
         let child = command
             .envs(self.environment.iter().cloned())
             .stdin(std::process::Stdio::piped())
@@ -227,7 +244,7 @@ impl NodeProcess {
     }
 
     /// As [`Self::freeze`], and also waits for the system calls that are in progress.
-    pub(super) async fn freeze_all_threads(&self) -> Result<(), HarnessError> {
+    pub(crate) async fn freeze_all_threads(&self) -> Result<(), HarnessError> {
         self.stop_until(|states| states.iter().all(|state| *state == STOPPED)).await
     }
 

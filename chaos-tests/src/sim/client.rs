@@ -83,6 +83,7 @@ pub struct SimulationState {
 pub(super) struct Finished {
     pub(super) simulation: Rc<SimulationState>,
     pub(super) faults: u64,
+    pub(super) repairs: u64,
 }
 
 impl SimulationState {

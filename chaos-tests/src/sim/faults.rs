@@ -6,10 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_raft::{KnownMember, NodeRole};
 use conclave_storage::failpoint::{Action, POINTS};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{SimulationState, read_after_start};
+use super::machine::Machine;
 use super::network::{NetworkConditions, SimNetwork};
 use super::terms::sample_terms;
 use crate::checker::Violation;
@@ -18,6 +20,7 @@ use crate::rng::Rng;
 
 /// Ends the faults of a cluster that they keep from ever committing its upgrade.
 const EXTRA_ROUNDS_MAX: u64 = 40;
+const REPAIR_MAX: Duration = Duration::from_secs(20);
 const ELECTION_PAUSE: Duration = Duration::from_millis(300);
 
 /// The kinds and intensity of faults in one run.
@@ -58,12 +61,13 @@ pub struct Faults {
     rng: Rng,
     injected: u64,
     extra_rounds: u64,
+    repairs: u64,
 }
 
 impl Faults {
     /// Faults chosen by the given random numbers.
     pub fn new(simulation: Rc<SimulationState>, network: SimNetwork, rng: Rng) -> Self {
-        Self { simulation, network, rng, injected: 0, extra_rounds: 0 }
+        Self { simulation, network, rng, injected: 0, extra_rounds: 0, repairs: 0 }
     }
 
     /// Number of injected faults.
@@ -71,11 +75,56 @@ impl Faults {
         self.injected
     }
 
+    /// The number of damaged disks that have been repaired.
+    pub fn repairs(&self) -> u64 {
+        self.repairs
+    }
+
+    /// Damages the disk of a machine that is off. Only one is damaged at a time, and only if the others have a majority.
+    fn damage_a_disk(&mut self, rng: &mut Rng) {
+        let at = {
+            let mut machines = self.simulation.machines.borrow_mut();
+            let voters = machines.iter().filter(|one| one.role == NodeRole::Voter).count();
+            let at = rng.index(machines.len());
+            if voters < 3
+                || machines[at].running.is_some()
+                || machines.iter().any(|one| one.is_damaged)
+            {
+                return;
+            }
+            machines[at].disarm();
+            // A machine that is off has no failure pending now.
+            drop(machines[at].damage(rng));
+            at
+        };
+        self.note("damage", &[at as u64]);
+    }
+
+    /// Returns whether the machine can start. A repair that takes longer is interrupted by a power cut.
+    async fn repair(&mut self, machine: &mut Machine, within: Duration) -> bool {
+        let known = |one: &Machine| KnownMember {
+            id: one.id,
+            info: one.info(),
+            voter: one.role == NodeRole::Voter,
+        };
+        let members = self.simulation.machines.borrow().iter().map(known).collect();
+        let Ok(Ok(is_repaired)) = timeout(within, machine.repair(&self.network, members)).await
+        else {
+            machine.crash(&self.network, Some(self.rng.next_u64()));
+            machine.disarm();
+            return false;
+        };
+        self.repairs += u64::from(is_repaired);
+        true
+    }
+
     /// Injects faults for some simulated seconds. Returns violations.
     pub async fn run(&mut self, terms: &RefCell<TermChecker>) -> Vec<Violation> {
         let workload = self.simulation.workload;
         let mut mood = FaultProfile::draw(&mut self.rng);
         let mut violations = Vec::new();
+        let mut damage = self.rng.fork("damage");
+        let damages = damage.chance(400);
         // Start without faults, so that there is some data to lose.
         sleep(workload.scaled(self.rng.between(200, 1_000))).await;
         self.network.set_conditions(mood.conditions);
@@ -104,6 +153,9 @@ impl Faults {
                 }
                 _ if mood.crash_points => self.arm_a_crash_point(),
                 _ => {}
+            }
+            if damages && damage.chance(300) {
+                self.damage_a_disk(&mut damage);
             }
             sample_terms(&self.simulation, &self.network, terms);
         }
@@ -183,7 +235,7 @@ impl Faults {
 
     /// Disarms pending failures on all machines.
     pub fn disarm(&self) {
-        self.simulation.machines.borrow().iter().for_each(super::machine::Machine::disarm);
+        self.simulation.machines.borrow().iter().for_each(Machine::disarm);
     }
 
     async fn restart_some(&mut self) -> Vec<Violation> {
@@ -205,9 +257,12 @@ impl Faults {
         self.crash_nodes_with_storage_errors();
         let mut violations = Vec::new();
         let count = self.simulation.machines.borrow().len();
-        for at in 0..count {
+        let mut order: Vec<usize> = (0..count).collect();
+        // A repair needs the others.
+        order.sort_by_key(|at| self.simulation.machines.borrow()[*at].is_damaged);
+        for at in order {
             if self.simulation.machines.borrow()[at].running.is_none() {
-                violations.extend(self.restart(at).await);
+                violations.extend(self.restart_within(at, REPAIR_MAX).await);
             }
         }
         violations
@@ -215,14 +270,24 @@ impl Faults {
 
     /// Restarts a machine, which must always succeed.
     pub(super) async fn restart(&mut self, at: usize) -> Option<Violation> {
+        let mut rng = self.rng.fork("repair");
+        self.restart_within(at, Duration::from_millis(rng.between(1, 700))).await
+    }
+
+    /// A damaged machine stays off if its repair takes longer than `repair_time`.
+    async fn restart_within(&mut self, at: usize, repair_time: Duration) -> Option<Violation> {
         self.simulation.trace.event(self.simulation.now_ms(), "restart", &[at as u64], b"");
         // Take the machine out of the list while it starts, because others use the list meanwhile.
         let placeholder = {
             let machines = self.simulation.machines.borrow();
-            super::machine::Machine::new(machines[at].id, machines[at].role, 0, 1, None)
+            Machine::new(machines[at].id, machines[at].role, 0, 1, None)
         };
         let mut machine =
             std::mem::replace(&mut self.simulation.machines.borrow_mut()[at], placeholder);
+        if machine.is_damaged && !self.repair(&mut machine, repair_time).await {
+            self.simulation.machines.borrow_mut()[at] = machine;
+            return None;
+        }
         let mut started = machine.start(&self.network).await;
         if started.is_err() {
             // An armed failure may have hit the recovery: disarm it and try once more.
@@ -244,7 +309,7 @@ impl Faults {
         self.network.heal();
         let leader = {
             let machines = self.simulation.machines.borrow();
-            let leads = |machine: &&super::machine::Machine| {
+            let leads = |machine: &&Machine| {
                 machine.running.as_ref().is_some_and(|running| running.handle.is_leader())
             };
             machines.iter().find(leads).map(|machine| machine.id)

@@ -10,7 +10,9 @@ use conclave_control::Supervisor;
 use conclave_raft::node::resume::MarkFile;
 use conclave_raft::testing::sim::{self as raft_sim, Tweaks};
 use conclave_raft::{Config, KnownMember, NodeInfo, NodeParts, NodeRole, RaftHandle};
+use conclave_storage::StorageError;
 use conclave_storage::datadir::Datadir;
+use conclave_storage::disk::Disk;
 use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::failpoint::{Action, FailPoints, POINTS};
 use conclave_storage::log::LogStore;
@@ -75,6 +77,8 @@ pub struct Machine {
     pub skew_ms: i64,
     /// Its process, if it runs.
     pub running: Option<RunningNode>,
+    /// Whether it needs a [repair](Self::repair).
+    pub(super) is_damaged: bool,
     installation: Option<Arc<Installation>>,
     jobs: Option<Supervisor>,
     recording: Option<Rc<Recording>>,
@@ -114,6 +118,7 @@ impl Machine {
             points,
             skew_ms: 0,
             running: None,
+            is_damaged: false,
             installation: None,
             jobs: None,
             recording: None,
@@ -237,6 +242,40 @@ impl Machine {
         self.start_recorder();
         self.start_jobs();
         Ok(())
+    }
+
+    /// Damages the state, the snapshot or both of a machine that is off, and records the finding as its node would have.
+    pub(super) fn damage(&mut self, rng: &mut Rng) -> Result<(), StorageError> {
+        let (disk, root): (&dyn Disk, _) = (&self.disk, Path::new(ROOT));
+        let kind = rng.below(4);
+        if kind != 0 {
+            // The simulated tables have no checksums.
+            disk.replace_file(&root.join("state/CURRENT"), b"damaged")?;
+        }
+        if kind != 1 {
+            for name in disk.list_dir(&root.join("snapshots"))? {
+                self.disk.corrupt(&root.join("snapshots").join(name), rng.next_u64());
+            }
+        }
+        self.is_damaged = true;
+        disk.replace_file(&root.join("damaged"), b"simulated")
+    }
+
+    /// Runs the repair that precedes a start. After a timeout, the machine must be [crashed](Self::crash).
+    pub(super) async fn repair(
+        &mut self,
+        network: &SimNetwork,
+        members: Vec<KnownMember>,
+    ) -> Result<bool, StorageError> {
+        self.incarnation += 1;
+        let datadir =
+            Datadir::on_disk(Arc::new(self.disk.clone()), Path::new(ROOT), self.points.clone())?;
+        let config = Config { known_members: members, ..self.config.clone() };
+        let transport = network.transport(self.id, self.incarnation);
+        let is_repaired = conclave_raft::repair(&datadir, &config, &*transport).await?;
+        network.detach(self.id);
+        self.is_damaged = false;
+        Ok(is_repaired)
     }
 
     /// Disarms pending failures.

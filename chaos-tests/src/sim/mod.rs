@@ -95,6 +95,8 @@ pub struct SimulationReport {
     pub acknowledged: u64,
     /// Faults injected.
     pub faults: u64,
+    /// Damaged disks that were repaired.
+    pub repairs: u64,
     /// The acknowledged writes by the kind of their command.
     pub commands: BTreeMap<String, u64>,
     /// How often each situation of the workload was checked.
@@ -133,6 +135,7 @@ impl SimulationReport {
         self.operations += seed.operations;
         self.acknowledged += seed.acknowledged;
         self.faults += seed.faults;
+        self.repairs += seed.repairs;
         for (kind, count) in &seed.commands {
             *self.commands.entry(kind.clone()).or_default() += count;
         }
@@ -162,6 +165,7 @@ impl SimulationReport {
             text += &format!("{count:>9}  seeds at feature level {level}\n");
         }
         text += &format!("{:>9}  upgrades during faults\n", self.upgrades);
+        text += &format!("{:>9}  repairs of damaged disks\n", self.repairs);
         for (kind, count) in &self.commands {
             text += &format!("{count:>9}  accepted {kind}\n");
         }
@@ -198,6 +202,8 @@ pub struct SeedResult {
     pub acknowledged: u64,
     /// Faults injected.
     pub faults: u64,
+    /// Damaged disks that were repaired.
+    pub repairs: u64,
     /// The acknowledged writes by the kind of their command.
     pub commands: BTreeMap<String, u64>,
     /// How often each situation of the workload was checked.
@@ -276,6 +282,7 @@ pub fn run(
         operations: 0,
         acknowledged: 0,
         faults: 0,
+        repairs: 0,
         commands: BTreeMap::new(),
         coverage: BTreeMap::new(),
         violations: 0,
@@ -352,7 +359,7 @@ async fn simulate_in_runtime(workload: Workload, seed: u64, bug: Option<Bug>) ->
     finished.map_or_else(|error| harness_failure(&error), result_of)
 }
 
-fn result_of(Finished { simulation, faults }: Finished) -> SeedResult {
+fn result_of(Finished { simulation, faults, repairs }: Finished) -> SeedResult {
     let (history, mut commands) = (simulation.history.take(), BTreeMap::new());
     for kind in simulation.accepted.take().into_values() {
         *commands.entry(kind).or_default() += 1;
@@ -364,6 +371,7 @@ fn result_of(Finished { simulation, faults }: Finished) -> SeedResult {
         operations: history.operations().len() as u64 - history.acknowledged() + acknowledged,
         acknowledged,
         faults,
+        repairs,
         commands,
         coverage: simulation.findings.coverage.take(),
         violations: simulation.findings.violations.take(),
@@ -455,5 +463,5 @@ async fn run_phases(
     if let Some(journal) = journal {
         journal.finish().await;
     }
-    Ok(Finished { simulation, faults: faults.injected() })
+    Ok(Finished { simulation, faults: faults.injected(), repairs: faults.repairs() })
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_raft::testing::sim as raft_sim;
 use conclave_raft::testing::sim::CallKind;
+use conclave_raft::transport::Origin;
 use conclave_raft::transport::Question;
 use conclave_raft::{
     AdmissionError, CallError, Identity, Lane, Members, NodeKey, Peer, PeerIdentity, PeerKind,
@@ -257,8 +258,16 @@ impl SimNetwork {
                 return Err(unreachable("invalid certificate"));
             }
             let refused = |error: AdmissionError| unreachable(&format!("refused: {error}"));
-            target.server.admit(from.0, sender.disk_state.clone()).await.map_err(refused)?;
-            sender.server.admit(peer.id, target.disk_state.clone()).await.map_err(refused)?;
+            target
+                .server
+                .admit(from.0, sender.disk_state.clone(), Origin::MemberAddress)
+                .await
+                .map_err(refused)?;
+            sender
+                .server
+                .admit(peer.id, target.disk_state.clone(), Origin::MemberAddress)
+                .await
+                .map_err(refused)?;
             self.lock().handshakes.insert(ends);
         }
         Ok(target)

@@ -96,6 +96,7 @@ fn twenty_seeds_use_many_features_without_a_violation() {
     let report = run_without_violation(Secrets, 1, 20);
     let text = report.to_text();
     assert!(report.acknowledged > 2_000 && report.faults > 200, "{text}");
+    assert!(report.repairs > 0, "{text}");
     assert_levels(&report);
     for kind in COMMAND_KINDS {
         assert!(report.commands.keys().any(|name| name.starts_with(kind)), "no {kind}: {text}");

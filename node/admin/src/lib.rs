@@ -3,6 +3,7 @@
 
 pub mod audit;
 pub mod client;
+pub mod level_hold;
 pub mod names;
 pub mod refusal;
 pub mod seed;

@@ -1,7 +1,7 @@
 //! The seed file, which a node needs to join: versioned JSON, mode 0600. It contains a private
 //! key and a one-use token, so it must be kept secret until it has been used.
 
-use std::io::Write;
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
@@ -17,6 +17,14 @@ const SEED_BYTES_MAX: u64 = 1 << 20;
 /// When the file is missing, accessible to others, of another version, or invalid.
 pub fn read(path: &Path) -> Result<Seed, Failure> {
     let what = format!("seed file {}", path.display());
+    if path == Path::new("-") {
+        let mut text = zeroize::Zeroizing::new(String::with_capacity(64 << 10));
+        let read = std::io::stdin().take(SEED_BYTES_MAX).read_to_string(&mut text);
+        read.context(Exit::Configuration, "seed on standard input")?;
+        return Seed::parse(&text).map_err(|message| {
+            Failure::new(Exit::Configuration, format!("seed on standard input: {message}"))
+        });
+    }
     let metadata = std::fs::metadata(path).context(Exit::Configuration, &what)?;
     if metadata.permissions().mode() & 0o077 != 0 {
         return Err(Failure::new(

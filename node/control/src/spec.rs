@@ -17,6 +17,7 @@ pub enum Scope {
 /// The name, scope and triggers of a job. Every job also runs when it starts, after a reload of the configuration,
 /// and after the time has jumped.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
 pub struct Spec {
     /// Its name in the status, the metrics and the log.
     pub name: &'static str,
@@ -32,6 +33,10 @@ pub struct Spec {
     pub problem: &'static str,
     /// What the operator should do then.
     pub remedy: &'static str,
+    /// Whether its problem is critical when it is degraded.
+    pub is_critical: bool,
+    /// Whether its problem names the member when it is degraded.
+    pub is_of_member: bool,
 }
 
 impl Spec {
@@ -48,6 +53,8 @@ impl Spec {
             log_event: "job.failed",
             problem: "job-failing",
             remedy,
+            is_critical: false,
+            is_of_member: false,
         }
     }
 
@@ -92,5 +99,17 @@ impl Spec {
     #[must_use]
     pub const fn problem(self, problem: &'static str) -> Self {
         Self { problem, ..self }
+    }
+
+    /// What the job reports with [`crate::Next::Degraded`] is critical.
+    #[must_use]
+    pub const fn critical(self) -> Self {
+        Self { is_critical: true, ..self }
+    }
+
+    /// What the job reports with [`crate::Next::Degraded`] concerns only the member on which it runs.
+    #[must_use]
+    pub const fn of_member(self) -> Self {
+        Self { is_of_member: true, ..self }
     }
 }

@@ -192,6 +192,7 @@ pub(crate) async fn prepare(
         program: program.to_owned(),
         bytes: writer.total_bytes(),
         is_current: Some(is_current),
+        has_cluster_key: false,
         missing_audit_records: Some(segments.missing_records).filter(|count| *count > 0),
         recovery_set: sealing.recovery_set().map(|set| set.id()),
     };
@@ -362,6 +363,7 @@ fn describe(
 ) -> BackupInfo {
     let contents = reader.contents();
     BackupInfo {
+        has_cluster_key: false,
         cluster_id: hex(&header.cluster),
         node: header.node.clone(),
         node_id: contents.node_id,

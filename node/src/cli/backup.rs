@@ -1,6 +1,7 @@
 //! `conclave backup …` and `conclave restore`: back up a whole cluster into one encrypted file, verify such
 //! a file, and create a new cluster from it.
 
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,7 +16,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::admin::client as admin;
 use conclave_server::backup::{self, BackupInfo, BackupKey, OpenBackup};
-use conclave_server::backup_store::{load_key, verify as verify_contents};
+use conclave_server::backup_store::{is_scheduled, load_key, verify as verify_contents};
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
 use conclave_server::jobs::UNSEAL_CHECK;
@@ -28,7 +29,9 @@ use serde_json::json;
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::inherited_set::{self, InheritedSetArg};
+use super::new_config::NewConfigArgs;
 use super::rehearsal;
+use super::running_node::{cluster_backup_key, with_stored_backup_store};
 use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
 use conclave_commands::connection::NodeArg;
@@ -70,9 +73,10 @@ The exit code is 0 only if every step succeeds and the backup is not older than 
 Examples:
   conclave backup rehearse --config n1.toml --max-age 3h
   conclave backup rehearse --config n1.toml conclave-2026-11-22.backup
-  conclave backup rehearse --config n1.toml --share      prompts for recovery shares")]
-    Rehearse(RehearseArgs),
-    /// Generate the key that encrypts scheduled backups.
+  conclave backup rehearse --config n1.toml --share      prompts for recovery shares
+  conclave backup rehearse --config n1.toml --run conclave variable get prod/db/password")]
+    Rehearse(Box<RehearseArgs>),
+    /// Generate a key for backup.key_file, or export the cluster's own backup key.
     Key(KeyArgs),
     /// List the backups in the backup store.
     ///
@@ -126,6 +130,13 @@ pub struct RehearseArgs {
     /// Exit with code 1 if the backup is older than this, such as 3h or 2d.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     max_age: Option<Duration>,
+    /// Run this command against the restored backup, with the CONJUR_* variables set, and return its exit code. The report
+    /// is then written to standard error.
+    #[arg(long, num_args = 1.., allow_hyphen_values = true, value_name = "CMD")]
+    run: Vec<OsString>,
+    /// The account in which the command of --run logs in, if the backup has several.
+    #[arg(long, value_name = "NAME", requires = "run")]
+    account: Option<String>,
     /// Set by the command itself, for its first child process.
     #[arg(long, value_name = "DIR", hide = true)]
     restore_in: Option<PathBuf>,
@@ -141,8 +152,6 @@ pub struct RehearseArgs {
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    #[command(flatten)]
-    config: ConfigArg,
     /// File that contains the backup key, or the master key, passphrase or HSM PIN of the node that created the
     /// backup. Defaults to the key source in the configuration file.
     #[arg(long, value_name = "FILE", conflicts_with = "share")]
@@ -165,6 +174,8 @@ pub struct RestoreArgs {
     /// The backup file.
     #[arg(required_unless_present = "from")]
     file: Option<PathBuf>,
+    #[command(flatten)]
+    config: NewConfigArgs,
 }
 
 /// Runs `conclave restore`.
@@ -172,7 +183,7 @@ pub struct RestoreArgs {
 /// # Errors
 /// As the command says.
 pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Failure> {
-    let config = args.config.load()?;
+    let config = args.config.load(None)?;
     restore::ensure_not_set_up(&config)?;
     let (backup, secret) = open_for_restore(&args, &config)?;
     let set = backup.info.recovery_set.as_deref();
@@ -328,7 +339,12 @@ async fn warn_if_key_is_unavailable(data: &Path, backup: &BackupInfo) {
 
 /// The configured backup key, if the file is a scheduled backup that it opens.
 fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
-    let key = load_key(&config.backup.as_ref()?.key_file).ok()?;
+    let key = match config.backup.as_ref().and_then(|backup| backup.key_file.as_deref()) {
+        Some(path) => load_key(path).ok()?,
+        // Each export is audited, so the node is asked only for a file that is named like a scheduled backup.
+        None if !is_scheduled(file) => return None,
+        None => cluster_backup_key(config).ok()?,
+    };
     backup::open(file, BackupKey::Master(&key)).is_ok().then_some(key)
 }
 
@@ -352,14 +368,19 @@ fn key_of_file(
 
 async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode, Failure> {
     let config = args.config.load()?;
+    let exercise = rehearsal::Exercise {
+        max_age: args.max_age,
+        run: &args.run,
+        account: args.account.as_deref(),
+    };
     if let Some(directory) = &args.test_in {
-        Box::pin(rehearsal::test_in(directory, &config, args.max_age, output)).await?;
-        return Ok(ExitCode::SUCCESS);
+        return Box::pin(rehearsal::test_in(directory, &config, &exercise, output)).await;
     }
     let Some(directory) = &args.restore_in else { return rehearsal::supervise().await };
+    let config = with_stored_backup_store(config).await;
     let backup = open_for_rehearsal(args, &config)?;
     let path = backup.path.clone();
-    let restored = Box::pin(rehearsal::restore_in(directory, &config, backup)).await;
+    let restored = Box::pin(rehearsal::restore_in(directory, &config, &exercise, backup)).await;
     restored.map_err(|failure| match args.file {
         Some(_) => failure,
         None => args.selection.suggest_previous(&config, &path, failure),

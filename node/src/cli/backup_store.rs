@@ -19,7 +19,8 @@ use conclave_storage::seal::MasterKey;
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use super::config_arg::LoadConfig as _;
+use super::config_arg::{ConfigArg, LoadConfig as _};
+use super::running_node::{cluster_backup_key, with_stored_backup_store};
 use conclave_commands::connection::NodeArg;
 use conclave_commands::terminal::stdout::is_stdout;
 
@@ -29,6 +30,12 @@ pub struct KeyArgs {
     /// Key file to create. The file must not already exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
+    /// Write the cluster's own backup key instead of a new one. It opens scheduled backups without recovery shares,
+    /// until the root key is rotated.
+    #[arg(long)]
+    export: bool,
+    #[command(flatten)]
+    config: ConfigArg,
 }
 
 /// Arguments of `backup list`.
@@ -65,13 +72,14 @@ pub(super) struct SelectionArgs {
 impl SelectionArgs {
     /// The key in `key_file`, or else the configured one.
     pub(super) fn key(config: &Config, key_file: Option<&Path>) -> Result<MasterKey, Failure> {
-        let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
-        load_key(key_file.ok_or_else(|| {
-            Failure::new(
-                Exit::Usage,
-                "specify the backup key with --backup-key-file or backup.key_file, or use --share",
-            )
-        })?)
+        let configured = config.backup.as_ref().and_then(|backup| backup.key_file.as_deref());
+        match key_file.or(configured) {
+            Some(path) => load_key(path),
+            None => cluster_backup_key(config).map_err(|_| {
+                let text = "specify the backup key with --backup-key-file or backup.key_file, or use --share";
+                Failure::new(Exit::Usage, text)
+            }),
+        }
     }
 
     /// `own_cluster` applies unless the arguments name a store, a cluster or a backup.
@@ -111,7 +119,10 @@ impl SelectionArgs {
     }
 }
 
-pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(super) fn create_key(
+    KeyArgs { out, export, config }: &KeyArgs,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     if is_stdout(out) {
         return Err(Failure::new(
             Exit::Usage,
@@ -124,6 +135,18 @@ pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Res
             out.display()
         );
         return Err(Failure::new(Exit::Configuration, text));
+    }
+    if *export {
+        let key = cluster_backup_key(&config.load()?)?;
+        key.save(out).context(Exit::Configuration, "backup key")?;
+        return output.show(&json!({ "file": out, "key_id": key.id() }), || {
+            Text::line(format_args!(
+                "Wrote the cluster's backup key {} to {}.",
+                key.id(),
+                out.display()
+            ))
+            .then("It opens every secret in the scheduled backups. Keep it apart from them.")
+        });
     }
     become_directory_owner(out)?;
     let id = MasterKey::create(out).context(Exit::Configuration, "backup key")?.id();
@@ -140,7 +163,10 @@ pub(super) async fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Fa
     } else {
         let store = match args.from.as_deref().map(|from| StoreConfig::from_argument(from, None)) {
             Some(Ok(directory)) => directory,
-            _ => find_store(&args.target.config.load()?, args.from.as_deref())?,
+            _ => find_store(
+                &with_stored_backup_store(args.target.config.load()?).await,
+                args.from.as_deref(),
+            )?,
         };
         let backups = block_in_place(|| Catalog::open(&store)?.list())?;
         BackupList { store: store.to_string(), backups }

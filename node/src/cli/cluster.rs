@@ -18,6 +18,8 @@ use conclave_server::process::systemd::start_command;
 use conclave_server::setup::{bootstrap, recover};
 
 use super::config_arg::{ConfigArg, LoadConfig as _};
+use super::new_config::NewConfigArgs;
+use super::recovery_shares::NewShares;
 use super::share_arg::ShareArg;
 use super::unseal::PassphraseArg;
 
@@ -25,8 +27,16 @@ use super::unseal::PassphraseArg;
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Create a new cluster with this machine as its first voter.
+    #[command(after_help = "\
+Examples:
+  conclave cluster init --host n1.example.com --account acme --shares-out /root/shares
+  conclave cluster init --config n1.toml")]
     Init(InitArgs),
     /// Join this node to a cluster using a seed file.
+    #[command(after_help = "\
+Examples:
+  conclave cluster join --host n2.example.com --seed n2.seed
+  conclave cluster join --config n2.toml --seed n2.seed")]
     Join(JoinArgs),
     /// The commands that the client has too.
     #[command(flatten)]
@@ -59,25 +69,34 @@ other members of the old cluster, and join them again with new seeds.")]
 /// Arguments of `cluster init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    #[command(flatten)]
-    config: ConfigArg,
     /// Also create this account, and print the API key of its admin.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
+    /// Also create recovery shares, and write them to this directory. They open the backups, and unseal any member.
+    #[arg(long, value_name = "DIR")]
+    shares_out: Option<PathBuf>,
+    /// Number of recovery shares.
+    #[arg(long, value_name = "N", default_value_t = 5, requires = "shares_out")]
+    shares: u8,
+    /// Number of recovery shares that are needed together.
+    #[arg(long, value_name = "N", default_value_t = 3, requires = "shares_out")]
+    threshold: u8,
     #[command(flatten)]
     passphrase: PassphraseArg,
+    #[command(flatten)]
+    config: NewConfigArgs,
 }
 
 /// Arguments of `cluster join`.
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Path to the seed file. Delete all copies of the file after the node has joined.
+    /// Path to the seed file, or - for standard input. Delete all copies of the file after the node has joined.
     #[arg(long, value_name = "FILE")]
     seed: PathBuf,
     #[command(flatten)]
     passphrase: PassphraseArg,
+    #[command(flatten)]
+    config: NewConfigArgs,
 }
 
 /// Arguments of `cluster recover`.
@@ -107,18 +126,10 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
         ClusterCommand::Shared(command) => {
             return conclave_commands::cluster::cluster(command, output).await;
         }
-        ClusterCommand::Init(args) => {
-            if args.account.is_some() {
-                refuse_journal("the admin's API key")?;
-            }
-            let config = args.config.load()?;
-            let secret = become_node_user(&config, args.passphrase.new_secret(&config)?)?;
-            let founded = bootstrap::init(&config, args.account.as_deref(), secret).await?;
-            output.show(&founded, || founded.to_text(start_command(&config.file)))
-        }
+        ClusterCommand::Init(args) => init(&args, output).await,
         ClusterCommand::Join(args) => {
-            let config = args.config.load()?;
             let seed = seed::read(&args.seed)?;
+            let config = args.config.load(Some(&seed.name))?;
             let secret = become_node_user(&config, args.passphrase.new_secret(&config)?)?;
             let joined = join::join(&config, &seed, secret).await?;
             if let Some(warning) = joined.settings_warning() {
@@ -131,12 +142,38 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                     joined.name, joined.node_id
                 ))
                 .then(format_args!("Start the node: {}", start_command(&config.file)))
-                .then(format_args!("Delete {}.", args.seed.display()))
+                .then(Text::lines(
+                    args.seed.is_file().then(|| format!("Delete {}.", args.seed.display())),
+                ))
             })
         }
         ClusterCommand::Recover(args) => recover(&args, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)
+}
+
+async fn init(args: &InitArgs, output: OutputFormat) -> Result<(), Failure> {
+    if args.account.is_some() {
+        refuse_journal("the admin's API key")?;
+    }
+    let config = args.config.load(None)?;
+    let secret = args.passphrase.new_secret(&config)?;
+    NodeDir::new(&config.node.data).ensure_not_set_up()?;
+    // As the calling user, who may be the only one with access to that directory.
+    let write = |out| NewShares::write(out, &config.node.data, args.shares, args.threshold);
+    let shares = args.shares_out.as_deref().map(write).transpose()?;
+    let founding = async {
+        let (secret, record) =
+            (become_node_user(&config, secret)?, shares.as_ref().map(NewShares::record));
+        bootstrap::init(&config, args.account.as_deref(), secret, record).await
+    };
+    let mut founded = founding.await.inspect_err(|_| shares.iter().for_each(NewShares::discard))?;
+    founded.recovery_shares =
+        shares.as_ref().map(|shares| shares.files.clone()).unwrap_or_default();
+    output.show(&founded, || {
+        let shares = shares.as_ref().map_or_else(Text::default, NewShares::to_text);
+        founded.to_text(shares, start_command(&config.file))
+    })
 }
 
 async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure> {

@@ -51,6 +51,7 @@ fn load_for(argument: &ConfigArg, purpose: LoadPurpose) -> Result<Config, Failur
     } else {
         "no configuration file was specified; pass --config FILE or set CONCLAVE_CONFIG"
     };
-    let path = argument.path().ok_or_else(|| Failure::new(Exit::Configuration, message))?;
+    let path =
+        argument.given_or_default().ok_or_else(|| Failure::new(Exit::Configuration, message))?;
     Config::load_for(&path, purpose).map_err(Failure::from)
 }

@@ -48,8 +48,11 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     }
     confirm(&removed, &kept, args.yes)?;
     for member in removed {
-        let removal =
-            |lose_audit_records| RemoveMember { member: member.name.clone(), lose_audit_records };
+        let removal = |lose_audit_records| RemoveMember {
+            member: member.name.clone(),
+            lose_audit_records,
+            confirm: None,
+        };
         // An intruder must not be able to keep a member in the cluster by withholding audit records.
         if let Err(refusal) = connection.send(&removal(false)).await {
             if refusal.exit != Exit::Refused {

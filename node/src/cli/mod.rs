@@ -10,8 +10,10 @@ mod key_recovery;
 pub mod keys;
 mod kubernetes;
 mod man_pages;
+mod new_config;
 mod recovery_shares;
 mod rehearsal;
+mod running_node;
 mod share_arg;
 pub mod unseal;
 
@@ -156,7 +158,8 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
     let output = cli.output();
     match cli.command {
         Command::Server(args) => {
-            lifecycle::serve(&args.config.load_for_start()?, args.end_with_stdin).await?;
+            let config = args.config.load_for_start()?;
+            lifecycle::serve(&config, args.end_with_stdin, lifecycle::OnDamage::Restart).await?;
         }
         Command::Cluster(command) => return cluster::cluster(command, output).await,
         Command::Unseal(args) => unseal::unseal(args, output).await?,

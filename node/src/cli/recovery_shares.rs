@@ -11,13 +11,14 @@ use conclave_client::terminal::input;
 use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::model::recovery_set::RecoverySet;
+use conclave_domain::model::recovery_set::{RecoveryRecord, RecoverySet};
 use conclave_domain::types::digest::hex;
 use conclave_operations::{GetKeys, PrivateText, ReplaceRecoveryShares};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::unseal::{RecoveryKey, Share, ShareCollection, create_shares};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use zeroize::Zeroizing;
 
 use super::config_arg::{ConfigArg, LoadConfig as _};
 use super::share_arg::ShareArg;
@@ -79,27 +80,69 @@ pub(super) async fn run(command: RecoveryCommand, output: OutputFormat) -> Resul
     }
 }
 
+/// A new set whose shares are in files, but which the cluster does not have yet.
+pub(super) struct NewShares {
+    set: RecoverySet,
+    authentication_key: Zeroizing<[u8; 32]>,
+    pub(super) files: Vec<PathBuf>,
+}
+
+impl NewShares {
+    /// Writes the shares, and checks that they can be read back and combined.
+    pub(super) fn write(
+        out: &Path,
+        data: &Path,
+        count: u8,
+        threshold: u8,
+    ) -> Result<Self, Failure> {
+        let (set, shares) = create_shares(count, threshold)?;
+        check_directory(out, data)?;
+        let name = |share: &Share| out.join(format!("share-{}-{}.txt", set.id(), share.number()));
+        let files: Vec<PathBuf> = shares.iter().map(name).collect();
+        let key = write_files(out, &files, &shares)
+            .context(Exit::Configuration, format_args!("cannot write to {}", out.display()))
+            .and_then(|()| read_back(&set, &files))
+            .inspect_err(|_| remove_files(&files))?;
+        Ok(Self { set, authentication_key: Zeroizing::new(key.authentication_key()), files })
+    }
+
+    pub(super) fn record(&self) -> RecoveryRecord {
+        RecoveryRecord { set: self.set.clone(), authentication_key: *self.authentication_key }
+    }
+
+    pub(super) fn discard(&self) {
+        remove_files(&self.files);
+    }
+
+    pub(super) fn to_text(&self) -> Text {
+        let (id, threshold, count) = (self.set.id(), self.set.threshold, self.files.len());
+        Text::line(format_args!("Created the set {id}. Any {threshold} of these {count} shares are enough:"))
+            .then(Text::lines(self.files.iter().map(|file| format!("  {}", file.display()))))
+            .then("Give each file to a different person, record the ID of the set, and delete the files here.")
+    }
+}
+
+fn remove_files(files: &[PathBuf]) {
+    for file in files {
+        if std::fs::remove_file(file).is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+            print_note(format_args!("Delete {}, which opens nothing.", file.display()));
+        }
+    }
+}
+
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
     let data = args.config.load()?.node.data;
-    let (set, shares) = create_shares(args.shares, args.threshold)?;
-    check_directory(&args.out, &data)?;
+    let new = NewShares::write(&args.out, &data, args.shares, args.threshold)?;
     let mut connection = Connection::Socket(data);
-    let replaced = connection.send(&GetKeys {}).await?.recovery_shares.map(|earlier| earlier.id);
-    let id = set.id();
-    let name = |share: &Share| args.out.join(format!("share-{id}-{}.txt", share.number()));
-    let files: Vec<PathBuf> = shares.iter().map(name).collect();
-    let discard = || files.iter().for_each(|file| drop(std::fs::remove_file(file)));
-    let key = write_files(&args.out, &files, &shares)
-        .context(Exit::Configuration, format_args!("cannot write to {}", args.out.display()))
-        .and_then(|()| read_back(&set, &files))
-        .inspect_err(|_| discard())?;
-    let authentication_key = PrivateText::new(hex(&key.authentication_key()));
-    drop((key, shares));
+    let keys = connection.send(&GetKeys {}).await.inspect_err(|_| new.discard())?;
+    let replaced = keys.recovery_shares.map(|earlier| earlier.id);
+    let (set, id, files) = (&new.set, new.set.id(), &new.files);
+    let authentication_key = PrivateText::new(hex(&*new.authentication_key));
     let committed =
         connection.send(&ReplaceRecoveryShares { set: set.to_hex(), authentication_key }).await;
     let status = committed.inspect_err(|failure| {
         if [Exit::Refused, Exit::Usage].contains(&failure.exit) {
-            return discard();
+            return new.discard();
         }
         print_note(format_args!(
             "The set {id} may still take effect. Keep its files in {} until `conclave keys status` shows \
@@ -121,9 +164,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
         "id": id, "shares": count, "threshold": threshold, "files": files, "replaced": replaced, "uncovered": uncovered,
     });
     output.show(&result, || {
-        Text::line(format_args!("Created the set {id}. Any {threshold} of these {count} shares are enough:"))
-            .then(Text::lines(files.iter().map(|file| format!("  {}", file.display()))))
-            .then("Give each file to a different person, record the ID of the set, and delete the files here.")
+        new.to_text()
             .then(coverage(&uncovered))
             .then("Earlier backups do not open with these shares, so create a new backup.")
             .then(Text::lines(replaced.iter().map(|earlier| {
@@ -146,8 +187,12 @@ fn check_directory(out: &Path, data: &Path) -> Result<(), Failure> {
     } else if resolved(out)
         .zip(data.canonicalize().ok())
         .is_some_and(|(out, data)| out.starts_with(data))
+        || std::path::absolute(out)
+            .ok()
+            .zip(std::path::absolute(data).ok())
+            .is_some_and(|(out, data)| out.starts_with(data))
     {
-        "--out is inside node.data; use another directory, so that a copy of the data does not include the shares"
+        "the directory for the shares is inside node.data; use another directory, so that a copy of the data does not include the shares"
     } else {
         return Ok(());
     };

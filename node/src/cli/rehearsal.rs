@@ -4,9 +4,11 @@
 //! Their parent only owns the directory. A restore cannot be cancelled, so the directory can be removed reliably only
 //! after its process has been killed.
 
+use std::ffi::OsString;
 use std::fs::Permissions;
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{ExitCode, ExitStatus, Stdio};
@@ -16,6 +18,7 @@ use conclave_api_core::credentials::api_keys::new_api_key;
 use conclave_client::api::loopback::LoopbackClient;
 use conclave_client::terminal::output::{OutputFormat, print_bytes, print_note};
 use conclave_common::clock::SystemClock;
+use conclave_common::environment::text_var;
 use conclave_common::exit::{Context, Exit, Failure, exit_code};
 use conclave_common::text::Text;
 use conclave_domain::types::time::Clock;
@@ -31,15 +34,17 @@ use conclave_server::runtime::lifecycle;
 use conclave_server::setup::rehearsal::{Contents, examine};
 use conclave_server::setup::restore::{Choices, restore};
 use conclave_storage::seal::Secret;
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
+use crate::dev::logged_in::{Login, run_logged_in};
 use crate::dev::reserve_port;
 use conclave_commands::audit::verify_node;
 use conclave_commands::connection::Connection;
@@ -58,6 +63,8 @@ const CLOCK_ERROR: Duration = Duration::from_mins(5);
 const DISK_RESERVE_MB: u64 = 16;
 /// Enough for a [`Handover`], so that a growing buffer leaves no copy of the passphrase.
 const HANDOVER_BYTES: usize = 16 << 10;
+/// Has the number of the pipe from which the second step reads it.
+const HANDOVER_VARIABLE: &str = "CONCLAVE_REHEARSAL_DESCRIPTOR";
 
 /// The result of a rehearsal in which the backup worked.
 #[derive(Serialize)]
@@ -87,6 +94,65 @@ struct Handover {
     /// How far its date is in the future.
     ahead: Duration,
     restore_time: Duration,
+}
+
+/// What the operator has asked for besides the test itself.
+pub(super) struct Exercise<'a> {
+    pub(super) max_age: Option<Duration>,
+    /// A command to run against the restored node.
+    pub(super) run: &'a [OsString],
+    pub(super) account: Option<&'a str>,
+}
+
+impl Exercise<'_> {
+    /// The name of the restored node. A command would resolve a DNS name to the address of production.
+    fn host(&self, production: &Config) -> String {
+        if self.run.is_empty() { certificate_name(production) } else { LOOPBACK.to_string() }
+    }
+
+    /// Runs the command, if there is one, as the role with which the test has logged in.
+    async fn run(&self, config: &Config, contents: &Contents) -> Result<ExitCode, Failure> {
+        if self.run.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let logins = contents.logins.iter();
+        let mut chosen = logins
+            .clone()
+            .filter(|(role, _)| self.account.is_none_or(|name| role.account().as_str() == name));
+        let (Some((role, key)), None) = (chosen.next(), chosen.next()) else {
+            let names: Vec<_> = logins.map(|(role, _)| role.account().as_str()).collect();
+            let text =
+                format!("specify one of these accounts with --account: {}", names.join(", "));
+            return Err(Failure::new(Exit::Usage, text));
+        };
+        print_note(format_args!("Running the command as {role}."));
+        let login = Login {
+            url: &config.api.url,
+            account: role.account().as_str(),
+            name: &role.to_login(),
+            api_key: key,
+            cert_file: &NodeDir::new(&config.node.data).root_certificate(),
+        };
+        // These would direct the command to production.
+        let adjust = |command: &mut Command| {
+            command
+                .env("CONCLAVE_CONFIG", &config.file)
+                .env("CONJURRC", "/dev/null")
+                .env_remove(HANDOVER_VARIABLE);
+            for name in [
+                "CONJUR_AUTHN_TOKEN",
+                "CONJUR_AUTHN_TOKEN_FILE",
+                "CONJUR_AUTHN_TYPE",
+                "CONJUR_AUTHN_URL",
+                "CONJUR_SERVICE_ID",
+                "CONJUR_SSL_CERTIFICATE",
+                "CONJUR_AUTHN_JWT_SERVICE_ID",
+            ] {
+                command.env_remove(name);
+            }
+        };
+        run_logged_in(self.run, &login, adjust).await.map(exit_code)
+    }
 }
 
 /// Runs both steps, and removes their directory however they end.
@@ -130,15 +196,24 @@ async fn run_steps(directory: &Path, running: &mut Option<Child>) -> io::Result<
     if !status.success() {
         return Ok(status);
     }
-    let child = running.insert(step("--test-in", directory).stdin(Stdio::piped()).spawn()?);
-    child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?.write_all(&handover).await?;
+    // Not standard input, which the command of --run may need.
+    let (reader, mut writer) = io::pipe()?;
+    fcntl_setfd(&reader, FdFlags::empty())?;
+    let number = reader.as_raw_fd().to_string();
+    let child =
+        running.insert(step("--test-in", directory).env(HANDOVER_VARIABLE, number).spawn()?);
+    drop(reader);
+    block_in_place(move || writer.write_all(&handover))?;
     child.wait().await
 }
 
 /// This command line, with one more option.
 fn step(option: &str, directory: &Path) -> Command {
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
-    let options_end = arguments.iter().position(|one| one == "--").unwrap_or(arguments.len());
+    let is_end = |one: &OsString| {
+        one == "--" || one == "--run" || one.as_encoded_bytes().starts_with(b"--run=")
+    };
+    let options_end = arguments.iter().position(is_end).unwrap_or(arguments.len());
     arguments.splice(options_end..options_end, [option.into(), directory.into()]);
     let mut command = Command::new("/proc/self/exe");
     // The restored node must not report to the service manager of this command.
@@ -150,6 +225,7 @@ fn step(option: &str, directory: &Path) -> Command {
 pub(super) async fn restore_in(
     directory: &Path,
     production: &Config,
+    exercise: &Exercise<'_>,
     backup: OpenBackup,
 ) -> Result<(), Failure> {
     let began = Instant::now();
@@ -157,7 +233,7 @@ pub(super) async fn restore_in(
     let (now, made_at) = (SystemClock.now(), backup.reader.header().made_at);
     let (age, ahead) = (now.since(made_at), made_at.since(now));
     ensure_space(production, directory, backup.info.state_bytes)?;
-    let config = node_config(directory, &certificate_name(production))?;
+    let config = node_config(directory, &exercise.host(production))?;
     let passphrase = new_api_key().context(Exit::Fault, "randomness")?;
     let secret = Secret::new(passphrase.as_bytes().to_vec());
     let choices = Choices { rehearsal: true, keeps_shares: true };
@@ -173,33 +249,36 @@ pub(super) async fn restore_in(
 pub(super) async fn test_in(
     directory: &Path,
     production: &Config,
-    max_age: Option<Duration>,
+    exercise: &Exercise<'_>,
     output: OutputFormat,
-) -> Result<(), Failure> {
+) -> Result<ExitCode, Failure> {
     let began = Instant::now();
     let Handover { passphrase, file, backup, age, ahead, restore_time } =
-        serde_json::from_reader(io::stdin()).context(Exit::Fault, "result of the restore")?;
-    let host = certificate_name(production);
+        read_handover().context(Exit::Fault, "result of the restore")?;
+    let host = exercise.host(production);
     let config = node_config(directory, &host)?;
     let secret = Secret::new(passphrase.expose().as_bytes().to_vec());
     let contents = block_in_place(|| examine(&config, &secret, backup.missing_audit_records))?;
 
-    let mut server = Box::pin(lifecycle::serve(&config, false));
+    let mut server = Box::pin(lifecycle::serve(&config, false, lifecycle::OnDamage::Fail));
     let tested = tokio::select! {
         biased;
         ended = &mut server => {
             ended?;
             return Err(Failure::new(Exit::Failed, "the restored node was stopped"));
         }
-        tested = test_node(&config, &host, passphrase, &contents) => tested,
+        tested = async {
+            let tested = test_node(&config, &host, passphrase, &contents).await?;
+            Ok::<_, Failure>((tested, began.elapsed(), exercise.run(&config, &contents).await?))
+        } => tested,
     };
     // The node stops as any other does, and closes its stores before the process exits.
     kill_process(getpid(), Signal::TERM).context(Exit::Failed, "cannot stop the restored node")?;
     let stopped = server.await;
-    let (start, audit) = tested?;
+    let ((start, audit), test_time, code) = tested?;
     stopped?;
 
-    let checked = max_age.map_or(Ok(()), |limit| check_age(age, ahead, limit));
+    let checked = exercise.max_age.map_or(Ok(()), |limit| check_age(age, ahead, limit));
     let report = Report {
         passed: checked.is_ok(),
         file,
@@ -207,14 +286,23 @@ pub(super) async fn test_in(
         age_s: age.as_secs(),
         restore_ms: restore_time.as_millis(),
         start_ms: start.as_millis(),
-        total_ms: (restore_time + began.elapsed()).as_millis(),
+        total_ms: (restore_time + test_time).as_millis(),
         values: contents.values,
         accounts: contents.accounts,
         logins: contents.logins.len(),
         audit,
     };
-    output.show(&report, || report.to_text())?;
-    checked
+    if exercise.run.is_empty() {
+        output.show(&report, || report.to_text())?;
+    } else {
+        print_note(report.to_text());
+    }
+    checked.map(|()| code)
+}
+
+fn read_handover() -> io::Result<Handover> {
+    let number = text_var(HANDOVER_VARIABLE).ok_or(io::ErrorKind::NotFound)?;
+    Ok(serde_json::from_reader(std::fs::File::open(format!("/proc/self/fd/{number}"))?)?)
 }
 
 /// A backup from the future would pass until that date, even if no other one is ever created.
@@ -272,12 +360,13 @@ fn node_config(directory: &Path, host: &str) -> Result<Config, Failure> {
         node = {{ name = "rehearsal", data = "data", disk_reserve_mb = {DISK_RESERVE_MB} }}
         unseal = {{ by = "passphrase" }}
         peer = {{ listen = "{LOOPBACK}:{peer}", advertise = "{host}:{peer}" }}
-        api = {{ listen = "{LOOPBACK}:{api}", url = "https://{host}:{api}" }}
+        api = {{ listen = "{LOOPBACK}:{api}", url = "https://{host}:{api}", proxy_protocol_from = [] }}
         tls = {{ names = ["{host}"] }}
         log = {{ level = "error" }}
         "#
     );
     let path = directory.join("conclave.toml");
+    std::fs::write(&path, &text).context(Exit::Failed, path.display())?;
     Ok(Config::parse(&text, &path, ServerEnvironment::default(), LoadPurpose::Command)?)
 }
 

@@ -22,6 +22,7 @@ use zeroize::Zeroizing;
 
 use super::banner::Banner;
 use super::cluster::{DevCluster, NodeSnapshot};
+use super::logged_in::{Login, run_logged_in};
 use super::options::{ClusterOptions, Reexec};
 
 /// The policy that is loaded at the first start.
@@ -256,32 +257,17 @@ fn note_changes(before: &[NodeSnapshot], now: &[NodeSnapshot]) {
 /// Runs the command of `--run` with the environment variables of Conjur clients.
 async fn run(cluster: &DevCluster, argv: &[OsString]) -> Result<ExitStatus, Failure> {
     let leader = cluster.leader().await.unwrap_or(0);
-    let mut command = tokio::process::Command::new(&argv[0]);
-    command
-        .args(&argv[1..])
-        .env("CONJUR_APPLIANCE_URL", cluster.url(leader))
-        .env("CONJUR_ACCOUNT", cluster.account())
-        .env("CONJUR_AUTHN_LOGIN", "admin")
-        .env("CONJUR_AUTHN_API_KEY", cluster.admin_key())
-        .env("CONJUR_CERT_FILE", cluster.cert_file())
-        .env("CONCLAVE_DEV_DIR", cluster.dir())
-        .kill_on_drop(true);
-    let what = argv[0].to_string_lossy().into_owned();
-    let mut child = command.spawn().map_err(|error| {
-        let is_line = argv.len() == 1
-            && what.contains(char::is_whitespace)
-            && error.kind() == std::io::ErrorKind::NotFound;
-        let how = if is_line {
-            format!(
-                ". The entire argument was interpreted as a program name. Remove the \
-                 quotes: --run {what}, or use a shell: --run sh -c '{what}'"
-            )
-        } else {
-            String::new()
-        };
-        Failure::new(Exit::Usage, format!("cannot run {what:?}: {error}{how}"))
-    })?;
-    child.wait().await.context(Exit::Failed, what)
+    let login = Login {
+        url: &cluster.url(leader),
+        account: cluster.account(),
+        name: "admin",
+        api_key: cluster.admin_key(),
+        cert_file: &cluster.cert_file(),
+    };
+    run_logged_in(argv, &login, |command| {
+        command.env("CONCLAVE_DEV_DIR", cluster.dir());
+    })
+    .await
 }
 
 #[cfg(test)]

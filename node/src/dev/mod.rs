@@ -5,6 +5,7 @@ mod banner;
 mod cluster;
 mod command;
 mod layout;
+pub(crate) mod logged_in;
 mod options;
 mod ports;
 

@@ -92,7 +92,11 @@ impl Issuer<'_> {
                 return Err(Failure::new(Exit::Refused, text));
             }
             // Its volume is empty, so it has no records to lose.
-            let removal = RemoveMember { member: member.id.to_string(), lose_audit_records: true };
+            let removal = RemoveMember {
+                member: member.id.to_string(),
+                lose_audit_records: true,
+                confirm: None,
+            };
             client::send(self.data, &removal).await?;
             tracing::info!(name, node_id = member.id, "kubernetes.member_replaced");
         }

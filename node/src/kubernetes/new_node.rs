@@ -33,7 +33,7 @@ pub(crate) async fn set_up(
     }
     // A first voter that has lost its volume must not create a second cluster.
     if is_first_voter && may_create_cluster(&config.node.name, secret, siblings).await? {
-        let created = bootstrap::init(config, None, None).await?;
+        let created = bootstrap::init(config, None, None, None).await?;
         tracing::info!(cluster = created.cluster_id, "kubernetes.cluster_created");
         return Ok(());
     }

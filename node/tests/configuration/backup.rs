@@ -34,7 +34,7 @@ fn store_and_key_are_sufficient() {
     assert_eq!(parse("").unwrap().backup, None);
     let expected = BackupConfig {
         store: StoreConfig::Directory("/nonexistent/backups".into()),
-        key_file: "/nonexistent/backup.key".into(),
+        key_file: Some("/nonexistent/backup.key".into()),
         every: Duration::from_hours(1),
         keep: 24,
         keep_days: 30,

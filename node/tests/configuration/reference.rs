@@ -80,6 +80,7 @@ fn reference_of(section: &Section) -> String {
             _ if setting.is_socket_only => "Cluster setting, which only the admin socket can store",
             Scope::Cluster => "Cluster setting",
             Scope::Leader => "Cluster setting, applied by the leader",
+            Scope::Fallback => "Cluster setting, overridden by a member's file",
             Scope::Store => "Cluster setting, applied by the members that have a backup store",
             _ if setting.is_reloadable => "Node setting, applied by a reload",
             Scope::Machine | Scope::Node => "Node setting, applied by a restart",

@@ -7,7 +7,7 @@ use conclave_storage::{LogStore, StorageError};
 
 use super::convert;
 use crate::engine::types::{EngineLogId, to_log_index};
-use crate::transport::AdmissionError;
+use crate::transport::{AdmissionError, Origin};
 use crate::wire::DecodeError;
 use crate::wire::codec::{WireReader, WireWriter};
 
@@ -54,7 +54,7 @@ fn decode(bytes: Bytes) -> Result<DiskState, DecodeError> {
     Ok(DiskState { storage, generation, progress })
 }
 
-/// Checks the disk state of a peer, and saves it. Blocks on the disk.
+/// Checks the disk state of a peer, and saves it if the peer is at the member's address. Blocks on the disk.
 ///
 /// # Errors
 /// If this node's own log has failed; the node must then stop.
@@ -62,20 +62,25 @@ pub(crate) fn check_peer_disk(
     log: &LogStore,
     id: u64,
     shown: &Bytes,
+    origin: Origin,
 ) -> Result<Result<(), AdmissionError>, StorageError> {
     let shown = match decode(shown.clone()) {
         Ok(shown) => shown,
         Err(error) => return Ok(Err(AdmissionError::NotChecked(error.to_string()))),
     };
-    Ok(match log.check_peer(id, shown)? {
-        DiskCheck::Current => Ok(()),
-        DiskCheck::OldDisk { .. } => Err(AdmissionError::Disk(format!(
-            "node {id} restarted with an old copy of its disk: remove it from the cluster, \
-             empty its data directory and join it again"
-        ))),
-        DiskCheck::OtherStorage { .. } => Err(AdmissionError::Disk(format!(
-            "another data directory uses the ID of node {id}: remove it from the cluster, empty \
-             its data directory and join it again"
-        ))),
-    })
+    let verdict = match origin {
+        Origin::MemberAddress => log.check_peer(id, shown)?,
+        Origin::Elsewhere => log.compare_peer(id, shown),
+    };
+    let cause = match verdict {
+        DiskCheck::Current => return Ok(Ok(())),
+        DiskCheck::OldDisk { .. } => format!("node {id} restarted with an old copy of its disk"),
+        DiskCheck::OtherStorage { .. } => {
+            format!("another data directory uses the ID of node {id}")
+        }
+    };
+    Ok(Err(AdmissionError::Disk(format!(
+        "{cause}: start it with its current data directory, or move this one aside and replace the \
+         member with `conclave cluster seed --replace`"
+    ))))
 }

@@ -11,6 +11,7 @@ use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use super::disk_timer::DiskTimer;
 use super::fatal::{FatalErrorHook, report_fatal};
 use crate::engine::types::TypeConfig;
 use conclave_storage::LogStore;
@@ -25,6 +26,7 @@ pub(crate) struct Flusher {
     oldest_wait_ms: Arc<AtomicU64>,
     sync_target: Arc<AtomicU64>,
     synced: Arc<watch::Sender<SyncProgress>>,
+    pub(crate) timer: Arc<DiskTimer>,
 }
 
 /// How much of the log is on the disk.
@@ -64,10 +66,15 @@ impl Flusher {
         let (queue, incoming) = mpsc::unbounded_channel();
         // Opening the log has synced all entries in it.
         let synced = Arc::new(SyncProgress::at(last_index(log)));
-        let flusher =
-            Self { queue, oldest_wait_ms: Arc::default(), sync_target: Arc::default(), synced };
-        let Self { oldest_wait_ms, sync_target, synced, .. } = flusher.clone();
-        (flusher, LogSyncer { hook, oldest_wait_ms, sync_target, synced }, incoming)
+        let flusher = Self {
+            queue,
+            oldest_wait_ms: Arc::default(),
+            sync_target: Arc::default(),
+            synced,
+            timer: Arc::default(),
+        };
+        let Self { oldest_wait_ms, sync_target, synced, timer, .. } = flusher.clone();
+        (flusher, LogSyncer { hook, oldest_wait_ms, sync_target, synced, timer }, incoming)
     }
 
     /// Starts a flusher on its own thread, because an fsync blocks.
@@ -81,6 +88,7 @@ impl Flusher {
             while let Some(first) = incoming.blocking_recv()
                 && let Some(log) = log.upgrade()
             {
+                syncer.timer.begin_sync();
                 syncer.complete(log, take_all(first, &mut incoming));
             }
         })?;
@@ -93,6 +101,7 @@ impl Flusher {
         drop(tokio::spawn(async move {
             while let Some(first) = incoming.recv().await {
                 let batch = take_all(first, &mut incoming);
+                syncer.timer.begin_sync();
                 tokio::time::sleep(delay).await;
                 syncer.complete(Arc::clone(&log), batch);
             }
@@ -105,7 +114,13 @@ impl Flusher {
     pub(crate) fn always_synced() -> Self {
         let (queue, _) = mpsc::unbounded_channel();
         let synced = Arc::new(SyncProgress::at(u64::MAX));
-        Self { queue, oldest_wait_ms: Arc::default(), sync_target: Arc::default(), synced }
+        Self {
+            queue,
+            oldest_wait_ms: Arc::default(),
+            sync_target: Arc::default(),
+            synced,
+            timer: Arc::default(),
+        }
     }
 
     /// Queues the completion of entries that are already written.
@@ -166,6 +181,7 @@ struct LogSyncer {
     oldest_wait_ms: Arc<AtomicU64>,
     sync_target: Arc<AtomicU64>,
     synced: Arc<watch::Sender<SyncProgress>>,
+    timer: Arc<DiskTimer>,
 }
 
 impl LogSyncer {
@@ -175,6 +191,7 @@ impl LogSyncer {
         let oldest = u64::try_from(oldest.as_millis()).unwrap_or(u64::MAX);
         self.oldest_wait_ms.store(oldest, Ordering::Relaxed);
         let result = self.sync(&log).map_err(|error| report_fatal(&self.hook, error));
+        self.timer.end_sync();
         // Whoever waits for a completion may close the log next.
         drop(log);
         for (completion, _) in batch {

@@ -161,7 +161,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
                 payload: convert::payload(&entry).encode_record(),
             })
             .collect();
-        self.store.append(&records).map_err(|fault| report_fatal(&self.hook, fault))?;
+        let appended = self.flusher.timer.time_write(|| self.store.append(&records));
+        appended.map_err(|fault| report_fatal(&self.hook, fault))?;
         self.flusher.push(callback)
     }
 

@@ -7,13 +7,14 @@ mod common_prefix;
 mod conformance;
 pub(crate) mod convert;
 pub(crate) mod disk_state;
+pub(crate) mod disk_timer;
 mod fatal;
 mod flusher;
 mod log;
 mod network;
 pub(crate) mod quorum;
 pub(crate) mod replay;
-mod snapshot;
+pub(crate) mod snapshot;
 mod state_machine;
 
 pub(crate) use commit_sync::CommitSync;

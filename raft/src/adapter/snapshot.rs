@@ -1,6 +1,6 @@
 //! Sends snapshots between nodes, on a separate connection: first the manifest, then the bytes that
 //! the receiver does not have yet. Storage verifies every file before the snapshot is installed.
-//! The receiver only refuses a damaged snapshot. The sender then verifies its own copy, and stops if that is the cause.
+//! The receiver only refuses a damaged snapshot. The sender then verifies its own copy, and repairs it if that is the cause.
 //!
 //! ```text
 //! sender                                    receiver
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_storage::{SnapshotFiles, SnapshotImport, StateStore, StorageError};
+use conclave_storage::{Datadir, SnapshotFiles, SnapshotImport, StorageError};
 use openraft::Snapshot;
 
 use super::catch_up::CatchUps;
@@ -32,7 +32,7 @@ use crate::wire::latest::{Refusal, SnapshotFrame};
 use crate::wire::{DecodeError, SEND_BUFFER_BYTES, SNAPSHOT_CHUNK_BYTES, transfer_time_max};
 
 /// How long the receiver may take to install a complete snapshot.
-const INSTALL_MAX: Duration = Duration::from_mins(10);
+pub(crate) const INSTALL_MAX: Duration = Duration::from_mins(10);
 
 /// A snapshot on this node's disk, as the engine passes it around.
 #[derive(Debug, Clone)]
@@ -63,10 +63,23 @@ pub(crate) async fn send_snapshot(
     let files = &folder.0;
     tracing::info!(peer = %peer, %meta, bytes = files.manifest().total_bytes(), "sending a snapshot");
     let pipe = with_timeout(stall, peer, fence.open(peer, Lane::Snapshot)).await??;
-    let mut sender = SnapshotSender { pipe, peer, stall };
+    let is_incremental = fence.state.supports_distant_members();
+    offer_snapshot(SnapshotSender { pipe, peer, stall }, vote, files, is_incremental, catch_ups)
+        .await
+}
+
+/// As [`send_snapshot`], on a pipe that is open.
+pub(crate) async fn offer_snapshot(
+    mut sender: SnapshotSender<'_>,
+    vote: &EngineVote,
+    files: &Arc<SnapshotFiles>,
+    is_incremental: bool,
+    catch_ups: &CatchUps,
+) -> Result<EngineVote, CallError> {
+    let peer = sender.peer;
     let manifest = Bytes::from(files.manifest().encode());
     let (vote, listed) = (convert::vote(vote), &files.manifest().files);
-    let header = if fence.state.supports_distant_members() {
+    let header = if is_incremental {
         SnapshotFrame::Offer { vote, manifest }
     } else {
         SnapshotFrame::Header { vote, manifest }
@@ -83,6 +96,7 @@ pub(crate) async fn send_snapshot(
         }
         last @ (SnapshotFrame::Header { .. }
         | SnapshotFrame::Offer { .. }
+        | SnapshotFrame::Request(_)
         | SnapshotFrame::Chunk { .. }
         | SnapshotFrame::Done
         | SnapshotFrame::Installed(_)
@@ -126,10 +140,10 @@ pub(crate) async fn send_snapshot(
     sender.end(last)
 }
 
-struct SnapshotSender<'a> {
-    pipe: Pipe,
-    peer: &'a Peer,
-    stall: Duration,
+pub(crate) struct SnapshotSender<'a> {
+    pub(crate) pipe: Pipe,
+    pub(crate) peer: &'a Peer,
+    pub(crate) stall: Duration,
 }
 
 impl SnapshotSender<'_> {
@@ -160,6 +174,7 @@ impl SnapshotSender<'_> {
             }
             SnapshotFrame::Header { .. }
             | SnapshotFrame::Offer { .. }
+            | SnapshotFrame::Request(_)
             | SnapshotFrame::Missing(_)
             | SnapshotFrame::Next(_)
             | SnapshotFrame::Chunk { .. }
@@ -191,7 +206,8 @@ async fn with_timeout<T>(
 /// # Errors
 /// The frame to send as the reason of the failure.
 pub(crate) async fn receive_snapshot(
-    store: &StateStore,
+    datadir: &Datadir,
+    own: Option<Arc<SnapshotFiles>>,
     header: Bytes,
     pipe: &mut Pipe,
     stall: Duration,
@@ -207,13 +223,12 @@ pub(crate) async fn receive_snapshot(
         let text = "the sender is not allowed to act as leader".to_owned();
         return Err(SnapshotFrame::Refused { refusal: Refusal::Forbidden, text });
     }
-    let store = store.clone();
+    let datadir = datadir.clone();
     let mut import = run_disk_work(move || {
         if !is_incremental {
-            return store.import_snapshot(&manifest);
+            return SnapshotImport::begin(&datadir, &manifest);
         }
-        let own = store.current_snapshot();
-        SnapshotImport::begin_incremental(store.datadir(), &manifest, own.as_deref())
+        SnapshotImport::begin_incremental(&datadir, &manifest, own.as_deref())
     })
     .await?;
     let missing: Vec<_> = import.missing().map(|(file, offset)| (len_u32(file), offset)).collect();
@@ -248,17 +263,15 @@ async fn run_disk_work<T: Send + 'static>(
 ) -> Result<T, SnapshotFrame> {
     match run_blocking(work).await {
         Ok(Ok(value)) => Ok(value),
-        // The error's own text would advise rebuilding the receiver.
-        Ok(Err(StorageError::Corrupt { detail, .. })) => Err(refused_frame(&format!(
-            "the snapshot from the leader is damaged and was discarded: {detail}. If this repeats, \
-             run `conclave cluster transfer-leader`, and check the former leader's log and disk"
-        ))),
         Ok(Err(fault)) => Err(refused_frame(&fault.to_string())),
         Err(error) => Err(refused_frame(&error.to_string())),
     }
 }
 
-async fn next_frame(pipe: &mut Pipe, stall: Duration) -> Result<SnapshotFrame, SnapshotFrame> {
+pub(crate) async fn next_frame(
+    pipe: &mut Pipe,
+    stall: Duration,
+) -> Result<SnapshotFrame, SnapshotFrame> {
     match tokio::time::timeout(stall, pipe.incoming.recv()).await {
         Ok(Some(Ok(frame))) => {
             SnapshotFrame::decode(frame).map_err(|error| refused_frame(&error.to_string()))

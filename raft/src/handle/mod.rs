@@ -1,6 +1,7 @@
 //! The API of this crate: proposals, read barriers, leadership, status, calls to other members. How a member
 //! starts is in [`crate::start`], and how the cluster's members change in [`crate::handle::member_changes`].
 
+mod diagnosis;
 mod member_changes;
 pub(crate) mod scrub;
 pub(crate) mod staging;

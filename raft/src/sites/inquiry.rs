@@ -27,7 +27,8 @@ use crate::node::site_state::{SEEN_FOR, Stray};
 use crate::tasks::cadence::Cadence;
 use crate::timeline::evidence::Endorsement;
 use crate::timeline::{Phase, TimelineId, codec};
-use crate::transport::RefusedPeer;
+use crate::transport::{Peer, RefusedPeer};
+use crate::wire::node_info::KnownMember;
 
 /// Attempts overlap, so that the first one after a link has come up starts within this time.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -90,6 +91,31 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
 }
 
 impl RaftHandle {
+    /// Asks a voter that has been removed whether it still runs in another timeline, and then reports it as a [`Stray`].
+    /// Returns whether it has responded.
+    pub async fn probe_removed_voter(&self, voter: &KnownMember) -> bool {
+        let (node, key) = (Arc::clone(&self.0), voter.info.node_key);
+        let peer = Peer { id: voter.id, address: voter.info.peer_address.clone() };
+        let question = move |binding: &[u8; 32]| {
+            let mut standing = node.standing(ASKER, binding);
+            standing.proofs.extend(node.proof(ASKER, binding, &key));
+            Bytes::from(codec::encode(&standing))
+        };
+        let call = self.0.transport.inquire(&peer, Box::new(question));
+        let Ok(Some((bytes, binding))) = timeout(ATTEMPT_MAX, call).await else { return false };
+        let Ok(Answer { standing, .. }) = codec::decode(&bytes) else { return false };
+        let is_known =
+            self.0.proof(RESPONDER, &binding, &key).is_some_and(|it| standing.proofs.contains(&it));
+        if !is_known || standing.id != voter.id {
+            return false;
+        }
+        // A fenced node reports itself.
+        if !standing.is_fenced && Some(standing.timeline) != self.0.fence.current() {
+            self.0.record_stray(&standing, None);
+        }
+        true
+    }
+
     /// The nodes of other timelines that this node has recently seen, and that need an operator.
     pub fn strays(&self) -> Vec<Stray> {
         let observed = self.0.sites.observed();
@@ -218,16 +244,15 @@ impl RaftNode {
 
     /// They are valid only for one end of one connection, and reveal nothing about the keys.
     fn proofs(&self, side: &[u8], binding: &[u8; 32]) -> BTreeSet<[u8; 32]> {
-        let Some(me) = self.transport.identity() else { return BTreeSet::new() };
         let voters = self.all_voters().into_iter().filter_map(|id| self.members.node_key(id));
         let mut keys: BTreeSet<_> = voters.collect();
         keys.extend(self.sites.evidence.load().endorsements.iter().map(|one| one.node_key));
-        let message = [side, me.cluster.as_slice(), binding.as_slice()].concat();
-        let prove = |key: &[u8; 32]| {
-            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), &message);
-            <[u8; 32]>::try_from(tag.as_ref()).ok()
-        };
-        keys.iter().filter_map(prove).collect()
+        keys.iter().filter_map(|key| self.proof(side, binding, key)).collect()
+    }
+
+    fn proof(&self, side: &[u8], binding: &[u8; 32], key: &[u8; 32]) -> Option<[u8; 32]> {
+        let message = [side, &self.transport.identity()?.cluster, binding].concat();
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), &message).as_ref().try_into().ok()
     }
 
     fn record_stray(&self, standing: &Standing, address: Option<IpAddr>) {

@@ -51,13 +51,40 @@ pub enum AdmissionError {
     NotChecked(String),
 }
 
+/// Where an authenticated member is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// At the address at which this node dials that member.
+    MemberAddress,
+    /// At another address, so it has moved, or it is a copy.
+    Elsewhere,
+}
+
+/// Why the last attempt to connect to a member has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LinkFailure {
+    /// Its name could not be resolved.
+    Dns(String),
+    /// This node has refused its disk state.
+    OldDisk(String),
+    /// One end has rejected the other's certificate, key or protocol version.
+    Handshake(String),
+    /// Nothing has responded.
+    NoResponse,
+}
+
 /// Writes an inquiry, given a value that is unique to its connection and known to both ends.
 pub type Question = Box<dyn Fn(&[u8; 32]) -> Bytes + Send + Sync>;
 
 /// Handles what peers send to a node.
 pub trait PeerServer: Send + Sync + 'static {
     /// Checks the disk state of an authenticated member; on an error its connection is refused.
-    fn admit(&self, id: u64, disk_state: Bytes) -> BoxFuture<'_, Result<(), AdmissionError>>;
+    fn admit(
+        &self,
+        id: u64,
+        disk_state: Bytes,
+        origin: Origin,
+    ) -> BoxFuture<'_, Result<(), AdmissionError>>;
 
     /// Called when an authenticated peer has refused this node because of its disk state.
     fn on_shut_out(&self, by: PeerIdentity, reason: &str);
@@ -111,6 +138,16 @@ pub trait Transport: Send + Sync + 'static {
     /// is not authenticated.
     fn take_refusal(&self, _peer: u64) -> Option<Instant> {
         None
+    }
+
+    /// Why this node cannot connect to a member; `None` if its last attempt has succeeded.
+    fn link_failure(&self, _member: u64) -> Option<LinkFailure> {
+        None
+    }
+
+    /// The address of each second process that has recently used the identity of a running member, by that member's ID.
+    fn duplicates(&self) -> BTreeMap<u64, SocketAddr> {
+        BTreeMap::new()
     }
 
     /// Statistics of the connection to a peer in a lane; `None` without a connection.

@@ -13,7 +13,9 @@ pub mod service;
 pub mod tls;
 
 pub use identity::{Identity, NodeKey, UnverifiedIdentity};
-pub use interface::{AdmissionError, PathStats, PeerServer, Pipe, Question, Transport};
+pub use interface::{
+    AdmissionError, LinkFailure, Origin, PathStats, PeerServer, Pipe, Question, Transport,
+};
 pub use peer::{Lane, Peer, PeerIdentity, PeerKind, Priority, RefusedOperation, RefusedPeer};
-pub use quic::{Quic, QuicError, QuicSettings, is_listening, join_call, retire_call};
+pub use quic::{Quic, QuicError, QuicSettings, is_listening, join_call, notice_call, retire_call};
 pub use tls::{Tls, TlsError, TlsMaterial};

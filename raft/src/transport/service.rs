@@ -21,6 +21,8 @@ pub(crate) const SERVICE_PREPARE: u8 = 20;
 pub(crate) const SERVICE_READ_INDEX: u8 = 22;
 /// Forwards a proposal together with its premise.
 pub(crate) const SERVICE_FORWARD_IF: u8 = 24;
+/// Says why a member has stopped. It may come from a process that only has the member's node key.
+pub const SERVICE_FAULT: u8 = 25;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -114,6 +114,7 @@ fn samples() -> Vec<(&'static str, Bytes)> {
             "snapshot.offer",
             SnapshotFrame::Offer { vote: VOTE, manifest: bytes(b"manifest") }.encode(),
         ),
+        ("snapshot.request", SnapshotFrame::Request(7).encode()),
         ("snapshot.missing", SnapshotFrame::Missing(vec![(2, 4096), (5, 0)]).encode()),
         ("record.command", Payload::Command(bytes(b"command")).encode_record()),
         ("record.blank", Payload::Blank.encode_record()),

@@ -174,6 +174,8 @@ pub(crate) enum SnapshotFrame {
     Offer { vote: Vote, manifest: Bytes },
     /// Receiver, after an `Offer`: the files that it needs, each with the offset from which to start.
     Missing(Vec<(u32, u64)>),
+    /// From a member that repairs its state: asks for an offer of a snapshot that includes this entry.
+    Request(u64),
     /// Sender: bytes of one file.
     Chunk { file: u32, offset: u64, bytes: Bytes },
     /// Sender: the end of the snapshot.
@@ -440,6 +442,9 @@ impl SnapshotFrame {
                 put_vote(out.u8(7), vote);
                 out.bytes(manifest);
             }
+            Self::Request(index) => {
+                out.u8(9).u64(*index);
+            }
             Self::Missing(files) => {
                 out.u8(8).u32(len_u32(files.len()));
                 for (file, offset) in files {
@@ -466,6 +471,7 @@ impl SnapshotFrame {
                 let files = (0..count).map(|_| Ok((input.u32()?, input.u64()?)));
                 Self::Missing(files.collect::<Result<_, DecodeError>>()?)
             }
+            9 => Self::Request(input.u64()?),
             tag => return Err(DecodeError::Tag { what: "snapshot frame", tag }),
         };
         input.finish()?;

@@ -47,7 +47,28 @@ pub(super) fn of_text(desired: &DesiredState) -> Vec<String> {
     }
     let mut warnings = misplaced_attributes(desired);
     warnings.extend(mistakes.into_texts("annotations that are unknown, invalid or misplaced"));
+    warnings.extend(undecided_stored_code(desired));
     warnings
+}
+
+/// Whether a role can store code is known only to the database, so every issuer has to decide.
+fn undecided_stored_code(desired: &DesiredState) -> Vec<String> {
+    const STORED_CODE: &str = annotation::ISSUER_ALLOW_STORED_CODE;
+    let mut warnings = WarningList::default();
+    for record in &desired.records {
+        let has = |wanted: &str| record.annotations.iter().any(|(name, _)| name == wanted);
+        if has(annotation::ISSUER_TYPE) && !has(STORED_CODE) {
+            warnings.add(|| {
+                format!(
+                    "Issuer {} does not set '{STORED_CODE}'. If one of its roles can create triggers or \
+                     routines, their code outlives the lease. Set the annotation to false to refuse such \
+                     roles, or to true to accept the risk.",
+                    record.id
+                )
+            });
+        }
+    }
+    warnings.into_texts("issuers that may allow stored code")
 }
 
 fn misplaced_attributes(desired: &DesiredState) -> Vec<String> {

@@ -1,4 +1,5 @@
 //! Decides what happens when a node finds its own files damaged: the finding is saved, and the node stops.
+//! Its next start attempts a [repair](crate::repair).
 //!
 //! Damage means physical damage, that is, a failed checksum or a lost file. A row that passes its checksum
 //! but cannot be decoded is probably the same on every member, and stopping for it would let one request stop them
@@ -59,20 +60,6 @@ impl DamageAlarm {
         result
     }
 
-    /// The same for its snapshot. The databases may be intact, so the error's own advice could destroy good data.
-    pub(crate) fn watch_snapshot<T>(
-        &self,
-        result: Result<T, StorageError>,
-    ) -> Result<T, StorageError> {
-        if let Err(StorageError::Corrupt { what, detail }) = &result {
-            self.raise(format!(
-                "{what} is damaged: {detail}. Keep the data directory, check the disk, and start \
-                 the node again; it then verifies its data and reports what to do"
-            ));
-        }
-        self.watch(result)
-    }
-
     pub(crate) fn raise_divergence(&self, index: u64) {
         self.lock().diverged_at = Some(index);
         let (path, finding) =
@@ -95,7 +82,7 @@ impl DamageAlarm {
         })
     }
 
-    fn raise(&self, finding: String) {
+    pub(crate) fn raise(&self, finding: String) {
         self.save_and_stop(&self.path, &format!("{finding}\n"), finding);
     }
 
@@ -114,8 +101,8 @@ impl DamageAlarm {
         state.finding = Some(finding);
     }
 
-    pub(crate) fn has_saved_finding(&self) -> Result<bool, StorageError> {
-        Ok(self.disk.open_file(&self.path)?.is_some())
+    pub(crate) fn saved_finding(&self) -> Result<Option<String>, StorageError> {
+        saved_finding(&*self.disk, self.path.parent().unwrap_or(Path::new(".")))
     }
 
     pub(crate) fn remove_saved_finding(&self) -> Result<(), StorageError> {
@@ -127,7 +114,16 @@ impl DamageAlarm {
     }
 }
 
-fn is_damage(error: &StorageError) -> bool {
+/// The damage that a process has found in the data directory at `root`, until that is repaired.
+///
+/// # Errors
+/// [`StorageError::Io`].
+pub fn saved_finding(disk: &dyn Disk, root: &Path) -> Result<Option<String>, StorageError> {
+    let bytes = disk.read_file(&root.join(FILE), usize::MAX)?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).trim_end().to_owned()))
+}
+
+pub(crate) fn is_damage(error: &StorageError) -> bool {
     if let StorageError::Io { source, .. } = error {
         return source.raw_os_error() == Some(Errno::IO.raw_os_error());
     }

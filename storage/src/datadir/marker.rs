@@ -23,6 +23,8 @@
 //!   otherwise                               → accept; save the later of both
 //! ```
 //!
+//! A state is saved only if it comes from the member's own address, so that a copy of its disk cannot displace it.
+//!
 //! [`LogProgress`] is ordered by vote term first, because a newer leader may truncate the log. The saved
 //! progress is what the node has *acknowledged* to this peer as durable. Of the received progress only
 //! the vote term is saved, because its log may still be truncated in that term.

@@ -75,6 +75,10 @@ impl Engine for Watched<Arc<dyn Engine>> {
         self.alarm.watch(self.inner.rewrite(keys))
     }
 
+    fn ensure_files_exist(&self) -> Result<(), StorageError> {
+        self.alarm.watch(self.inner.ensure_files_exist())
+    }
+
     fn is_backlogged(&self) -> bool {
         self.inner.is_backlogged()
     }
@@ -103,10 +107,10 @@ mod tests {
         let scanned =
             engine.scan(b"a", b"z", &mut |_, _| Err(StorageError::corrupt("a row", "invalid")));
         assert!(matches!(scanned, Err(StorageError::Corrupt { .. })));
-        assert!(!alarm.has_saved_finding().unwrap());
+        assert!(alarm.saved_finding().unwrap().is_none());
 
         std::fs::remove_dir_all(folder).unwrap();
         assert!(engine.write(&batch, Durability::Synced).is_err());
-        assert!(alarm.has_saved_finding().unwrap());
+        assert!(alarm.saved_finding().unwrap().is_some());
     }
 }

@@ -66,6 +66,8 @@ const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=tr
 /// full, and each read of the rows before it then has to decompress it.
 const EXTRA_BLOCK_OPTIONS: &str = "block_based_table_factory={block_size_deviation=99}";
 
+const NO_SUCH_FILE: &str = "No such file or directory";
+
 /// One open RocksDB.
 pub struct RocksEngine {
     db: DB,
@@ -91,7 +93,11 @@ impl RocksEngine {
         let pacer = CompactionPacer::default();
         options.set_compaction_filter_factory(pacer.clone());
         start_background_threads().map_err(fault)?;
-        Ok(Self::new(DB::open(&options, folder).map_err(fault)?, folder, profile, pacer))
+        ensure_current_exists(folder)?;
+        // A damaged log is opened again without its end, which a passing I/O error must not cause.
+        let classify = if profile == Profile::State { read_error } else { storage_error };
+        let db = DB::open(&options, folder).map_err(|error| classify(folder, &error))?;
+        Ok(Self::new(db, folder, profile, pacer))
     }
 
     fn new(db: DB, folder: &Path, profile: Profile, pacer: CompactionPacer) -> Self {
@@ -121,6 +127,9 @@ impl RocksEngine {
 
     fn stop(&self, error: &rocksdb::Error) -> StorageError {
         self.stopped.store(true, Ordering::Release);
+        if error.as_ref().ends_with(NO_SUCH_FILE) {
+            return corruption(&self.folder, error);
+        }
         storage_error(&self.folder, error)
     }
 }
@@ -241,6 +250,20 @@ impl Engine for RocksEngine {
             }
         }
         Ok(old.into_iter().collect())
+    }
+
+    fn ensure_files_exist(&self) -> Result<(), StorageError> {
+        let live = || self.db.live_files().map_err(|error| storage_error(&self.folder, &error));
+        for file in live()? {
+            let path = self.folder.join(file.name.trim_start_matches('/'));
+            // A compaction may have replaced it meanwhile.
+            if matches!(path.try_exists(), Ok(false))
+                && live()?.iter().any(|other| other.name == file.name)
+            {
+                return Err(StorageError::corrupt(path.display().to_string(), "it is missing"));
+            }
+        }
+        ensure_current_exists(&self.folder)
     }
 
     fn is_backlogged(&self) -> bool {
@@ -369,12 +392,29 @@ fn memtable_bytes(mib: Range<usize>) -> usize {
 
 /// For a read, a bad sector or a lost file is damage too. RocksDB passes on only the text of the system's error.
 pub(crate) fn read_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
-    const LOST: [&str; 3] = ["Input/output error", "I/O error", "No such file or directory"];
-    let text = error.to_string();
-    if LOST.iter().any(|reason| text.ends_with(reason)) {
+    const LOST: [&str; 3] = ["Input/output error", "I/O error", NO_SUCH_FILE];
+    // These result from a flipped bit in a part of a file that has no checksum.
+    let is_unreadable = matches!(
+        error.kind(),
+        ErrorKind::NotFound | ErrorKind::NotSupported | ErrorKind::InvalidArgument
+    );
+    if is_unreadable || LOST.iter().any(|reason| error.as_ref().ends_with(reason)) {
         return corruption(folder, error);
     }
     storage_error(folder, error)
+}
+
+/// Without this file, RocksDB would create an empty database and delete the tables.
+fn ensure_current_exists(folder: &Path) -> Result<(), StorageError> {
+    let is_table =
+        |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|it| it == "sst");
+    if matches!(folder.join("CURRENT").try_exists(), Ok(false))
+        && std::fs::read_dir(folder).is_ok_and(|entries| entries.flatten().any(is_table))
+    {
+        let what = format!("database {}", folder.display());
+        return Err(StorageError::corrupt(what, "its file CURRENT is missing"));
+    }
+    Ok(())
 }
 
 fn corruption(folder: &Path, error: &rocksdb::Error) -> StorageError {

@@ -20,6 +20,14 @@ const KEYRING_LABEL: &str = "keyring";
 pub struct RootKey(Zeroizing<[u8; 32]>);
 
 impl RootKey {
+    /// The key of scheduled backups in a cluster that has no file with one.
+    ///
+    /// # Errors
+    /// [`StorageError::Key`], which does not happen for a valid root key.
+    pub fn backup_key(&self) -> Result<MasterKey, StorageError> {
+        MasterKey::from_secret(&Secret::new(self.subkey("conclave backup key v1").to_vec()))
+    }
+
     /// The label under which a master key encrypts it.
     pub const LABEL: &str = "root key";
 

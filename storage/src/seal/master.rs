@@ -16,6 +16,7 @@ use crate::util::encoding::{Reader, hex};
 
 const VERSION: u8 = 1;
 const KEY_ID_BYTES: usize = 8;
+const SEAL_LABEL: &str = "conclave master seal v1";
 
 /// A node's master key.
 pub struct MasterKey {
@@ -24,14 +25,29 @@ pub struct MasterKey {
     id: [u8; KEY_ID_BYTES],
 }
 
+impl Clone for MasterKey {
+    fn clone(&self) -> Self {
+        let key = SealingKey::new(&subkey(&self.bytes, SEAL_LABEL));
+        Self { bytes: self.bytes.clone(), key, id: self.id }
+    }
+}
+
 impl MasterKey {
     /// Creates a new key file with mode 0600; never overwrites an existing one.
     ///
     /// # Errors
     /// [`StorageError::Io`] when the file exists already or cannot be written.
     pub fn create(path: &Path) -> Result<Self, StorageError> {
-        let secret = Secret::random(32)?;
-        let digits = Zeroizing::new(hex(secret.expose_secret()));
+        let key = Self::from_secret(&Secret::random(32)?)?;
+        key.save(path).map(|()| key)
+    }
+
+    /// Writes this key as [`MasterKey::create`] writes a new one.
+    ///
+    /// # Errors
+    /// As [`MasterKey::create`].
+    pub fn save(&self, path: &Path) -> Result<(), StorageError> {
+        let digits = Zeroizing::new(hex(&self.bytes[..]));
         let text = Zeroizing::new(format!("{}\n", *digits));
         let mut file = OpenOptions::new()
             .write(true)
@@ -47,7 +63,7 @@ impl MasterKey {
                 .and_then(|folder| folder.sync_all())
                 .map_err(|error| StorageError::io("sync", folder, error))?;
         }
-        Self::from_secret(&secret)
+        Ok(())
     }
 
     /// Reads a key file.
@@ -92,7 +108,7 @@ impl MasterKey {
         let key = secret.to_key("the master key")?;
         let mut id = [0; KEY_ID_BYTES];
         id.copy_from_slice(&subkey(&key, "conclave master key id")[..KEY_ID_BYTES]);
-        Ok(Self { key: SealingKey::new(&subkey(&key, "conclave master seal v1")), id, bytes: key })
+        Ok(Self { key: SealingKey::new(&subkey(&key, SEAL_LABEL)), id, bytes: key })
     }
 
     /// Its 32 bytes, to encrypt them with another key.

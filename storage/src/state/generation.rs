@@ -98,6 +98,15 @@ pub(crate) fn read_current_generation(datadir: &Datadir) -> Result<Option<u64>, 
     })
 }
 
+/// Only the first generation is named before it is created.
+pub(crate) fn ensure_generation_exists(datadir: &Datadir, number: u64) -> Result<(), StorageError> {
+    let folder = generation_folder(datadir, number);
+    if number != 1 && datadir.disk().list_dir(&folder)?.is_empty() {
+        return Err(StorageError::corrupt(folder.display().to_string(), "it is missing"));
+    }
+    Ok(())
+}
+
 pub(super) fn write_current_generation(datadir: &Datadir, number: u64) -> Result<(), StorageError> {
     let name = format!("{}\n", generation_name(number));
     datadir.disk().replace_file(&datadir.state_dir().join(CURRENT_FILE), name.as_bytes())

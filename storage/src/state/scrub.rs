@@ -91,6 +91,7 @@ impl Scrub {
                 "a snapshot was installed during the scrub".into(),
             ));
         }
+        disk.remove(&datadir.set_aside_dir())?;
         let mut is_clean = disk.list_dir(&datadir.snapshots_dir())?.len() == 1
             && disk
                 .list_dir(&datadir.state_dir())?

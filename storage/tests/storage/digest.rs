@@ -5,7 +5,7 @@ use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::STATE_DIGEST;
 use conclave_domain::model::records::Revision;
 use conclave_storage::disk::sim::SimDisk;
-use conclave_storage::integrity::verify_after_damage;
+use conclave_storage::repair::Assessment;
 use conclave_storage::{AppliedMark, CommittedEntry, SeededBug, StateStore, StorageError};
 
 use crate::crash::copy_snapshot;
@@ -171,6 +171,6 @@ fn diverged_state_is_neither_changed_nor_copied_nor_opened_again() {
     assert!(matches!(store.apply(&[membership(LAST + 1)]), Err(StorageError::Stopped { .. })));
     assert!(matches!(snapshot.read_chunk(0, 0, 1), Err(StorageError::Diverged { index: 72 })));
     drop((store, snapshot));
-    verify_after_damage(&datadir).unwrap();
+    assert!(Assessment::after_alarm(&datadir).unwrap().is_none());
     assert!(matches!(StateStore::open(&datadir), Err(StorageError::Diverged { index: 72 })));
 }

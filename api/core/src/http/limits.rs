@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use crate::error::ApiError;
 
-/// Most open connections; more wait in the listener's backlog.
+/// Most open connections, if there are enough [descriptors](super::descriptors); more wait in the listener's backlog.
 pub const CONNECTIONS_MAX: usize = 16_384;
 /// Most connections that wait to be accepted. Linux lowers it to `net.core.somaxconn`.
 pub const BACKLOG_MAX: u32 = 16_384;

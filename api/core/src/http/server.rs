@@ -27,10 +27,10 @@ use tokio_rustls::TlsAcceptor;
 
 pub use crate::http::client_certificates::CertificateDemand;
 use crate::http::client_certificates::{AnyClientCertificate, proven_chain};
+use crate::http::descriptors::{self, FullListener};
 use crate::http::disconnect::Disconnect;
 use crate::http::limits::{
-    BACKLOG_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX,
-    HEADER_TIME_MAX, STREAMS_MAX,
+    BACKLOG_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX, STREAMS_MAX,
 };
 use crate::http::proxy_protocol::ProxyProtocol;
 use crate::http::service::{HttpService, Peer};
@@ -212,9 +212,11 @@ async fn accept_connections(
 ) {
     // Each connection holds a receiver until it has ended.
     let stop = watch::Sender::new(());
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let connections_max = descriptors::connections_max(descriptors::limit(), tls.is_some());
+    let (permits, mut failures) = (Arc::new(Semaphore::new(connections_max)), 0_u64);
     let protocol = Arc::new(connection_builder());
     loop {
+        let full = (permits.available_permits() == 0).then(FullListener::new);
         // Get a permit before accepting, so that surplus connections wait in the backlog.
         let permit = tokio::select! {
             () = &mut shutdown => break,
@@ -223,13 +225,17 @@ async fn accept_connections(
                 Err(_closed) => break,
             },
         };
+        drop(full);
         let (stream, address) = tokio::select! {
             () = &mut shutdown => break,
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     // Out of file descriptors or similar: pause, or the loop would spin.
-                    tracing::warn!(%error, "http.accept");
+                    failures += 1;
+                    if failures.is_power_of_two() || failures.is_multiple_of(1024) {
+                        tracing::warn!(%error, failures, "http.accept");
+                    }
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 }

@@ -31,6 +31,8 @@ const fn health_status(ok: bool) -> (StatusCode, HeaderValue) {
 const CONJUR_HEALTH_HEADER: HeaderName = HeaderName::from_static("conjur-health");
 /// Tells a load balancer to prefer nodes that do not send it.
 const FALLBACK_HEADER: HeaderName = HeaderName::from_static("x-conclave-fallback");
+/// Lets a production load balancer refuse a rehearsal, which has certificates of the same CA.
+const REHEARSAL_HEADER: HeaderName = HeaderName::from_static("x-conclave-rehearsal");
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let mut report = HealthReport::of(&call.services);
@@ -83,7 +85,10 @@ pub(crate) async fn ready(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         obstacle => ready_status(obstacle.is_none()),
     };
     let readiness = Readiness { ready: obstacle.is_none(), reason: obstacle.map(str::to_owned) };
-    let response = ApiResponse::json(&readiness).status(status);
+    let mut response = ApiResponse::json(&readiness).status(status);
+    if conclave_api_core::rehearsal::is_active() {
+        response = response.header(REHEARSAL_HEADER, HeaderValue::from_static("true"));
+    }
     Ok(if report.status.role == RaftRole::Passive {
         response.header(FALLBACK_HEADER, HeaderValue::from_static("passive"))
     } else {

@@ -19,7 +19,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     };
     let chain = services.state.read(|view| view.state.audit_head().last);
     services.metrics.update_gauges(&services.spool.status(), chain, &services.proposer.status());
-    let mut answer = ApiResponse::text(render());
+    let mut text = render();
+    if let Ok(cluster) = services.cluster_port() {
+        text.push_str(&cluster.problem_metric().await);
+    }
+    let mut answer = ApiResponse::text(text);
     answer.content_type = Some(HeaderValue::from_static("text/plain; version=0.0.4"));
     Ok(answer)
 }

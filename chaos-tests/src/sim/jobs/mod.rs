@@ -74,7 +74,11 @@ pub(super) async fn run(
     }
     load.abort();
     replay::check(&cluster.simulation);
-    Ok(Finished { simulation: Rc::clone(&cluster.simulation), faults: nemesis.injected() })
+    Ok(Finished {
+        simulation: Rc::clone(&cluster.simulation),
+        faults: nemesis.injected(),
+        repairs: 0,
+    })
 }
 
 /// What `conclave cluster confirm-time` does. The operator repeats it until it succeeds.

@@ -66,7 +66,11 @@ pub(super) async fn run(
         () = scenario => {}
     }
     replay::check(&cluster.simulation);
-    Ok(Finished { simulation: Rc::clone(&cluster.simulation), faults: nemesis.injected() })
+    Ok(Finished {
+        simulation: Rc::clone(&cluster.simulation),
+        faults: nemesis.injected(),
+        repairs: 0,
+    })
 }
 
 async fn run_scenario(cluster: &Rc<Cluster>, nemesis: &mut Nemesis, tenant: Option<JoinSet<()>>) {

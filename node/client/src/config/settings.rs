@@ -54,6 +54,15 @@ pub fn conjurrc_path(environment: &ClientEnvironment) -> Result<PathBuf, Failure
         })
 }
 
+/// Whether the environment or a file may name a server, even if the settings are incomplete.
+pub fn is_client_configured() -> bool {
+    let environment = ClientEnvironment::read();
+    environment.appliance_url.is_some()
+        || environment.conjurrc.is_some()
+        || conjurrc_path(&environment).is_ok_and(|path| path.exists())
+        || Path::new(SYSTEM_CONJURRC).exists()
+}
+
 impl Settings {
     /// The path of `.netrc`, for a command that cannot work without it.
     pub(crate) fn netrc_path(&self) -> Result<&Path, Failure> {

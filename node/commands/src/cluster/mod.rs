@@ -1,6 +1,7 @@
 //! `conclave cluster …` and `conclave account …`: the members and the accounts of a cluster.
 
 pub mod cert;
+mod feature_level;
 mod haproxy;
 mod history;
 mod seed;
@@ -10,10 +11,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::terminal::output::{OutputFormat, refuse_journal};
+use conclave_client::terminal::output::{OutputFormat, print_note, refuse_journal};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::Leader;
+use conclave_operations::sites::CONFIRM_REMOVAL;
 use conclave_operations::{
     ConfirmTime, CreateAccount, DeleteAccount, Drain, GetStatus, HashState, LiftFence,
     ListAccounts, RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
@@ -23,12 +25,14 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use self::cert::ClusterCertCommand;
+use self::feature_level::FeatureLevelCommand;
 use self::haproxy::HaproxyArgs;
 use self::history::ClusterHistoryArgs;
 use self::seed::SeedArgs;
 use self::status::{ClusterStatusArgs, members_text};
 use crate::connection::config_arg::ConfigArg;
-use crate::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
+use crate::connection::{CLUSTER_HELP, Connection, NodeArg, OPERATE_HELP, send};
+use crate::terminal::confirm::confirm_cluster_id;
 
 /// The `cluster` commands that a running node carries out.
 #[derive(Debug, Subcommand)]
@@ -67,9 +71,8 @@ pub enum ClusterCommand {
     Drain(DrainArgs),
     /// Remove a member from the cluster immediately.
     ///
-    /// To remove the leader, run `cluster transfer-leader` first. To add a removed node again, empty its data
-    /// directory and join with a new seed. Before you remove the last voter of an unreachable site, confirm that nobody
-    /// has promoted that site.
+    /// To remove the leader, run `cluster transfer-leader` first. To add a removed node again, move its data
+    /// directory aside and join with a new seed. Removing the last voter of an unreachable site requires a confirmation.
     #[command(after_help = OPERATE_HELP)]
     Remove(RemoveArgs),
     /// Return a cluster to service after a recovered copy has fenced it by mistake.
@@ -85,6 +88,9 @@ pub enum ClusterCommand {
     /// moves it to the time of the voters' clocks. Audit records, history, trash and backups keep their age, unless
     /// you add --after-downtime.
     ConfirmTime(ConfirmTimeArgs),
+    /// Hold the feature level during an upgrade, or release it.
+    #[command(subcommand)]
+    FeatureLevel(FeatureLevelCommand),
     /// Show a hash of the node's state. Members at the same log index have the same hash.
     #[command(after_help = CLUSTER_HELP)]
     StateHash(NodeArg),
@@ -129,6 +135,27 @@ pub struct RemoveArgs {
     /// Remove the member even if no other reachable member has all of its audit records.
     #[arg(long)]
     lose_audit_records: bool,
+    /// ID of the cluster. Skips the confirmation prompt for the last voter of an unreachable site.
+    #[arg(long, value_name = "CLUSTER_ID")]
+    confirm: Option<String>,
+}
+
+async fn remove(args: &RemoveArgs, output: OutputFormat) -> Result<(), Failure> {
+    let mut connection = Connection::open(&args.config).await?;
+    let (member, lose_audit_records) = (args.member.clone(), args.lose_audit_records);
+    let mut request = RemoveMember { member, lose_audit_records, confirm: None };
+    let mut result = connection.send(&request).await;
+    if let Err(failure) = &result
+        && let Some((risk, _)) = failure.message.split_once(CONFIRM_REMOVAL)
+    {
+        print_note(Text::line(risk));
+        let cluster_id = connection.status().await?.cluster_id;
+        confirm_cluster_id(args.confirm.as_deref(), &cluster_id, "the cluster")?;
+        request.confirm = Some(cluster_id);
+        result = connection.send(&request).await;
+    }
+    result?;
+    output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
 }
 
 /// Arguments of `cluster confirm-time`.
@@ -244,11 +271,8 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 text.to_owned()
             })
         }
-        ClusterCommand::Remove(args) => {
-            let (member, lose_audit_records) = (args.member.clone(), args.lose_audit_records);
-            send(&args.config, &RemoveMember { member, lose_audit_records }).await?;
-            output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
-        }
+        ClusterCommand::Remove(args) => remove(&args, output).await,
+        ClusterCommand::FeatureLevel(command) => feature_level::run(command, output).await,
         ClusterCommand::Unfence(UnfenceArgs { config, confirm, force }) => {
             let lifted = send(&config, &LiftFence { confirm, force }).await?;
             output.show(&lifted, || {

@@ -103,7 +103,11 @@ pub(crate) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
             return Err(Failure::new(Exit::Refused, text));
         }
         connection
-            .send(&RemoveMember { member: member.clone(), lose_audit_records: false })
+            .send(&RemoveMember {
+                member: member.clone(),
+                lose_audit_records: false,
+                confirm: None,
+            })
             .await?;
     }
     let from = args.cidr.join(", ");

@@ -47,6 +47,9 @@ pub struct SetArgs {
     /// Its value. Separate the items of a list with commas. Use none to store that a setting has no value.
     #[arg(allow_negative_numbers = true)]
     value: String,
+    /// Further names and values, which are stored in the same step.
+    #[arg(allow_negative_numbers = true, value_name = "KEY VALUE")]
+    more: Vec<String>,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -109,7 +112,15 @@ fn source(setting: &SettingStatus, node: &str) -> String {
 }
 
 pub(crate) async fn set(args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
-    let changes = SettingChanges { set: [(args.key, args.value)].into(), unset: Vec::new() };
+    let mut changes = SettingChanges { set: [(args.key, args.value)].into(), unset: Vec::new() };
+    for pair in args.more.chunks(2) {
+        let problem = match pair {
+            [key, value] if changes.set.insert(key.clone(), value.clone()).is_none() => continue,
+            [_, _] => "is specified twice",
+            _ => "has no value; separate the items of a list with commas",
+        };
+        return Err(Failure::new(Exit::Usage, format!("{:.64} {problem}", pair[0])));
+    }
     change(Connection::open(&args.change.config).await?, changes, &args.change, output).await
 }
 

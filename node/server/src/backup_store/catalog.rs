@@ -127,7 +127,7 @@ impl Catalog {
                 (Some(info), BackupKey::Master(key)) if info.master_key != key.id() => {
                     let text = format!(
                         "{object} was encrypted with the backup key {}, but the given key is {}; \
-                         specify the right one with --backup-key-file",
+                         specify the right one with --backup-key-file, or use --share",
                         info.master_key,
                         key.id()
                     );
@@ -189,7 +189,8 @@ impl Catalog {
         }
     }
 
-    /// The complete backups up to `newest` with its timeline and this key, oldest first.
+    /// The complete backups up to `newest` with its timeline and this key, oldest first. The verified backups with the
+    /// cluster's own keys belong together, because the same shares or their successors open them.
     pub(super) fn series(
         &self,
         newest: &BackupName,
@@ -200,10 +201,18 @@ impl Catalog {
             (&name.cluster, &name.timeline) == (&newest.cluster, &newest.timeline)
                 && name.at <= newest.at
         });
+        let has_cluster_key = self
+            .describe(newest)
+            .is_some_and(|info| info.has_cluster_key && info.master_key == key_id);
         let described = names.filter_map(|name| {
-            let found = self.description(&name).filter(|found| found.info.master_key == key_id)?;
+            let Some(found) = self.description(&name) else {
+                tracing::warn!(%name, "backup.unreadable: retention skips a backup whose description cannot be read");
+                return None;
+            };
             let condition = found.condition(&name, &objects);
-            Some((name, condition))
+            let has_earlier_key =
+                has_cluster_key && found.info.has_cluster_key && condition == Condition::Readable;
+            (found.info.master_key == key_id || has_earlier_key).then_some((name, condition))
         });
         Ok(described.collect())
     }

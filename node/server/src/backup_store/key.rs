@@ -1,4 +1,7 @@
-//! Reads the backup key.
+//! Finds the key of scheduled backups: the one in `backup.key_file`, or else the cluster's own.
+//!
+//! The cluster's key is derived from the root key, so it is replaced together with that. It is lost with the cluster, so it
+//! is used only if there are recovery shares, which open the backups too.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -6,9 +9,31 @@ use std::path::Path;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_storage::seal::MasterKey;
 
+use crate::config::BackupConfig;
+use crate::running_node::RunningNode;
 use crate::secret_file;
 
 const FILE_BYTES_MAX: u64 = 1024;
+
+pub(crate) const NEEDS_SHARES: &str = "nothing outside the cluster could open its backups; create recovery \
+                                       shares with `conclave keys recovery create`, or set backup.key_file";
+
+pub(super) async fn key_of(
+    node: &RunningNode,
+    config: &BackupConfig,
+) -> Result<MasterKey, Failure> {
+    match config.key_file.clone() {
+        Some(path) => node.core.control.blocking(move || load_key(&path)).await,
+        None => cluster_key(node),
+    }
+}
+
+pub(crate) fn cluster_key(node: &RunningNode) -> Result<MasterKey, Failure> {
+    if node.core.state.read(|view| view.state.recovery_set().is_none()) {
+        return Err(Failure::new(Exit::Configuration, NEEDS_SHARES));
+    }
+    node.core.keys.current()?.root.backup_key().context(Exit::Fault, "backup key")
+}
 
 /// Reads the file `backup.key_file`.
 ///

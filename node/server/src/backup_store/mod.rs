@@ -21,6 +21,8 @@ pub use catalog::Catalog;
 pub use conclave_operations::results::StoredBackup;
 pub(crate) use directory::ensure_space;
 pub use key::load_key;
+pub(crate) use key::{NEEDS_SHARES, cluster_key};
+pub use name::is_scheduled;
 pub use selection::Selection;
 pub(crate) use upload::{BACKUP_JOB, back_up, count_expired, inspect_newest, record_failure};
 pub(crate) use verify::read_everything;

@@ -56,6 +56,11 @@ impl BackupName {
     }
 }
 
+/// Whether a file is named like a backup in a store.
+pub fn is_scheduled(file: &std::path::Path) -> bool {
+    file.file_name().and_then(|name| BackupName::parse(name.to_str()?, DATA)).is_some()
+}
+
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = OffsetDateTime::from_unix_timestamp(self.at.seconds())

@@ -116,13 +116,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = StoreConfig::Directory(dir.path().to_owned());
         let catalog = Catalog::open(&store).unwrap();
-        let config = BackupConfig {
-            store,
-            key_file: "unused".into(),
-            every: Duration::ZERO,
-            keep: 24,
-            keep_days: 30,
-        };
+        let config =
+            BackupConfig { store, key_file: None, every: Duration::ZERO, keep: 24, keep_days: 30 };
         let write = |name: String, text: &str| {
             std::fs::write(dir.path().join(&name), text).unwrap();
             name
@@ -201,8 +196,7 @@ mod tests {
         let store = StoreConfig::Directory(dir.path().to_owned());
         let catalog = Catalog::open(&store).unwrap();
         let every = Duration::from_hours(1);
-        let config =
-            BackupConfig { store, key_file: "unused".into(), every, keep: 2, keep_days: 30 };
+        let config = BackupConfig { store, key_file: None, every, keep: 2, keep_days: 30 };
         let at = |hour: i64| BackupName {
             at: Timestamp((480_000 + hour) * 3_600_000),
             index: 1,

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Retention;
+use conclave_domain::model::recovery_set::RecoverySet;
 use conclave_domain::types::time::Timestamp;
 use conclave_operations::results::NewBackup;
 use conclave_storage::backup::BackupWriter;
@@ -13,7 +14,7 @@ use conclave_storage::seal::MasterKey;
 
 use super::catalog::{Catalog, Condition, awaits_verification};
 use super::directory::{ensure_space, ensure_store_space};
-use super::key::load_key;
+use super::key::key_of;
 use super::mount::ensure_mounted;
 use super::name::{BackupName, DATA, timeline_of};
 use super::retention::{expired, prune};
@@ -66,16 +67,24 @@ pub(crate) async fn inspect_newest(
     node: &RunningNode,
     config: &BackupConfig,
 ) -> Result<Newest, Failure> {
+    let key = key_of(node, config).await?.id();
+    let shares = node.core.state.read(|view| view.state.recovery_set().map(RecoverySet::id));
     let (config, cluster) = (config.clone(), node.identity.cluster_id.clone());
     let (timeline, control) = (timeline_of(node), node.core.control.clone());
     let data = node.config().node.data.clone();
     let inspect = move || {
-        let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
+        let catalog = Catalog::open(&config.store)?;
         ensure_mounted(&config.store, &data).map_err(|error| catalog.failure("use", &error))?;
         let all = catalog.usable_of(&cluster, &timeline, control.clock().last_agreed_time())?;
         let (newest, objects) = (all.last(), catalog.objects()?);
         let verified = all.iter().rfind(|name| !awaits_verification(name, &objects));
-        let used = newest.and_then(|name| Some(catalog.describe(name)?.master_key));
+        let info = newest.and_then(|name| catalog.describe(name));
+        // After a new root key or new shares, the operator needs a backup that they open.
+        let is_outdated = config.key_file.is_none()
+            && info.as_ref().is_some_and(|it| {
+                it.has_cluster_key && (&it.master_key, &it.recovery_set) != (&key, &shares)
+            });
+        let used = info.map(|info| info.master_key).filter(|_| config.key_file.is_some());
         let warning = used.filter(|used| *used != key).map(|used| {
             format!("the newest backup requires key {used}, but backup.key_file contains key {key}")
         });
@@ -84,7 +93,7 @@ pub(crate) async fn inspect_newest(
             Some(unverified_warning(&catalog.why_unverified(name)))
         });
         let [stored_at, verified_at] = [newest, verified].map(|name| Some(name?.at));
-        Ok(Newest { stored_at, verified_at, warning })
+        Ok(Newest { stored_at: stored_at.filter(|_| !is_outdated), verified_at, warning })
     };
     node.core.control.blocking(inspect).await
 }
@@ -109,10 +118,13 @@ pub(crate) async fn back_up(
     node: &RunningNode,
     config: &BackupConfig,
 ) -> Result<Uploaded, Failure> {
-    let (control, key_file) = (&node.core.control, config.key_file.clone());
-    let key = control.blocking(move || load_key(&key_file)).await?;
+    let (control, key) = (&node.core.control, key_of(node, config).await?);
     let timeline = timeline_of(node);
-    let (at, info, writer) = backup::begin(node, &key).await?;
+    let (at, mut info, writer) = backup::begin(node, &key).await?;
+    info.has_cluster_key = config.key_file.is_none();
+    if info.has_cluster_key && info.recovery_set.is_none() {
+        return Err(Failure::new(Exit::Configuration, super::key::NEEDS_SHARES));
+    }
     if timeline_of(node) != timeline {
         return Err(Failure::new(
             Exit::Unavailable,
@@ -158,8 +170,9 @@ pub(crate) async fn count_expired(
 ) -> Result<usize, Failure> {
     let (cluster, timeline) = (node.identity.cluster_id.clone(), timeline_of(node));
     let time = node.core.control.clock().retention().await?;
+    let key = key_of(node, &config).await?.id();
     let count = move || {
-        let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
+        let catalog = Catalog::open(&config.store)?;
         let Some(newest) = catalog.usable_of(&cluster, &timeline, time.now)?.pop() else {
             return Ok(0);
         };

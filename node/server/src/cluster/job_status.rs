@@ -30,7 +30,11 @@ pub(crate) fn statuses(
 pub(crate) fn problems(control: &Control, member: &str) -> Vec<Problem> {
     let problem = |JobReport { spec, condition, .. }| match condition {
         Condition::Inactive | Condition::Suspended | Condition::Working => None,
-        Condition::Degraded(reason) => Some(Problem::warning(spec.problem, reason, spec.remedy)),
+        Condition::Degraded(reason) => {
+            let new = if spec.is_critical { Problem::critical } else { Problem::warning };
+            let problem = new(spec.problem, reason, spec.remedy);
+            Some(if spec.is_of_member { problem.on_member(member) } else { problem })
+        }
         Condition::Failing(error) => {
             let message = format!("The job {} is failing on member {member}: {error}.", spec.name);
             Some(Problem::warning(spec.problem, message, spec.remedy).on_member(member))

@@ -19,6 +19,8 @@ use crate::unseal::Coverage;
 
 /// A member that was not heard for this long is silent.
 const SILENT_AFTER_MS: u128 = 3000;
+/// A running member reports more often than this, even if replication to it is held up.
+pub(crate) const REPORT_MS_MAX: u64 = 3_500;
 
 /// What the leader knows about the members, by their ids. It travels as JSON, so only add fields.
 pub type Observations = BTreeMap<u64, Observation>;
@@ -52,6 +54,9 @@ pub struct Observation {
     /// The problems of its jobs, and on the leader's own entry those that no other member can know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
+    /// Why it does not respond, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<Problem>,
     /// The recovery shares that can unseal it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,

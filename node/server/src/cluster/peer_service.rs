@@ -3,6 +3,7 @@
 //! [`crate::running_node::peer_client`] makes them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -14,9 +15,9 @@ use conclave_control::{Control, SERVICE_TIME};
 use conclave_domain::model::cluster::SettingValues;
 use conclave_domain::model::command::{Command, codec};
 use conclave_raft::node::status::NodeState;
-use conclave_raft::transport::service::SERVICE_RETIRE;
+use conclave_raft::transport::service::{SERVICE_FAULT, SERVICE_RETIRE};
 use conclave_raft::{
-    PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
+    CallError, PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
 };
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -27,12 +28,13 @@ use super::audit_groups::{AuditGroups, Urgency};
 use super::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
+use super::diagnosis::{Diagnoses, SERVICE_REACH};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::retirement::{RetirementService, SERVICE_MAJORITY, Verdict};
 use super::scrubber::Scrubber;
-use super::{job_status, site_health};
+use super::{host_health, job_status, site_health};
 use crate::admin::health::Problem;
 use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};
@@ -85,6 +87,8 @@ type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 const DISK_SPACE_TTL: Duration = Duration::from_secs(10);
 /// A member reports a problem if its state is this much older than the last message of a leader.
 const STALE_AFTER: Duration = Duration::from_secs(10);
+/// How long another member may take to respond when this one is asked whether it can reach it.
+pub(crate) const REACH_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The status that a member reports to the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +121,9 @@ pub struct PeerStatus {
     /// The digests of its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digests: Option<DigestReport>,
+    /// The median duration of its recent syncs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_time: Option<Duration>,
 }
 
 /// Handles calls of other nodes.
@@ -141,6 +148,10 @@ pub struct PeerService {
     pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
     pub(crate) divergence: Divergence,
+    pub(crate) diagnoses: Diagnoses,
+    pub(crate) lacks_inodes: AtomicBool,
+    /// While it is set, this node offers no feature level beyond the cluster's.
+    pub(crate) has_pending_hold: AtomicBool,
 }
 
 impl PeerService {
@@ -174,6 +185,9 @@ impl PeerService {
             coverage: ArcSwapOption::empty(),
             scrubber,
             divergence: Divergence::open(control.clone()),
+            diagnoses: Diagnoses::default(),
+            lacks_inodes: AtomicBool::new(false),
+            has_pending_hold: AtomicBool::new(false),
         })
     }
 
@@ -301,13 +315,22 @@ impl PeerService {
 
     /// What this node reports about itself.
     pub(crate) fn own_status(&self) -> Result<PeerStatus, ServiceError> {
-        let (app, level) = self.app()?;
+        let (app, mut level) = self.app()?;
+        if self.has_pending_hold.load(Ordering::Acquire) {
+            level = self.control.state().read(|view| view.state.feature_level());
+        }
         let config = self.join_service.config.get().map(|config| config.borrow().clone());
         let name = config.as_ref().map_or("", |config| &config.node.name);
         let mut problems = job_status::problems(&self.control, name);
         problems.extend(self.raft.strays().into_iter().map(site_health::stray));
         problems.extend(self.retirement.problem());
-        if self.raft.staleness().is_some_and(|age| age > self.raft.leader_silence() + STALE_AFTER) {
+        problems.extend(host_health::problems(&self.raft, name));
+        problems.extend(
+            self.lacks_inodes.load(Ordering::Relaxed).then(|| host_health::inodes_low(name)),
+        );
+        if self.raft.staleness().is_some_and(|age| age > self.raft.leader_silence() + STALE_AFTER)
+            && !problems.iter().any(|one| one.code == host_health::DISK_HANGING)
+        {
             problems.push(super::monitor::stale_member(name));
         }
         Ok(PeerStatus {
@@ -321,7 +344,21 @@ impl PeerService {
             backup: self.backups.status(self.control.now()),
             coverage: self.coverage.load().as_deref().cloned(),
             digests: self.divergence.report(),
+            sync_time: self.raft.disk_latency().sync,
         })
+    }
+
+    /// A node that is still starting refuses the call, but has been reached.
+    pub(crate) async fn can_reach(&self, member: u64) -> bool {
+        let response = self.raft.call(member, SERVICE_HEALTH, Vec::new(), REACH_DEADLINE).await;
+        matches!(response, Ok(_) | Err(CallError::Refused { .. }))
+    }
+
+    fn record_fault(&self, node_key: [u8; 32], body: &[u8]) {
+        let list = self.raft.members();
+        if let Some(member) = list.members.values().find(|one| one.info.node_key == node_key) {
+            self.diagnoses.record_notice(member.id, body);
+        }
     }
 
     async fn transfer(&self, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
@@ -361,6 +398,13 @@ impl Service for PeerService {
                 (SERVICE_MAJORITY, PeerKind::Member(_)) => {
                     serde_json::to_vec(&self.raft.majority())
                         .map_err(|error| ServiceError(error.to_string()))
+                }
+                (SERVICE_FAULT, PeerKind::Joiner(node_key)) => {
+                    self.record_fault(node_key, &body);
+                    Ok(Vec::new())
+                }
+                (SERVICE_REACH, PeerKind::Member(_)) => {
+                    Ok(vec![self.can_reach(decode_u64(&body).unwrap_or(0)).await.into()])
                 }
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),

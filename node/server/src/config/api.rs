@@ -40,18 +40,18 @@ section! {
 
         /// The IP addresses or CIDR ranges of load balancers that terminate TLS. The node trusts the `X-Forwarded-For`
         /// header only from these addresses. Loopback addresses are not trusted unless they are listed.
-        trusted_proxies: Vec<IpNet> = "trusted_proxies".default(EMPTY).scope(Scope::Node).reloadable(),
+        trusted_proxies: Vec<IpNet> = "trusted_proxies".default(EMPTY).scope(Scope::Fallback).socket_only(),
             |it| it.list(network);
 
         /// The IP addresses or CIDR ranges of load balancers that pass TLS through and report the client address with
         /// version 2 of the PROXY protocol (`send-proxy-v2` in HAProxy). Connections from these addresses must start
         /// with a PROXY header.
-        proxy_protocol_from: Vec<IpNet> = "proxy_protocol_from".default(EMPTY).scope(Scope::Node).reloadable(),
+        proxy_protocol_from: Vec<IpNet> = "proxy_protocol_from".default(EMPTY).scope(Scope::Fallback).socket_only(),
             |it| it.list(network);
 
         /// If true, connections from the addresses in `api.proxy_protocol_from` are also accepted without a PROXY
         /// header. Use this while you reconfigure a load balancer, or if other clients share its address.
-        proxy_protocol_optional: bool = "proxy_protocol_optional".default(false).scope(Scope::Node).reloadable(), flag;
+        proxy_protocol_optional: bool = "proxy_protocol_optional".default(false).scope(Scope::Fallback).socket_only(), flag;
 
         /// The path of a Unix socket for local authentication, such as `"/run/conclave/authn-local.sock"`. Any process
         /// that can open the socket can obtain an access token for any role, so it is created with mode 0600. An empty

@@ -164,8 +164,8 @@ pub(super) fn read_audit(checker: &mut Checker<'_>) -> Option<AuditConfig> {
         let fix = "also set audit.retention_days, because only expired records are archived";
         checker.refuse(invalid("audit.archive", true, fix));
     }
-    if audit.archive && !checker.has_section("backup") {
-        let fix = "add a [backup] section, because archives are written to the backup store";
+    if audit.archive && !checker.needs_backup_store() {
+        let fix = "also set backup.to, because archives are written to the backup store";
         checker.refuse(invalid("audit.archive", true, fix));
     }
     Some(audit)

@@ -20,15 +20,17 @@ const MINUTES: RangeInclusive<f64> = 0.05..=525_600.0;
 const KEEP_DAYS_MAX: u32 = 36_500;
 
 section! {
-    /// These settings schedule encrypted backups. Without this section, the node creates no scheduled backups.
+    /// These settings schedule encrypted backups. If the cluster has stored `backup.to`, every voter uses that store. A
+    /// member whose file sets `backup.to` takes all settings of the store from its file instead.
     BackupSection = "backup", Optional {
         /// The backup store: an existing directory outside `node.data`, or a URL of the form `"s3://bucket/prefix"`,
-        /// `"gs://bucket/prefix"` or `"az://container/prefix"`. The prefix is optional. This setting is required in
-        /// this section.
-        to: Option<String> = "to".example("/var/backups/conclave").reloadable(), string_if_set;
+        /// `"gs://bucket/prefix"` or `"az://container/prefix"`. The prefix is optional. Without this setting,
+        /// no scheduled backups are created.
+        to: Option<String> = "to".example("/var/backups/conclave").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The file that contains the backup key, which `conclave backup key` generates. The file is read for each
-        /// backup. This setting is required in this section.
+        /// backup. By default, the cluster uses a key of its own, and must have recovery shares, which open the backups.
         key_file: Option<String> = "key_file".example("/etc/conclave/backup.key").reloadable(), string_if_set;
 
         /// The number of minutes between backups, from 0.05 to 525600.
@@ -47,57 +49,64 @@ section! {
         /// The HTTPS URL of the storage service, without a path. Plain HTTP is accepted for a service on the same
         /// machine. The default is the public endpoint of Amazon S3 for `backup.region`, of Google Cloud Storage, or of
         /// Azure Blob Storage for `backup.account`. This setting is not allowed for a directory.
-        endpoint: Option<String> = "endpoint".example("https://s3.example.com:9000").reloadable(), string_if_set;
+        endpoint: Option<String> = "endpoint".example("https://s3.example.com:9000").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The region of the bucket. The default is `"us-east-1"`. This setting is allowed only for an S3 store.
-        region: Option<String> = "region".example("eu-west-1").reloadable(), string_if_set;
+        region: Option<String> = "region".example("eu-west-1").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The name of the Azure storage account. This setting is required for an Azure store.
-        account: Option<String> = "account".example("examplebackups").reloadable(), string_if_set;
+        account: Option<String> = "account".example("examplebackups").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The only source of credentials for the storage service: `"file"` (the default), `"instance"` for the
         /// identity of the machine, `"web-identity"` (S3 and Azure), `"ecs-task"` (S3) or `"eks-pod"` (S3).
-        credentials: Option<String> = "credentials".example("instance").reloadable(), string_if_set;
+        credentials: Option<String> = "credentials".example("instance").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The file that contains the credentials, which is read for each backup: an AWS shared credentials file, the
         /// JSON key of a Google service account, or an Azure account key or shared access signature. It is required if
         /// the source of credentials is `"file"`, and not allowed for a directory.
-        credentials_file: Option<String> = "credentials_file".example("/etc/conclave/backup-credentials").reloadable(),
+        credentials_file: Option<String> = "credentials_file".example("/etc/conclave/backup-credentials").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The URL, without a path, of the metadata or token service that issues the credentials. The default is the
         /// cloud provider's standard address for `backup.credentials`.
-        credentials_endpoint: Option<String> = "credentials_endpoint".example("https://sts.example.com").reloadable(),
+        credentials_endpoint: Option<String> = "credentials_endpoint".example("https://sts.example.com").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The file that contains the token of the workload. It is required for the sources `"web-identity"` and
         /// `"eks-pod"`.
-        token_file: Option<String> = "token_file".example("/etc/conclave/backup-token").reloadable(),
+        token_file: Option<String> = "token_file".example("/etc/conclave/backup-token").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The AWS role to assume. It is required for an S3 store with the source `"web-identity"`.
-        role_arn: Option<String> = "role_arn".example("arn:aws:iam::123456789012:role/backup").reloadable(),
+        role_arn: Option<String> = "role_arn".example("arn:aws:iam::123456789012:role/backup").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The client ID of the Azure identity. It is required for the source `"web-identity"`. With `"instance"`, it
         /// selects a user-assigned managed identity.
-        client_id: Option<String> = "client_id".example("00001111-aaaa-2222-bbbb-3333cccc4444").reloadable(),
+        client_id: Option<String> = "client_id".example("00001111-aaaa-2222-bbbb-3333cccc4444").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The ID of the Microsoft Entra tenant. It is required for an Azure store with the source `"web-identity"`.
-        tenant_id: Option<String> = "tenant_id".example("aaaabbbb-0000-cccc-1111-dddd2222eeee").reloadable(),
+        tenant_id: Option<String> = "tenant_id".example("aaaabbbb-0000-cccc-1111-dddd2222eeee").scope(Scope::Fallback).socket_only(),
             string_if_set;
 
         /// The server-side encryption that uploads request, for a bucket policy that requires it: `"AES256"` or
         /// `"aws:kms"`. By default, the bucket's own setting applies. This setting is allowed only for an S3 store.
-        encryption: Option<String> = "encryption".example("aws:kms").reloadable(), string_if_set;
+        encryption: Option<String> = "encryption".example("aws:kms").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// The ID or ARN of the KMS key, if `backup.encryption` is `"aws:kms"`. The default is the AWS managed key.
-        kms_key_id: Option<String> = "kms_key_id".example("alias/backup").reloadable(), string_if_set;
+        kms_key_id: Option<String> = "kms_key_id".example("alias/backup").scope(Scope::Fallback).socket_only(),
+            string_if_set;
 
         /// A PEM file with the CA certificates used to verify the endpoint. By default, the system's CA certificates
         /// are used. This setting is not allowed for a directory.
-        ca_file: Option<String> = "ca_file".example("s3-ca.pem").reloadable(), string_if_set;
+        ca_file: Option<String> = "ca_file".example("s3-ca.pem").scope(Scope::Fallback).socket_only(),
+            string_if_set;
     }
 }
 
@@ -106,8 +115,8 @@ section! {
 pub struct BackupConfig {
     /// Where they are written.
     pub store: StoreConfig,
-    /// The file with the key that encrypts them.
-    pub key_file: PathBuf,
+    /// The file with the key that encrypts them; `None` for the cluster's own key.
+    pub key_file: Option<PathBuf>,
     /// The time between two backups.
     pub every: Duration,
     /// How many of the newest are kept; at least one.
@@ -166,10 +175,12 @@ impl fmt::Display for StoreConfig {
 
 /// An empty section schedules no backups.
 pub(super) fn read_backup(data: Option<&Path>, checker: &mut Checker<'_>) -> Option<BackupConfig> {
-    let raw = BackupSection::read(checker).filter(|_| checker.has_section("backup"))?;
+    let raw = BackupSection::read(checker).filter(|_| checker.needs_backup_store())?;
     let store = validate_store(&raw, data, checker);
-    let fix = "specify the path of a key file generated by `conclave backup key`";
-    let key_file = required_file("backup.key_file", raw.key_file.as_deref(), fix, checker);
+    let key_file = match &raw.key_file {
+        Some(text) => checker.parse("backup.key_file", text, path).map(Some),
+        None => Some(None),
+    };
     let BackupSection { every, keep, keep_days, .. } = raw;
     Some(BackupConfig { store: store?, key_file: key_file?, every, keep, keep_days })
 }
@@ -208,16 +219,6 @@ fn validate_store(
         checker.refuse(invalid("backup.to", to, fix));
     }
     Some(StoreConfig::Directory(directory))
-}
-
-fn required_file(
-    key: &'static str,
-    text: Option<&str>,
-    fix: &str,
-    checker: &mut Checker<'_>,
-) -> Option<PathBuf> {
-    let text = checker.check(text.ok_or_else(|| invalid(key, "", fix)))?;
-    checker.parse(key, text, path)
 }
 
 fn interval(it: Given<'_>) -> Parsed<Duration> {

@@ -23,6 +23,8 @@ pub(super) struct Sources {
     pub(super) stored: Values,
     /// The values of other members that keep more than those of this node.
     pub(super) kept: Values,
+    /// The stored keys with [`super::declaration::Scope::Fallback`].
+    pub(super) fallbacks: std::collections::BTreeSet<&'static str>,
     pub(super) environment: ServerEnvironment,
     pub(super) file: Values,
     /// The value of each setting that is in effect.
@@ -39,6 +41,12 @@ impl fmt::Debug for Sources {
 }
 
 impl Sources {
+    /// Whether the file takes precedence over a stored value. A file that names a backup store describes all of it.
+    pub(super) fn overrides(&self, key: &str) -> bool {
+        let is_of_own_store = key.starts_with("backup.") && self.file.contains_key("backup.to");
+        self.fallbacks.contains(key) && (is_of_own_store || self.file.contains_key(key))
+    }
+
     /// What the environment and the file of this node say about a setting.
     pub(super) fn local(&self, setting: &Setting) -> impl Iterator<Item = (Value, Source)> {
         let variable = setting.variable.and_then(|name| self.environment.get(name));
@@ -84,6 +92,7 @@ impl<'a> Checker<'a> {
         let shared = [(&self.sources.stored, Source::Stored), (&self.sources.kept, Source::Member)];
         let shared =
             shared.into_iter().filter_map(|(all, source)| Some((all.get(key)?.clone(), source)));
+        let shared = shared.filter(|_| !self.sources.overrides(key));
         let in_entry = key.rsplit_once('.').and_then(|(list, name)| {
             Some((self.sources.file.get(list)?.get(self.entry)?.get(name)?.clone(), Source::File))
         });
@@ -124,6 +133,11 @@ impl<'a> Checker<'a> {
     /// Whether the file has any setting of this section.
     pub(super) fn has_section(&self, name: &str) -> bool {
         self.sources.file.keys().any(|key| key.split('.').next() == Some(name))
+    }
+
+    /// Whether the cluster has stored a backup store, or the file has settings that need one.
+    pub(super) fn needs_backup_store(&self) -> bool {
+        self.is_set("backup.to") || self.has_section("backup")
     }
 
     pub(super) fn has_error(&self, key: &str) -> bool {

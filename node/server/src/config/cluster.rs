@@ -55,9 +55,13 @@ section! {
         leads: bool = "leads".default(true).reloadable(), flag;
 
         /// The highest feature level that this node reports as supported. The cluster moves to a new level once all
-        /// members support it, and never returns to a lower one. To be able to roll back an upgrade, set this to the
-        /// current level before you upgrade.
+        /// members support it, and never returns to a lower one. To be able to roll back an upgrade, run
+        /// `conclave cluster feature-level hold` instead, unless the cluster is below level 16.
         level_max: u32 = "feature_level_max".default(feature_level::NEWEST), level_max;
+
+        /// If true, the cluster stays at its current feature level, so that an upgrade can be rolled back. The commands
+        /// `conclave cluster feature-level hold` and `release` store and remove this setting.
+        holds_level: bool = "hold_feature_level".default(false).scope(Scope::Leader), flag;
     }
 }
 

@@ -19,6 +19,8 @@ pub enum Scope {
     Leader,
     /// The cluster can store it, and the members that share a backup store apply it.
     Store,
+    /// The cluster can store it for the members whose files do not set it, so they need not agree.
+    Fallback,
 }
 
 /// Which value of a setting deletes the least. A setting without a value deletes nothing.
@@ -113,6 +115,11 @@ impl Setting {
     /// Whether the cluster can store it.
     pub fn is_replicated(&self) -> bool {
         !matches!(self.scope, Scope::Machine | Scope::Node)
+    }
+
+    /// Whether members must agree on it, so that a stored value overrides their files.
+    pub fn must_agree(&self) -> bool {
+        self.is_replicated() && self.scope != Scope::Fallback
     }
 
     /// Whether it limits what is deleted automatically.

@@ -49,8 +49,9 @@ impl Config {
     /// What a reload of a new file does. The values that the cluster has stored continue to apply.
     pub(crate) fn reload_of(&self, new: &Self) -> ReloadResult {
         let (old_file, new_file) = (&self.sources.file, &new.sources.file);
-        let overridden =
-            self.sources.stored.keys().filter(|key| old_file.get(*key) != new_file.get(*key));
+        let overridden = self.sources.stored.keys().filter(|key| {
+            !self.sources.fallbacks.contains(*key) && old_file.get(*key) != new_file.get(*key)
+        });
         let overridden = overridden.map(|key| (*key).to_owned()).collect();
         ReloadResult { overridden, ..self.diff(&self.with_file_values_of(new, |_| true)) }
     }

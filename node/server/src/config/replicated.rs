@@ -48,7 +48,7 @@ impl MemberFile {
             Scope::Cluster => Some(""),
             Scope::Leader => self.is_voter.then_some(""),
             Scope::Store => self.values.get(STORE).map(String::as_str),
-            Scope::Machine | Scope::Node => None,
+            Scope::Machine | Scope::Node | Scope::Fallback => None,
         }
     }
 }
@@ -56,7 +56,7 @@ impl MemberFile {
 impl Config {
     /// The values that this node's file or environment gives to the settings that the cluster can store.
     pub fn file_values(&self) -> SettingValues {
-        let reported = settings().filter(|setting| setting.is_replicated());
+        let reported = settings().filter(|setting| setting.must_agree());
         let value = |setting| Some(self.sources.local(setting).next()?.0.to_string());
         let store = self.backup.as_ref().map(|backup| (STORE.to_owned(), backup.store.identity()));
         reported
@@ -95,17 +95,27 @@ impl Config {
                 .max_by_key(|value| setting.retention(value))?;
             (most != own.value(setting)).then_some((setting.key, most))
         });
-        Sources { stored, kept: kept.collect(), unknown, ..self.sources.clone() }
+        let is_fallback =
+            |key: &&str| find_setting(key).is_some_and(|one| one.scope == Scope::Fallback);
+        let fallbacks = stored.keys().copied().filter(is_fallback).collect();
+        Sources { stored, fallbacks, kept: kept.collect(), unknown, ..self.sources.clone() }
     }
 
     /// The keys whose value from the cluster this version does not know or refuses.
     pub(crate) fn ignored_keys(&self) -> Vec<&str> {
         let Sources { stored, kept, unknown, .. } = &self.sources;
-        let stored_keys = stored.keys().filter(|key| self.source_of(key) != Source::Stored);
+        let is_ignored =
+            |key: &str| self.source_of(key) != Source::Stored && !self.sources.overrides(key);
+        let stored_keys = stored.keys().filter(|key| is_ignored(key));
         let kept = kept
             .keys()
             .filter(|key| !stored.contains_key(*key) && self.source_of(key) != Source::Member);
         stored_keys.chain(kept).copied().chain(unknown.iter().map(String::as_str)).collect()
+    }
+
+    /// Whether the backup store is the cluster's, and not one in this node's file.
+    pub(crate) fn has_stored_backup_store(&self) -> bool {
+        self.source_of(STORE) == Source::Stored
     }
 
     /// Checks new values against the rules of their settings, and the rules between settings.
@@ -113,7 +123,13 @@ impl Config {
     /// # Errors
     /// The errors that the new values would add.
     pub(crate) fn check_stored(&self, stored: &SettingValues) -> Result<(), ConfigError> {
-        let errors = |sources| {
+        // Other members use the values that this node's file overrides.
+        let errors = |mut sources: Sources| {
+            let stored = sources.stored.clone();
+            sources.file.retain(|key, _| {
+                let is_store = key.starts_with("backup.") && stored.contains_key(STORE);
+                !is_store && !stored.contains_key(key)
+            });
             let problems = Self::build(sources, &self.file, LoadPurpose::Command).1;
             problems.iter().map(|problem| problem.error.to_string()).collect::<Vec<_>>()
         };
@@ -141,9 +157,14 @@ impl SettingsFile {
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = read_text(path, "specify a TOML file with the settings to store")?;
         let (toml, all) = TomlFile::parse(&text, path, &sections());
-        let (file, skipped): (Values, Values) = all
-            .into_iter()
-            .partition(|(key, _)| find_setting(key).is_some_and(Setting::is_replicated));
+        // A node's own backup store and load balancers need not suit the others.
+        let is_stored = if all.contains_key("node.name") {
+            Setting::must_agree
+        } else {
+            Setting::is_replicated
+        };
+        let (file, skipped): (Values, Values) =
+            all.into_iter().partition(|(key, _)| find_setting(key).is_some_and(is_stored));
         // The rules between settings also depend on what is stored, so the cluster checks those.
         let sources = Sources { stored: file.clone(), ..Sources::default() };
         let problems = Config::build(sources, path, LoadPurpose::Command).1;

@@ -29,7 +29,8 @@ impl SharedSettings {
     /// Omits what the cluster has stored, which will apply to the other node too.
     pub(crate) fn of(config: &Config) -> Self {
         let shared = settings().filter(|setting| {
-            !matches!(setting.scope, Scope::Machine | Scope::Store)
+            setting.scope != Scope::Machine
+                && !setting.key.starts_with("backup.")
                 && config.source_of(setting.key) != Source::Stored
         });
         let outputs = sorted(config.audit_outputs.iter().map(|output| match output {

@@ -25,6 +25,8 @@ const FILE_COUNT: u64 = 8;
 /// reserve.
 const FILE_DIVISOR: u64 = 4 * FILE_COUNT;
 const MIN_FREE_DIVISOR: u64 = 16;
+/// With fewer free inodes, the disk is nearly full; with a sixteenth of them, it is full.
+const INODES_MIN: u64 = 512;
 /// The directory of these files.
 const RESERVE_DIR: &str = "reserve";
 /// Size of a block, as `st_blocks` counts them.
@@ -53,6 +55,7 @@ pub struct DiskReserve {
     data_dir: PathBuf,
     max_bytes: u64,
     last: DiskSpace,
+    lacks_inodes: bool,
     /// Whether the file system can preallocate space for empty files.
     can_allocate: bool,
 }
@@ -64,6 +67,7 @@ impl DiskReserve {
             data_dir: data.to_owned(),
             max_bytes: most,
             last: DiskSpace::default(),
+            lacks_inodes: false,
             can_allocate: true,
         }
     }
@@ -106,13 +110,23 @@ impl DiskReserve {
         let is_below = |was_below, bound: u64| {
             if was_below { room < bound + bound / 8 } else { room < bound }
         };
+        // Some file systems have no fixed number of inodes, and report none.
+        let has_fewer_inodes = |bound: u64| system.f_files > 0 && system.f_favail < bound;
+        let inodes_min = INODES_MIN.min(system.f_files / RESERVE_DIVISOR);
+        self.lacks_inodes = has_fewer_inodes(inodes_min);
         self.last = DiskSpace {
             free_bytes: room,
             reserve_bytes: reserve,
-            is_low: is_below(self.last.is_low, reserve),
-            is_used_up: is_below(self.last.is_used_up, least),
+            is_low: is_below(self.last.is_low, reserve) || self.lacks_inodes,
+            is_used_up: is_below(self.last.is_used_up, least)
+                || has_fewer_inodes(inodes_min.div_ceil(MIN_FREE_DIVISOR)),
         };
         Ok(self.last)
+    }
+
+    /// Whether the last check has found too few free inodes.
+    pub(crate) fn lacks_inodes(&self) -> bool {
+        self.lacks_inodes
     }
 
     fn free_bytes(&self) -> io::Result<u64> {

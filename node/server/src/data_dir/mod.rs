@@ -58,6 +58,10 @@ const CLUSTER_KEY_LABEL: &str = "cluster certificate and key";
 const SEAL_CONFIG_FILE: &str = "unseal.json";
 /// Addresses of voters.
 const ADDRESSES_FILE: &str = "addresses";
+/// The current voters, for a node that cannot read its state.
+const VOTERS_FILE: &str = "voters.json";
+/// The voters of the site that the last promotion has replaced.
+const OLD_VOTERS_FILE: &str = "old-voters.json";
 const RETENTION_TIME_FILE: &str = "retention-time";
 const FORMER_CLUSTER_FILE: &str = "former-cluster.json";
 /// Where the certificates begin in the sealed file.
@@ -227,6 +231,38 @@ impl NodeDir {
         replace_file(&self.root.join(ADDRESSES_FILE), addresses.join("\n").as_bytes())
     }
 
+    /// The voters as this node last knew them, or else as they were when it joined.
+    pub(crate) fn voters(&self, node: &NodeFile) -> Vec<KnownMemberRecord> {
+        let mut members =
+            self.read_members(VOTERS_FILE).unwrap_or_else(|| node.known_members.clone());
+        members.retain(|member| member.role == SeedRole::Voter);
+        members
+    }
+
+    pub(crate) fn write_voters(&self, voters: &[KnownMemberRecord]) -> Result<(), Failure> {
+        self.write_members(VOTERS_FILE, voters)
+    }
+
+    pub(crate) fn voters_before_promotion(&self) -> Vec<KnownMemberRecord> {
+        self.read_members(OLD_VOTERS_FILE).unwrap_or_default()
+    }
+
+    pub(crate) fn write_voters_before_promotion(
+        &self,
+        voters: &[KnownMemberRecord],
+    ) -> Result<(), Failure> {
+        self.write_members(OLD_VOTERS_FILE, voters)
+    }
+
+    fn read_members(&self, name: &str) -> Option<Vec<KnownMemberRecord>> {
+        serde_json::from_slice(&std::fs::read(self.root.join(name)).ok()?).ok()
+    }
+
+    fn write_members(&self, name: &str, members: &[KnownMemberRecord]) -> Result<(), Failure> {
+        let bytes = serde_json::to_vec_pretty(members).context(Exit::Fault, name)?;
+        replace_file(&self.root.join(name), &bytes)
+    }
+
     /// The retention time that was saved while the state had none.
     pub(crate) fn retention_time(&self) -> Result<Option<Timestamp>, Failure> {
         let path = self.root.join(RETENTION_TIME_FILE);
@@ -337,7 +373,9 @@ impl NodeDir {
 
     /// Deletes the addresses of all other nodes, so that this one contacts none of them.
     pub(crate) fn forget_other_nodes(&self) -> Result<(), Failure> {
-        for path in [FORMER_CLUSTER_FILE, ADDRESSES_FILE].map(|name| self.root.join(name)) {
+        for path in [FORMER_CLUSTER_FILE, ADDRESSES_FILE, VOTERS_FILE, OLD_VOTERS_FILE]
+            .map(|name| self.root.join(name))
+        {
             if path.exists() {
                 std::fs::remove_file(&path).context(Exit::Fault, path.display())?;
             }

@@ -9,6 +9,8 @@ use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::model::cluster_ca::CLUSTER_CERT;
 use tokio::sync::watch;
 
+use crate::membership::members::{KnownMemberRecord, known_members};
+use crate::membership::seed::SeedRole;
 use crate::running_node::RunningNode;
 
 /// Maximum number of addresses; the oldest are dropped.
@@ -17,6 +19,8 @@ const ADDRESSES_MAX: usize = 64;
 pub(super) struct Addresses {
     node: Arc<RunningNode>,
     known: Vec<String>,
+    /// As saved.
+    voters: Vec<KnownMemberRecord>,
     changes: watch::Receiver<u64>,
 }
 
@@ -24,7 +28,8 @@ impl Addresses {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
         let known = node.dir.voter_addresses();
         node.core.raft.add_known_addresses(known.clone());
-        Self { changes: node.core.raft.watch_members(), known, node }
+        let voters = node.dir.voters(&node.identity);
+        Self { changes: node.core.raft.watch_members(), known, voters, node }
     }
 }
 
@@ -40,6 +45,12 @@ impl Job for Addresses {
     .logs_as("addresses.write");
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let mut voters = known_members(control.raft());
+        voters.retain(|member| member.role == SeedRole::Voter);
+        if voters != self.voters {
+            self.node.dir.write_voters(&voters)?;
+            self.voters = voters;
+        }
         let found = current_addresses(&self.node);
         if found.iter().any(|address| !self.known.contains(address)) {
             let known = merge(self.known.clone(), found);

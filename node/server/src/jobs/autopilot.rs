@@ -23,7 +23,7 @@ use crate::cluster::peer_service::PeerStatus;
 use crate::config::ClusterConfig;
 use crate::running_node::member::Member;
 use crate::running_node::peer_client::fetch_status;
-use crate::running_node::settings::retention_config;
+use crate::running_node::settings::{SettingsView, retention_config};
 
 /// How often members are asked, and how many rounds are skipped when nothing is pending.
 const EVERY: Duration = Duration::from_millis(200);
@@ -32,6 +32,9 @@ const IDLE_ROUNDS: u32 = 10;
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 /// A member that has not responded for longer than this does not count as alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(3);
+/// A leader whose syncs take this long hands over to a voter that is faster by this factor.
+const SLOW_SYNC: Duration = Duration::from_millis(250);
+const SLOW_FACTOR: u32 = 5;
 
 pub(super) struct Autopilot {
     node: Arc<dyn Member>,
@@ -66,15 +69,20 @@ impl Job for Autopilot {
         let is_change_pending = is_witness
             || node.is_draining()
             || has_pending_voter(control)
-            || feature_level(control) < config.cluster.level_max;
+            || feature_level(control) < config.cluster.level_max && !config.cluster.holds_level;
         if self.rounds_to_skip > 0 && !is_change_pending {
             self.rounds_to_skip -= 1;
             return Ok(Next::Idle);
         }
         poll_members(node, control).await?;
         control.raft().set_witnesses(node.member_monitor().witnesses());
-        if is_witness && let Some(target) = successor(node, control) {
-            control.transfer_leadership(Some(target), "this node is a witness").await;
+        let as_witness = is_witness
+            .then(|| successor(node, control, |_| true))
+            .flatten()
+            .zip(Some("this node is a witness"));
+        let as_slow = || faster_voter(node, control).zip(Some("the disk of this node is slow"));
+        if let Some((target, reason)) = as_witness.or_else(as_slow) {
+            control.transfer_leadership(Some(target), reason).await;
             if !control.raft().is_leader() {
                 return Ok(Next::Idle);
             }
@@ -106,21 +114,29 @@ async fn hand_over_if_drained(node: &dyn Member, control: &Control) {
         .into_iter()
         .filter(|member| member.voter)
         .map(|member| member.id);
-    let target =
-        successor(node, control).or_else(|| voters.find(|id| node.member_monitor().is_stable(*id)));
+    let target = successor(node, control, |_| true)
+        .or_else(|| voters.find(|id| node.member_monitor().is_stable(*id)));
     if target.is_some() {
         control.transfer_leadership(target, "this node is drained").await;
     }
 }
 
 /// The most up-to-date voter that would keep the leadership. Without one, a witness continues to lead.
-fn successor(node: &dyn Member, control: &Control) -> Option<u64> {
+fn successor(node: &dyn Member, control: &Control, is_fit: impl Fn(u64) -> bool) -> Option<u64> {
     let candidates = control.raft().status().members.into_iter().filter(|member| {
         member.voter
+            && is_fit(member.id)
             && node.member_monitor().can_lead(member.id)
             && !control.state().read(|view| is_passive(view.state, member.id))
     });
     candidates.max_by_key(|member| member.matched).map(|member| member.id)
+}
+
+/// Every write waits for the leader's disk, but not for that of a single standby.
+fn faster_voter(node: &dyn Member, control: &Control) -> Option<u64> {
+    let own = control.raft().disk_latency().sync.filter(|sync| *sync >= SLOW_SYNC)?;
+    let sync_time = |id| node.member_monitor().member(id)?.status?.sync_time;
+    successor(node, control, |id| sync_time(id).is_some_and(|sync| sync <= own / SLOW_FACTOR))
 }
 
 /// Whether a member that should vote has no vote yet.
@@ -179,6 +195,12 @@ async fn raise_feature_level(node: &dyn Member, control: &Control) -> Result<(),
     }
     // An empty list means that the state is not complete yet.
     if members.is_empty() || ready <= present {
+        return Ok(());
+    }
+    // From the state, because the node's configuration follows it with a delay.
+    if node.has_pending_hold()
+        || SettingsView::of(node, control).applied_to(node.config()).cluster.holds_level
+    {
         return Ok(());
     }
     let event = ClusterAuditEvent {
@@ -275,7 +297,13 @@ mod tests {
     const AFTER: Duration = Duration::from_mins(10);
 
     fn settings(voters_min: usize) -> ClusterConfig {
-        ClusterConfig { remove_dead_after: Some(AFTER), voters_min, level_max: 0, leads: true }
+        ClusterConfig {
+            remove_dead_after: Some(AFTER),
+            voters_min,
+            level_max: 0,
+            holds_level: false,
+            leads: true,
+        }
     }
 
     /// Voters, then followers, by how many minutes they have been silent.

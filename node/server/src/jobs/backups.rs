@@ -9,6 +9,7 @@ use conclave_control::{Control, Job, Next, Scope, Spec};
 use crate::backup_store::{BACKUP_JOB, back_up, inspect_newest, record_failure};
 use crate::cluster::backup_progress::BackupProgress;
 use crate::config::BackupConfig;
+use crate::membership::seed::SeedRole;
 use crate::running_node::RunningNode;
 
 const FIRST_RETRY: Duration = Duration::from_secs(2);
@@ -76,7 +77,11 @@ impl Job for Backups {
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let mut reloads = self.node.watch_config();
-        let config = self.node.config().backup.clone();
+        let all = self.node.config();
+        // A follower is often in another network, without access to the voters' store.
+        let is_excused =
+            all.has_stored_backup_store() && self.node.identity.role == SeedRole::Follower;
+        let config = all.backup.clone().filter(|_| !is_excused);
         if config != self.config {
             let every = config.as_ref().map(|config| config.every);
             self.node.core.peer_service.backups.restart(every, control.now());

@@ -5,6 +5,7 @@
 //! Writes need a majority of voters with enough space. A leader that is low on space transfers
 //! leadership. A full node catches up once it has space again.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -59,9 +60,12 @@ impl Job for WatchDiskSpace {
         let node = self.0.clone();
         let disk = control.blocking(move || {
             let mut reserve = node.disk_reserve.lock().unwrap_or_else(PoisonError::into_inner);
-            reserve.adjust().context(Exit::Failed, "cannot check the disk space")
+            let disk = reserve.adjust().context(Exit::Failed, "cannot check the disk space")?;
+            Ok((disk, reserve.lacks_inodes()))
         });
-        apply(&self.0, disk.await?).await;
+        let (disk, lacks_inodes) = disk.await?;
+        self.0.core.peer_service.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
+        apply(&self.0, disk).await;
         Ok(Next::Idle)
     }
 }

@@ -82,6 +82,7 @@ impl Job for Fencing {
          that cluster is the one in use, stop this one instead.",
     )
     .problem("fencing-failed")
+    .critical()
     .every(PAUSE);
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {

@@ -47,8 +47,9 @@ impl Job for MemberFiles {
             } else {
                 "each other"
             };
+            let variable = setting.variable.map(|name| format!(" (or {name})")).unwrap_or_default();
             format!(
-                "The local values of {} on {} differ from {other}.",
+                "The local values of {}{variable} on {} differ from {other}.",
                 setting.key,
                 names.join(", ")
             )
@@ -65,7 +66,7 @@ impl Job for MemberFiles {
         });
         let without_store = view.voter_without_store().filter(|_| self.0.config().audit.archive);
         let without_store = without_store.map(|name| {
-            format!("audit.archive is true, so add a [backup] section to the file of {name}.")
+            format!("audit.archive is true, but {name} has no backup store: set backup.to.")
         });
         let sentences: Vec<String> = differences.chain(unknown).chain(without_store).collect();
         Ok(if sentences.is_empty() { Next::Idle } else { Next::Degraded(sentences.join(" ")) })

@@ -24,6 +24,7 @@ mod certificate_renewal;
 mod cipher;
 mod clock;
 mod data_directory;
+mod diagnosis;
 mod disk_space;
 mod elections;
 mod expiry;
@@ -33,6 +34,7 @@ mod history_retention;
 mod journal_expiry;
 mod ldap_sync;
 pub(crate) mod leases;
+mod level_hold;
 mod lost_changes;
 mod majority;
 mod member_files;
@@ -40,11 +42,13 @@ mod membership;
 pub mod monitor;
 mod recovery_shares;
 pub(crate) mod relocation;
+mod removed_voters;
 mod reseal;
 mod retention_file;
 mod retention_time;
 pub mod rotation;
 mod scrub;
+mod set_aside;
 mod stage_expiry;
 mod stored_settings;
 mod token_expiry;
@@ -96,6 +100,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, backups::Backups::new),
         row(node, cipher::OpenCipher),
         row(node, |_| data_directory::DataDirectory),
+        row(node, diagnosis::Diagnosis),
         row(node, disk_space::WatchDiskSpace),
         row(node, elections::Elections::new),
         row(node, move |node| expiry::Expiry::new(node, cas_for_expiry.clone())),
@@ -104,14 +109,17 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, ldap_sync::LdapSync::new),
         row(node, leases::Leases::new),
         row(node, leases::Entitlements::new),
+        row(node, level_hold::LevelHold),
         row(node, lost_changes::LostChanges),
         row(node, |_| majority::Majority),
         row(node, monitor::Monitor::new),
         row(node, recovery_shares::RecoveryShares::new),
         row(node, relocation::Relocation),
+        row(node, removed_voters::RemovedVoters::new),
         row(node, reseal::Reseal::new),
         row(node, retention_file::RetentionFile::new),
         row(node, rotation::Rotation::new),
+        row(node, set_aside::SetAside),
         row(node, stored_settings::StoredSettings),
         row(node, unseal_check::UnsealCheck::new),
         row(node, |_| verification::VerifyStorage::default()),

@@ -13,7 +13,8 @@ use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
 use crate::admin::health::Problem;
-use crate::cluster::monitor::{Observation, Observations};
+use crate::cluster::host_health::DISK_HANGING;
+use crate::cluster::monitor::{Observation, Observations, REPORT_MS_MAX};
 use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
 use crate::cluster::{job_status, site_health};
 use crate::cluster_ca::inventory::REPORT_TTL;
@@ -68,6 +69,10 @@ pub(crate) async fn refresh(node: &RunningNode) {
     let observations = ask_leader(node).await;
     let (counts, now) = (node.app.take_request_counts(), node.core.control.now());
     let (status, sites) = (node.core.raft.status(), node.core.state.sites());
+    if !observations.is_empty() {
+        let is_down = |id| observations.get(&id).is_some_and(|one| !one.is_reachable());
+        node.core.peer_service.diagnoses.retain_notices(is_down);
+    }
     node.cluster_monitor.record(&status, sites.as_deref(), &observations, counts, now);
 }
 
@@ -106,8 +111,14 @@ async fn ask_voters(node: &RunningNode, status: &NodeStatus) -> Observations {
         .members
         .iter()
         .filter(|one| (one.voter || has_site(one.id)) && one.id != status.node_id);
-    let calls = voters
-        .map(|one| async move { (one.id, from_response(ask(node, one.id, SERVICE_STATUS).await)) });
+    let calls = voters.map(|one| async move {
+        let mut observation = from_response(ask(node, one.id, SERVICE_STATUS).await);
+        if !observation.is_reachable() {
+            observation.diagnosis =
+                node.core.peer_service.diagnoses.explain(&node.core.raft, one.id);
+        }
+        (one.id, observation)
+    });
     join_all(calls).await.into_iter().collect()
 }
 
@@ -185,7 +196,12 @@ fn observe(node: &RunningNode) -> Option<Observations> {
             ..from_response(reported)
         };
         if !observation.is_reachable() {
-            observation.problems.clear();
+            // A member with a hanging disk may still report, although it acknowledges no heartbeat.
+            let is_recent = observation.report_age_ms.is_some_and(|age| age < REPORT_MS_MAX);
+            let mut reported = std::mem::take(&mut observation.problems).into_iter();
+            observation.diagnosis = reported
+                .find(|one| is_recent && one.code == DISK_HANGING)
+                .or_else(|| node.core.peer_service.diagnoses.explain(&node.core.raft, member.id));
         }
         (member.id, observation)
     });

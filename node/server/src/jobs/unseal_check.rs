@@ -9,6 +9,7 @@ use std::time::Duration;
 use conclave_common::exit::{Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_storage::seal::MasterKey;
+use tokio::time::{Instant, sleep_until};
 
 use crate::cloud::kms;
 use crate::config::{Config, KmsConfig, SecretSource, UnsealConfig};
@@ -19,9 +20,14 @@ use crate::unseal::{SealConfig, has_safe_login};
 /// The name of the job.
 pub const UNSEAL_CHECK: &str = "unseal-check";
 
+const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
+const EXPIRY_WARNING: Duration = Duration::from_hours(7 * 24);
+
 pub(super) struct UnsealCheck {
     check: Arc<Check>,
     is_first_round: bool,
+    /// When the token of a transit engine must be renewed again.
+    renew_at: Option<Instant>,
 }
 
 struct Check {
@@ -33,7 +39,7 @@ struct Check {
 impl UnsealCheck {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
         let check = Check { started_with: node.master_key().id(), node };
-        Self { check: Arc::new(check), is_first_round: true }
+        Self { check: Arc::new(check), is_first_round: true, renew_at: None }
     }
 }
 
@@ -46,17 +52,39 @@ impl Job for UnsealCheck {
     .external()
     .every(Duration::from_hours(1))
     .retry(Duration::from_secs(1), Duration::from_mins(5))
+    .of_member()
     .problem("unseal-failing");
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let method = &self.check.node.config().unseal;
+        self.renew_at = None;
+        let mut lease = None;
+        if let UnsealConfig::Kms(config) = method.clone() {
+            lease = control.blocking(move || Ok(kms::renew_token(&config))).await?;
+            self.renew_at =
+                lease.map(|lease| Instant::now() + (lease.ttl / 3).max(RENEWAL_PAUSE_MIN));
+        }
         // A start would otherwise repeat its slowest step.
         let is_slow = matches!(method, UnsealConfig::Passphrase(_) | UnsealConfig::Pkcs11(_));
         if !(std::mem::take(&mut self.is_first_round) && is_slow) {
             let check = self.check.clone();
             control.blocking(move || check.run()).await?;
         }
-        Ok(Next::Idle)
+        Ok(lease.filter(|it| it.is_final && it.ttl < EXPIRY_WARNING).map_or(Next::Idle, |lease| {
+            Next::Degraded(format!(
+                "The token with which member {} unseals has reached its maximum TTL, and expires in {} minutes. \
+                 Replace it with a periodic token.",
+                self.check.node.identity.name,
+                lease.ttl.as_secs() / 60
+            ))
+        }))
+    }
+
+    async fn event(&mut self, _: &Control) {
+        match self.renew_at {
+            Some(at) => sleep_until(at).await,
+            None => std::future::pending().await,
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Slowly reads the log, the state's database and the audit segments, so that damage is found before a request needs the data.
+//! Slowly reads the log, the state's database, the snapshot and the audit segments, so that damage is found before a request needs the data.
 
 use std::time::Duration;
 
@@ -24,6 +24,9 @@ impl Job for VerifyStorage {
         let step =
             move || position.step(&log, &state).context(Exit::Fault, "cannot verify the data");
         let next = control.blocking(step).await?;
+        if next.is_none() {
+            tracing::info!("storage.verified");
+        }
         let pause = if next.is_some() { STEP_PAUSE } else { PASS_PAUSE };
         self.0 = next.unwrap_or_default();
         Ok(Next::After(pause))

@@ -11,7 +11,7 @@ use super::seed::SeedRole;
 use crate::config::Config;
 
 /// A member, as another member described it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownMemberRecord {
     /// Its id.

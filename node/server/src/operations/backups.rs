@@ -1,12 +1,13 @@
 //! The operations that create and list backups.
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_operations::results::BackupList;
-use conclave_operations::{ListBackups, StoreBackup, StreamBackup};
+use conclave_domain::types::digest::hex;
+use conclave_operations::results::{BackupList, ExportedBackupKey};
+use conclave_operations::{ExportBackupKey, ListBackups, PrivateText, StoreBackup, StreamBackup};
 
 use super::call::{Call, Outcome, Perform};
 use crate::backup;
-use crate::backup_store::{BACKUP_JOB, Catalog, back_up};
+use crate::backup_store::{BACKUP_JOB, Catalog, back_up, cluster_key};
 use crate::config::BackupConfig;
 use crate::running_node::RunningNode;
 
@@ -36,6 +37,15 @@ impl Perform for StoreBackup {
     }
 }
 
+impl Perform for ExportBackupKey {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let key = cluster_key(call.node)?;
+        call.note("key", key.id());
+        call.record_first().await?;
+        Ok(ExportedBackupKey { key: PrivateText::new(hex(key.to_secret().expose_secret())) })
+    }
+}
+
 impl Perform for ListBackups {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let store = configured(call.node)?.store;
@@ -61,9 +71,7 @@ fn configured(node: &RunningNode) -> Result<BackupConfig, Failure> {
         .map_err(|blocked| Failure::new(Exit::Refused, blocked))?;
     node.config().backup.clone().ok_or_else(|| {
         let name = &node.identity.name;
-        let text = format!(
-            "{name} has no backup store; add a [backup] section, and run `conclave config reload`"
-        );
+        let text = format!("{name} has no backup store; run `conclave config set backup.to STORE`");
         Failure::new(Exit::Configuration, text)
     })
 }

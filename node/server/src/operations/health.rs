@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use conclave_api::ldap_sync::has_held_ldap_records;
 use conclave_api_core::outage::Outage;
 use conclave_common::clock::format_time;
 use conclave_common::exit::Failure;
@@ -11,20 +10,21 @@ use conclave_domain::state::State;
 use conclave_domain::types::time::Timestamp;
 
 use crate::admin::cluster_history::ClusterHistory;
-use crate::admin::health::{Advice, Problem};
+use crate::admin::health::Problem;
 use crate::admin::protocol::{
     AdminStatus, BackupStatus, ClusterCertificates, MemberReport, MemberStatus,
 };
 use crate::cluster::divergence::MEMBER_DIVERGED;
-use crate::cluster::monitor::stale_member;
+use crate::cluster::host_health::DISK_HANGS;
+use crate::cluster::monitor::{Observations, stale_member};
 use crate::cluster::site_health;
 use crate::cluster_ca::plan;
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
 const LAG_MAX: u64 = 10_000;
-/// A running member reports more often than this, even if replication to it is held up.
-const REPORT_MS_MAX: u64 = 2_500;
+/// A member that has died is not mistaken for one that still reports.
+const STALE_REPORT_MS_MAX: u64 = 2_500;
 /// A rolling restart of five voters can cause this many elections.
 const ELECTIONS_MAX: usize = 5;
 const ELECTION_WINDOW_MINUTES: u64 = 15;
@@ -32,6 +32,7 @@ const ELECTION_WINDOW_MINUTES: u64 = 15;
 pub(super) fn problems(
     node: &RunningNode,
     status: &AdminStatus,
+    observations: &Observations,
     inventory: Result<ClusterCertificates, Failure>,
 ) -> Vec<Problem> {
     // Everything else that a removed node knows is outdated.
@@ -57,7 +58,12 @@ pub(super) fn problems(
             .iter()
             .any(|it| it.code == MEMBER_DIVERGED && it.member.as_ref() == Some(&one.name))
     });
-    problems.extend(others.filter_map(|one| member(one, status.leader.is_some())));
+    problems.extend(others.filter_map(|one| {
+        let diagnosis = observations.get(&one.id).and_then(|observed| observed.diagnosis.clone());
+        diagnosis
+            .map(|problem| problem.on_member(&one.name))
+            .or_else(|| member(one, status.leader.is_some()))
+    }));
     problems.extend(divergence);
     // The last report of an unreachable member may be outdated.
     let reachable = status.members.iter().filter(|one| one.reachable == Some(true));
@@ -73,53 +79,6 @@ pub(super) fn problems(
     problems.extend(retention_lag(node, status));
     problems.extend(manual_renewal(status));
     problems
-}
-
-pub(super) fn advice(node: &RunningNode, status: &AdminStatus) -> Vec<Advice> {
-    let advice = |code: &str, message: &str, remedy: &str| Advice {
-        code: code.to_owned(),
-        message: message.to_owned(),
-        remedy: remedy.to_owned(),
-    };
-    // An unreachable member may be the one that makes the backups.
-    let has_no_backups = |one: &MemberStatus| one.reachable == Some(true) && one.backup.is_none();
-    let rehearsal = status.rehearsal.then(|| {
-        advice(
-            "rehearsal",
-            "This cluster is a rehearsal. It does not use databases, Vault, AWS issuers, backup \
-             stores or audit outputs.",
-            "Keep production clients away from it, and delete its data when you are done.",
-        )
-    });
-    let backups = (!status.rehearsal && status.members.iter().all(has_no_backups)).then(|| {
-        advice(
-            "no-backups",
-            "No member creates scheduled backups.",
-            "Add a [backup] section to the configuration, unless another tool creates them.",
-        )
-    });
-    let voters = (status.members.iter().filter(|one| one.votes).count() == 2).then(|| {
-        advice(
-            "no-failure-tolerance",
-            "The cluster has two voters, so it stops accepting writes if either one fails.",
-            "Add a third voter.",
-        )
-    });
-    let issuers = status.issuers.iter().any(|one| !one.risks.is_empty()).then(|| {
-        advice(
-            "issuer-risk",
-            "The holder of a database lease may be able to keep access after its revocation.",
-            "Run `conclave cluster status` with --config to see the risks of each issuer.",
-        )
-    });
-    let held = has_held_ldap_records(&node.app).then(|| {
-        advice(
-            "ldap-sync-held",
-            "LDAP Sync has held back users or groups that need an administrator's decision.",
-            "Run `conclave ldap-sync show PROFILE`, and follow its notes.",
-        )
-    });
-    rehearsal.into_iter().chain(backups).chain(voters).chain(issuers).chain(held).collect()
 }
 
 fn invalid_ca(node: &RunningNode) -> Option<Problem> {
@@ -225,7 +184,8 @@ fn writes_refused(reason: &str) -> Problem {
 /// The most important problem of a member. Without a leader no voter is ready, which is reported only once.
 fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
     let obstacle = member.seen.as_ref().and_then(|report| report.obstacle.as_ref());
-    let is_reporting = |report: &MemberReport| report.level > 0 && report.silent_ms < REPORT_MS_MAX;
+    let is_reporting =
+        |report: &MemberReport| report.level > 0 && report.silent_ms < STALE_REPORT_MS_MAX;
     if !member.reachable? && member.seen.as_ref().is_some_and(is_reporting) {
         return Some(stale_member(&member.name));
     }
@@ -233,12 +193,11 @@ fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
         (
             "member-unreachable",
             "unreachable".to_owned(),
-            "Start and unseal the node. If it is running, check its link to the leader for packet \
-             loss and congestion. Run `conclave cluster \
+            "Check that its machine is running and connected to the network. Run `conclave cluster \
              remove` only if it will never return, because a removed node cannot rejoin or report \
              the changes that a promotion has lost.",
         )
-    } else if let Some(reason) = obstacle.filter(|_| has_leader) {
+    } else if let Some(reason) = obstacle.filter(|reason| has_leader && *reason != DISK_HANGS) {
         (
             "member-not-ready",
             format!("not ready: {reason}"),

@@ -1,13 +1,11 @@
 //! The operations that remove a member, drain a node and transfer leadership.
 
-use std::time::Duration;
-
-use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::model::command::Command;
 use conclave_operations::results::{Done, Leader};
+use conclave_operations::sites::CONFIRM_REMOVAL;
 use conclave_operations::{Drain, RemoveMember, TransferLeader};
-use conclave_raft::{CallError, ChangeError};
+use conclave_raft::ChangeError;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +14,6 @@ use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
 use super::sites;
 use crate::cluster::audit_segments;
 use crate::running_node::{RunningNode, peer_client};
-
-const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Finds a member by name or id.
 pub(super) fn find_member(node: &RunningNode, member: &str) -> Result<u64, Failure> {
@@ -38,7 +34,7 @@ pub(super) fn find_member(node: &RunningNode, member: &str) -> Result<u64, Failu
 
 /// Refuses a removal after which the remaining voters could not commit anything, not even the removal itself.
 async fn check_majority_remains(node: &RunningNode, removed: u64) -> Result<(), Failure> {
-    let (raft, list) = (&node.core.raft, node.core.raft.members());
+    let list = node.core.raft.members();
     if !list.members.get(&removed).is_some_and(|member| member.voter) {
         return Ok(());
     }
@@ -50,9 +46,10 @@ async fn check_majority_remains(node: &RunningNode, removed: u64) -> Result<(), 
         .filter(|one| one.voter && one.id != removed && is_admitted(one.id))
         .collect();
     let probes = remaining.iter().filter(|one| one.id != node.identity.node_id).map(|one| async {
-        let answer = raft.call(one.id, SERVICE_HEALTH, Vec::new(), PROBE_DEADLINE).await;
-        // A node that is still starting refuses the call, but votes.
-        (!matches!(answer, Ok(_) | Err(CallError::Refused { .. }))).then_some(&*one.info.name)
+        // The first call may only establish the connection.
+        let peers = &node.core.peer_service;
+        (!peers.can_reach(one.id).await && !peers.can_reach(one.id).await)
+            .then_some(&*one.info.name)
     });
     let down: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
     if remaining.len() > 2 * down.len() {
@@ -61,6 +58,28 @@ async fn check_majority_remains(node: &RunningNode, removed: u64) -> Result<(), 
     let text = format!(
         "the removal would leave no majority of the voters, because these are unreachable: {}; start or remove them first",
         down.join(", ")
+    );
+    Err(Failure::new(Exit::Refused, text))
+}
+
+/// A site is fenced only by a voter that it knows, so this removal lets both sites serve if the other one is running.
+async fn refuse_last_voter_of_silent_site(
+    node: &RunningNode,
+    id: u64,
+    name: &str,
+) -> Result<(), Failure> {
+    let Some(sites) = node.core.state.sites() else { return Ok(()) };
+    let Some(site) = sites.site_of(id).filter(|site| sites.voters_of(site).len() == 1) else {
+        return Ok(());
+    };
+    if id == node.identity.node_id || node.core.peer_service.can_reach(id).await {
+        return Ok(());
+    }
+    let text = format!(
+        "{name} is the last voter of site {site}, which is unreachable. If that site is still running or has \
+         been promoted, the sites can no longer fence each other, and will serve different data. Make sure that \
+         its nodes are stopped for good.{CONFIRM_REMOVAL} {}",
+        node.identity.cluster_id
     );
     Err(Failure::new(Exit::Refused, text))
 }
@@ -79,6 +98,9 @@ impl Perform for RemoveMember {
         }
         sites::check_removal(node, id).await?;
         check_majority_remains(node, id).await?;
+        if self.confirm.as_ref() != Some(&node.identity.cluster_id) {
+            refuse_last_voter_of_silent_site(node, id, member).await?;
+        }
         if !self.lose_audit_records {
             audit_segments::check_removal(&node.core.control, id).await?;
         }

@@ -2,6 +2,7 @@
 //! it its caller and its audit record, and each other file implements one family.
 
 mod accounts;
+mod advice;
 mod audit;
 mod authenticator_advice;
 mod backups;
@@ -16,6 +17,7 @@ pub mod history;
 mod keys;
 mod members;
 pub(crate) mod port;
+mod problem_metric;
 pub mod reload;
 pub(crate) mod remote;
 mod rewrap;

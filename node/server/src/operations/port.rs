@@ -8,6 +8,7 @@ use conclave_operations::socket::Bytes;
 use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 
+use super::problem_metric::ProblemMetric;
 use super::remote;
 use crate::admin::refusal::from_failure;
 use crate::cluster::peer_service::SERVICE_SCRUB;
@@ -15,9 +16,13 @@ use crate::jobs::monitor::{CALL_TIMEOUT, refresh};
 use crate::running_node::RunningNode;
 
 /// Weak, because the node holds the API, which holds this.
-pub(crate) struct Port(pub(crate) Weak<RunningNode>);
+pub(crate) struct Port(Weak<RunningNode>, ProblemMetric);
 
 impl Port {
+    pub(crate) fn new(node: &Arc<RunningNode>) -> Self {
+        Self(Arc::downgrade(node), ProblemMetric::default())
+    }
+
     fn node(&self) -> Result<Arc<RunningNode>, ReportError> {
         self.0.upgrade().ok_or_else(|| ReportError("this node is stopping".to_owned()))
     }
@@ -38,6 +43,13 @@ impl ClusterPort for Port {
                 .node()
                 .map_err(|error| from_failure(Failure::new(Exit::Unavailable, error)))?;
             remote::operate(&node, call).await.map_err(from_failure)
+        })
+    }
+
+    fn problem_metric(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            let Ok(node) = self.node() else { return String::new() };
+            self.1.text(&node).await
         })
     }
 

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::call::{Call, Outcome, Perform};
 use super::deletions;
+use crate::backup_store::NEEDS_SHARES;
 use crate::cluster_ca::node_names::check_hosts;
 use crate::cluster_ca::plan::is_valid_pattern;
 use crate::config::{Config, Setting, find_setting, settings};
@@ -205,11 +206,11 @@ fn check_change(
     if new.source_of(key) != Source::Stored {
         return Ok(());
     }
-    if let Some(voter) =
-        view.voter_without_store().filter(|_| key == "audit.archive" && new.audit.archive)
-    {
+    if let Some(voter) = view.voter_without_store().filter(|_| {
+        key == "audit.archive" && new.audit.archive && !view.stored.contains_key("backup.to")
+    }) {
         let text = format!(
-            "{key} = true requires a [backup] section on every voter; add one to the file of {voter}"
+            "{key} = true requires a backup store, but {voter} has none; also set backup.to"
         );
         return Err(Failure::new(Exit::Configuration, text));
     }
@@ -222,6 +223,13 @@ fn check_change(
             "{key} requires feature level {needed}, but the cluster is at {present}; finish the upgrade first, or configure [[audit.output]] on each member"
         );
         return Err(Failure::new(Exit::Refused, text));
+    }
+    let has_shares = call.node.core.state.read(|view| view.state.recovery_set().is_some());
+    if key == "backup.to"
+        && !has_shares
+        && new.backup.as_ref().is_some_and(|it| it.key_file.is_none())
+    {
+        return Err(Failure::new(Exit::Refused, NEEDS_SHARES));
     }
     if key == "tls.names" {
         if let Some(name) = new.tls.names.iter().find(|name| !is_valid_pattern(name)) {

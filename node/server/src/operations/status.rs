@@ -12,8 +12,9 @@ use conclave_raft::node::status::{NodeState, NodeStatus};
 use super::certificates::read_inventory;
 use super::change::NO_KEYRING;
 use super::health;
-use crate::admin::health::{Health, Problem};
+use crate::admin::health::{Health, Problem, Severity};
 use crate::admin::protocol;
+use crate::cluster::host_health::DISK_HANGING;
 use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::jobs::leases::issuer_statuses;
@@ -72,7 +73,7 @@ impl Perform for GetClusterHistory {
     }
 }
 
-async fn status(node: &RunningNode) -> protocol::AdminStatus {
+pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let raft = node.core.raft.status();
     let (observations, inventory, issuers) = tokio::join!(
         survey(node, &raft),
@@ -82,18 +83,20 @@ async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let (control, name) = (&node.core.control, &node.identity.name);
     let mut status = describe(node, raft, &observations);
     status.jobs = job_status::statuses(control, name, |scope| scope == Scope::Member);
-    let mut problems = health::problems(node, &status, inventory);
+    let mut problems = health::problems(node, &status, &observations, inventory);
     for observation in observations.into_values() {
         status.jobs.extend(observation.jobs);
         for problem in observation.problems {
-            // Some jobs have a more specific report, and without a leader most of them fail. A failed move can be why
-            // there is none.
+            // Some jobs have a more specific report, and without a leader most of them fail. A failed move or a
+            // hanging disk can be why there is none.
             let is_reported = |one: &Problem| {
                 *one == problem
                     || one.code == "backup-failing"
                         && (&one.code, &one.member) == (&problem.code, &problem.member)
             };
-            let is_relevant = status.leader.is_some() || problem.code == MOVE_FAILING;
+            let is_relevant = status.leader.is_some()
+                || problem.severity == Severity::Critical
+                || [MOVE_FAILING, DISK_HANGING].contains(&&*problem.code);
             if is_relevant && !problems.iter().any(is_reported) {
                 problems.push(problem);
             }
@@ -102,7 +105,10 @@ async fn status(node: &RunningNode) -> protocol::AdminStatus {
     status.jobs.sort_by(|one, other| one.name.cmp(&other.name));
     status.issuers = issuers.unwrap_or_default();
     protocol::AdminStatus {
-        health: Some(Health { advice: health::advice(node, &status), ..Health::of(problems) }),
+        health: Some(Health {
+            advice: super::advice::advice(node, &status),
+            ..Health::of(problems)
+        }),
         ..status
     }
 }

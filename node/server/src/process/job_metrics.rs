@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use conclave_control::{Condition, Control};
-use metrics::{Unit, describe_gauge, gauge};
+use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
+use super::log_queue;
 use super::metrics::AUDIT_RETENTION_FAILING;
 
 const JOB_FAILING: &str = "conclave_job_failing";
@@ -12,6 +13,7 @@ const JOB_SUCCESS_AGE: &str = "conclave_job_last_success_age_seconds";
 const JOB_ERROR_AGE: &str = "conclave_job_last_error_age_seconds";
 const DIVERGED_MEMBERS: &str = "conclave_diverged_members";
 const RETENTION_LAG: &str = "conclave_retention_lag_seconds";
+const LOG_LINES_DROPPED: &str = "conclave_log_lines_dropped_total";
 
 /// The job that also has a metric of its own.
 pub(crate) const AUDIT_RETENTION_JOB: &str = "audit-retention";
@@ -29,6 +31,11 @@ pub(crate) fn describe() {
         Unit::Count,
         "Members whose state differs from that of others"
     );
+    describe_counter!(
+        LOG_LINES_DROPPED,
+        Unit::Count,
+        "Log lines dropped because the log was not read"
+    );
     describe_gauge!(RETENTION_LAG, Unit::Seconds, "Time by which deletions are behind the clocks");
 }
 
@@ -45,5 +52,6 @@ pub(crate) fn publish(control: &Control, diverged_members: usize) {
         }
     }
     gauge!(DIVERGED_MEMBERS).set(u32::try_from(diverged_members).unwrap_or(u32::MAX));
+    counter!(LOG_LINES_DROPPED).absolute(log_queue::dropped_lines());
     gauge!(RETENTION_LAG).set(seconds(control.clock().retention_lag()));
 }

@@ -2,6 +2,8 @@
 
 pub mod host;
 pub(crate) mod job_metrics;
+pub(crate) mod limits;
+pub mod log_queue;
 pub mod metrics;
 pub mod raft_runtime;
 pub mod shutdown;

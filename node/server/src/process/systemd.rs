@@ -25,6 +25,11 @@ pub(crate) fn notify_sealed(reason: &str) {
     notify(&[NotifyState::Ready, NotifyState::Status(&format!("Sealed: {reason}"))]);
 }
 
+/// A repair can take longer than systemd waits for a start.
+pub(crate) fn notify_repairing() {
+    notify(&[NotifyState::Ready, NotifyState::Status("Repairing damaged data")]);
+}
+
 pub(crate) fn notify_stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("Stopping")]);
 }

@@ -10,24 +10,29 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
+use super::log_queue;
 use crate::config::{LogConfig, LogFormat};
 
 /// Changes the log level of the running process.
 static FILTER_HANDLE: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// Writes an event to standard error as a single line, whatever its fields contain. The formatter
-/// passes each event in one call.
-struct OneLine;
+/// Queues an event as a single line, whatever its fields contain. The formatter passes each event in one call.
+struct OneLine(LogFormat);
 
 impl Write for OneLine {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
-        io::stderr().write_all(format!("{}\n", Text::line(text)).as_bytes())?;
+        match self.0 {
+            LogFormat::Json => log_queue::push(event),
+            LogFormat::Text => {
+                let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
+                log_queue::push(format!("{}\n", Text::line(text)).as_bytes());
+            }
+        }
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
 
@@ -35,12 +40,14 @@ impl Write for OneLine {
 pub fn start(config: &LogConfig) {
     let (filter, handle) = reload::Layer::new(targets(&config.level));
     let layer = match config.format {
-        LogFormat::Text => fmt::layer().with_writer(|| OneLine).with_ansi(false).boxed(),
+        LogFormat::Text => {
+            fmt::layer().with_writer(|| OneLine(LogFormat::Text)).with_ansi(false).boxed()
+        }
         LogFormat::Json => fmt::layer()
             .json()
             .flatten_event(true)
             .with_current_span(true)
-            .with_writer(io::stderr)
+            .with_writer(|| OneLine(LogFormat::Json))
             .boxed(),
     };
     if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_err() {

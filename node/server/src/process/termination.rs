@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 /// Every exit of a process that may have opened a database goes through here. It does not flush standard output.
 pub fn terminate(code: ExitCode) -> ! {
+    super::log_queue::flush();
     // `ExitCode` does not reveal its number.
     let number = (0..=u8::MAX).find(|number| ExitCode::from(*number) == code).unwrap_or(1);
     if option_env!("CONCLAVE_INSTRUMENTED").is_some() {

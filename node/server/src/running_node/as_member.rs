@@ -48,6 +48,10 @@ impl Member for RunningNode {
         &self.core.peer_service.scrubber
     }
 
+    fn has_pending_hold(&self) -> bool {
+        self.core.peer_service.has_pending_hold.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     fn is_draining(&self) -> bool {
         self.app.is_draining()
     }

@@ -52,6 +52,11 @@ pub trait Member: Send + Sync + 'static {
     /// Whether the operator has taken the node out of service.
     fn is_draining(&self) -> bool;
 
+    /// Whether the operator has held the feature level on this node, and the log does not have that yet.
+    fn has_pending_hold(&self) -> bool {
+        false
+    }
+
     /// The disk space of all members, as far as this node knows it.
     fn cluster_disk_space(&self) -> ClusterDiskSpace;
 

@@ -144,9 +144,12 @@ impl SettingsView {
             _ if config.source_of(limit.key) == Source::Stored => true,
             // Once the log records the files, a follower is unknown only until it first runs.
             Scope::Store if !is_recorded => self.unknown.is_empty(),
-            Scope::Machine | Scope::Node | Scope::Cluster | Scope::Leader | Scope::Store => {
-                self.unknown_voters(control).next().is_none()
-            }
+            Scope::Machine
+            | Scope::Node
+            | Scope::Cluster
+            | Scope::Leader
+            | Scope::Store
+            | Scope::Fallback => self.unknown_voters(control).next().is_none(),
         };
         let is_certain = limits().all(is_certain);
         Ok(is_certain.then_some(config))

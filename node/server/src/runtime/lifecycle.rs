@@ -1,6 +1,6 @@
 //! Runs `conclave server`: start, serve, drain, stop. SIGTERM and SIGINT first transfer leadership
-//! and then let running requests finish. A fault ends the process at once, with a text that says
-//! what to do.
+//! and then let running requests finish. Damaged data makes it start again for a repair. Any other
+//! fault ends the process, with a text that says what to do.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,14 +10,15 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Supervisor;
 use conclave_operations::{PrivateText, Reload, Unseal, UnsealWithShare};
 use conclave_pki::CaService;
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use conclave_storage::seal::MasterKey;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
 
-use super::local_socket;
+use super::fault_notice::FaultNotice;
 use super::watchdog::{CHECK_INTERVAL, Watchdog, exit_process};
+use super::{local_socket, restart};
 use crate::config::Config;
 use crate::data_dir::NodeDir;
 use crate::jobs;
@@ -27,8 +28,9 @@ use crate::operations::port::Port;
 use crate::operations::remote;
 use crate::operations::seeds::SeedService;
 use crate::process::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
-use crate::process::{systemd, telemetry};
+use crate::process::{limits, systemd, telemetry};
 use crate::running_node::RunningNode;
+use crate::startup::repair::{Repair, pending_damage, repair_if_damaged};
 use crate::startup::waiting::{UnsealedBy, wait_for_master_key};
 
 /// How long a leadership transfer may delay the stop.
@@ -36,33 +38,108 @@ const TRANSFER_DEADLINE: Duration = Duration::from_secs(3);
 /// How long running requests may delay the stop.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(20);
 
+/// If the same damage is reported again this soon, although the verification has found none, the node exits.
+const FALSE_ALARM_WITHIN: Duration = Duration::from_mins(1);
+
+/// What a server does when it finds its data damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnDamage {
+    /// It executes its own command line again.
+    Restart,
+    /// It fails.
+    Fail,
+}
+
 /// Runs a node until it is stopped.
 ///
 /// # Errors
 /// [`Exit::Fault`] when the disk or a key is damaged, or the node stopped because of a fault.
-pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure> {
+pub async fn serve(
+    config: &Config,
+    end_with_stdin: bool,
+    on_damage: OnDamage,
+) -> Result<(), Failure> {
     telemetry::start(&config.log);
-    forbid_core_dumps();
+    limits::forbid_core_dumps();
+    limits::raise_open_files();
     let mut ends = watch_stop_signals(end_with_stdin)?;
     // As early as possible: a SIGHUP without a handler ends the process.
     let hang_ups = signal(SignalKind::hangup()).context(Exit::Failed, "signals")?;
     let recorder = crate::process::metrics::start().context(Exit::Failed, "metrics")?;
     let metrics_text = Arc::new(move || recorder.render());
 
-    let building = async {
-        // Check this before a person is asked for a passphrase.
-        let folder = NodeDir::new(&config.node.data);
-        drop(folder.read_node(&config.node.name)?);
-        folder.ensure_not_recovering()?;
-        let (master, unsealed_by) = wait_for_master_key(config).await?;
-        let node = RunningNode::build_with_master_key(config, master, Some(metrics_text)).await?;
-        Ok::<_, Failure>((node, unsealed_by))
-    };
-    let (ready, unsealed_by) = tokio::select! {
-        node = building => node?,
+    let (mut master, unsealed_by) = tokio::select! {
+        unsealed = unseal(config) => unsealed?,
         _ = ends.recv() => return Ok(()),
     };
-    let node = Arc::new(ready);
+    let mut repaired = None;
+    let building = async {
+        repaired = Some((repair_if_damaged(config, &master).await?, Instant::now()));
+        RunningNode::build_with_master_key(config, master.clone(), Some(metrics_text)).await
+    };
+    let built = tokio::select! {
+        built = building => built,
+        _ = ends.recv() => return Ok(()),
+    };
+    let (failure, notice) = match built.map(Arc::new) {
+        Ok(node) => {
+            let Err(failure) = run(&node, unsealed_by, ends, hang_ups).await else { return Ok(()) };
+            // Nothing more may be acknowledged, so there is no draining.
+            node.app.drain();
+            master = node.with_master_key(MasterKey::clone);
+            let notice = FaultNotice::of_running(&node);
+            tokio::spawn(async move { node.core.raft.disconnect().await });
+            (failure, notice)
+        }
+        Err(failure) => (failure, FaultNotice::of_files(config, &master)),
+    };
+    let may_restart = repaired.is_some_and(|(repair, at)| {
+        repair != Repair::NothingFound || at.elapsed() >= FALSE_ALARM_WITHIN
+    });
+    if on_damage == OnDamage::Restart
+        && may_restart
+        && failure.exit == Exit::Fault
+        && let Some(finding) = find_pending_damage(config).await
+    {
+        tracing::error!(finding, "storage.damaged: the node starts again to repair its data");
+        let Err(error) = restart::restart(&master);
+        tracing::error!(%error, "storage.damaged: cannot restart; the next start repairs the data");
+    }
+    if failure.exit == Exit::Fault {
+        tracing::error!(error = %failure, "node.fault");
+        if let Some(notice) = notice {
+            notice.send(config, &failure).await;
+        }
+    }
+    Err(failure)
+}
+
+async fn unseal(config: &Config) -> Result<(MasterKey, Option<UnsealedBy>), Failure> {
+    // Check this before a person is asked for a passphrase.
+    let folder = NodeDir::new(&config.node.data);
+    drop(folder.read_node(&config.node.name)?);
+    folder.ensure_not_recovering()?;
+    match restart::inherited_master_key(&folder) {
+        Some(master) => Ok((master, None)),
+        None => wait_for_master_key(config).await,
+    }
+}
+
+/// The disk may hang.
+async fn find_pending_damage(config: &Config) -> Option<String> {
+    let config = config.clone();
+    let read = tokio::task::spawn_blocking(move || pending_damage(&config));
+    timeout(Duration::from_secs(2), read).await.ok()?.ok()?
+}
+
+/// Serves until a signal or a fault.
+async fn run(
+    node: &Arc<RunningNode>,
+    unsealed_by: Option<UnsealedBy>,
+    mut ends: mpsc::UnboundedReceiver<StopReason>,
+    hang_ups: Signal,
+) -> Result<(), Failure> {
+    let (node, config) = (node.clone(), &*node.config());
     tracing::info!(
         node_id = node.identity.node_id,
         name = node.identity.name,
@@ -76,7 +153,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     node.app.set_seed_issuer(SeedService::new(&node));
     let service_cas = CaService::new(Arc::<RunningNode>::downgrade(&node));
     node.app.set_certificate_issuer(service_cas.clone());
-    node.app.set_cluster_port(Arc::new(Port(Arc::downgrade(&node))));
+    node.app.set_cluster_port(Arc::new(Port::new(&node)));
     LeaseService::install(&node);
     jobs::monitor::serve_observations(&node);
     crate::lost::install(&node);
@@ -116,14 +193,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
             Ok(Ok(())) | Err(_) => Failure::new(Exit::Fault, "the admin socket closed unexpectedly"),
         }),
     };
-    let end = match result {
-        Ok(end) => end,
-        Err(failure) => {
-            // Nothing more may be acknowledged, so there is no draining.
-            tracing::error!(error = %failure, "node.fault");
-            return Err(failure);
-        }
-    };
+    let end = result?;
     tracing::info!(?end, "node.stopping");
     systemd::notify_stopping();
     node.app.drain();
@@ -184,15 +254,4 @@ async fn wait_for_fault(node: &RunningNode) -> Failure {
     let mut fault = node.core.fault.clone();
     let reason = fault.wait_for(Option::is_some).await.ok().and_then(|text| text.clone());
     Failure::new(Exit::Fault, reason.unwrap_or_else(|| "Raft has stopped".to_owned()))
-}
-
-/// Memory contains keys: no core dumps, and no access for other processes of the same user.
-fn forbid_core_dumps() {
-    let none = Rlimit { current: Some(0), maximum: Some(0) };
-    if let Err(error) = setrlimit(Resource::Core, none) {
-        tracing::warn!(%error, "cannot disable core dumps");
-    }
-    if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-        tracing::warn!(%error, "cannot make the process non-dumpable");
-    }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use conclave_common::exit::Exit;
 use tokio::runtime::Handle;
 
+use crate::cluster::host_health::{DISK_HANGS, DISK_HANGS_AFTER};
 use crate::process::raft_runtime::raft_runtime;
 use crate::process::termination::terminate;
 use crate::running_node::RunningNode;
@@ -19,6 +20,8 @@ use crate::running_node::RunningNode;
 /// Checks without progress after which the node steps aside, and after which it exits.
 const STEP_ASIDE_CHECKS: u32 = 60;
 const EXIT_CHECKS: u32 = 240;
+/// Checks for which the disk must have been hanging before the node is not ready.
+const DISK_CHECKS: u32 = 20;
 /// A stall counts this many times slower while a large command or the disk may explain it.
 const BUSY_FACTOR: u32 = 10;
 /// Checks between two attempts to transfer leadership.
@@ -55,6 +58,7 @@ impl Watchdog {
             raft: Probe::new(raft_runtime()?),
             applied: 0,
             stalls: [Stall::default(); 3],
+            disk: Stall::default(),
             stuck_checks: 0,
         };
         std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
@@ -72,16 +76,10 @@ impl Watchdog {
     }
 }
 
-/// Ends the process with a message. A blocked log may be why the node is stuck, so that is not waited for.
+/// Ends the process with a message.
+#[expect(clippy::needless_pass_by_value, reason = "it is the `exit` of a watchdog")]
 pub fn exit_process(message: String) {
-    let (done, logged) = mpsc::channel();
-    let logging = std::thread::Builder::new().spawn(move || {
-        tracing::error!(error = %message, "node.fault");
-        done.send(())
-    });
-    if logging.is_ok() {
-        let _logged = logged.recv_timeout(Duration::from_secs(1));
-    }
+    tracing::error!(error = %message, "node.fault");
     terminate(Exit::Fault.into());
 }
 
@@ -127,6 +125,7 @@ struct Checker {
     /// The applied index at the previous check.
     applied: u64,
     stalls: [Stall; 3],
+    disk: Stall,
     /// Checks since the node has stepped aside.
     stuck_checks: u32,
 }
@@ -149,7 +148,9 @@ impl Checker {
         ];
         let (checks, reason) = findings.into_iter().max()?;
         let is_stuck = checks >= STEP_ASIDE_CHECKS;
-        node.app.set_stuck(is_stuck.then_some(reason));
+        let is_waiting = raft.disk_latency().stalled_for >= DISK_HANGS_AFTER;
+        let disk_hangs = self.disk.record(is_waiting, false) >= DISK_CHECKS;
+        node.app.set_stuck(if disk_hangs { Some(DISK_HANGS) } else { is_stuck.then_some(reason) });
         if is_stuck && self.stuck_checks.is_multiple_of(TRANSFER_EVERY_CHECKS) {
             let (raft, is_first) = (raft.clone(), self.stuck_checks == 0);
             drop(self.raft.runtime.spawn(async move {

@@ -11,7 +11,9 @@ use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::command::Command;
+use conclave_domain::model::keys::KeyCommand;
 use conclave_domain::model::records::FIRST_NODE_ID;
+use conclave_domain::model::recovery_set::RecoveryRecord;
 use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::Clock;
 use conclave_raft::NodeKey;
@@ -46,17 +48,24 @@ pub struct InitResult {
     pub root_certificate: std::path::PathBuf,
     /// The account, if one was requested.
     pub account: Option<CreatedAccount>,
+    /// The files with the recovery shares, if any were created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recovery_shares: Vec<std::path::PathBuf>,
 }
 
 impl InitResult {
     /// As text for people.
-    pub fn to_text(&self, start_command: &str) -> Text {
+    pub fn to_text(&self, shares: Text, start_command: &str) -> Text {
         let Self { cluster_id, node_id, name, .. } = self;
         let text = Text::line(format_args!(
             "Created cluster {cluster_id}; this is node {node_id} ({name})."
         ))
         .then(format_args!("Root certificate for clients: {}", self.root_certificate.display()))
-        .then("Back up the key file, passphrase or HSM key separately from the data.")
+        .then(if self.recovery_shares.is_empty() {
+            "Back up the key file, passphrase or HSM key separately from the data.".into()
+        } else {
+            shares
+        })
         .then(format_args!("Start the node: {start_command}"));
         let Some(account) = &self.account else { return text };
         text.then(format_args!(
@@ -75,6 +84,7 @@ pub async fn init(
     config: &Config,
     account: Option<&str>,
     passphrase: Option<Secret>,
+    shares: Option<RecoveryRecord>,
 ) -> Result<InitResult, Failure> {
     let account = account.map(AccountName::new).transpose().context(Exit::Usage, "account")?;
     let data = &config.node.data;
@@ -121,6 +131,9 @@ pub async fn init(
         let sealed = authority.iter().map(|certificate| certificate.seal(&cipher));
         let certificates = sealed.collect::<Result<_, _>>().context(Exit::Fault, "authority")?;
         core.control.commit(Command::InstallCertificates { certificates }).await?;
+        if let Some(record) = shares {
+            core.control.commit(Command::Keys(KeyCommand::ReplaceRecoverySet(record))).await?;
+        }
         match account {
             None => Ok(None),
             Some(name) => create_account(&core.control, &cipher, name).await.map(Some),
@@ -141,6 +154,7 @@ pub async fn init(
         name: config.node.name.clone(),
         root_certificate: folder.root_certificate(),
         account,
+        recovery_shares: Vec::new(),
     })
 }
 

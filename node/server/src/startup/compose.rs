@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use conclave_admin::level_hold::HOLD_FILE;
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::{ServerTls, bind};
@@ -20,25 +21,25 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Control;
 use conclave_domain::model::command::codec;
 use conclave_domain::model::feature_level;
-use conclave_domain::types::digest::unhex;
 use conclave_domain::types::time::Clock;
 use conclave_raft::node::metrics::RaftMetrics;
 use conclave_raft::node::resume::MarkFile;
-use conclave_raft::transport::{Quic, QuicSettings, Tls};
-use conclave_raft::{Identity, RaftHandle, apply_committed};
-use conclave_storage::integrity::verify_after_damage;
+use conclave_raft::transport::{Quic, QuicSettings};
+use conclave_raft::{RaftHandle, apply_committed};
 use conclave_storage::seal::MasterKey;
-use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::master_key::master_key_now;
+use super::peer_credentials::peer_credentials;
+use super::repair::pending_damage;
 use crate::cluster::control_host::ProcessHost;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::monitor::ClusterMonitor;
 use crate::cluster::peer_service::PeerService;
 use crate::cluster_ca::inventory::CertificateReports;
-use crate::cluster_ca::tls::{peer_material, server_certificates};
+use crate::cluster_ca::tls::server_certificates;
 use crate::config::Config;
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
@@ -68,19 +69,12 @@ impl Core {
     ) -> Result<Self, Failure> {
         let folder = NodeDir::new(&config.node.data);
         let root_key = folder.root_key(master)?;
-        let node_key = folder.node_key(master)?;
-        let cluster = unhex(&node.cluster_id).ok_or_else(|| {
-            Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits")
-        })?;
-        let material = peer_material(
-            &node.cluster_id,
-            &folder.root_pem()?,
-            &folder.cluster_certificate(master)?,
-        )?;
-        let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
-        let unopened = datadir.clone();
-        let verified = tokio::task::spawn_blocking(move || verify_after_damage(&unopened));
-        verified.await.context(Exit::Fault, "storage")?.context(Exit::Fault, "storage")?;
+        let (tls, identity) = peer_credentials(&folder, node, master)?;
+        if let Some(finding) = pending_damage(config) {
+            let text =
+                format!("{finding}: run `conclave server`, which repairs the data if it can");
+            return Err(Failure::new(Exit::Fault, text));
+        }
         // Opening verifies every record, which can take long and must not block the runtime.
         let (for_log, for_state) = (datadir.clone(), datadir.clone());
         let (is_follower, limit) = (node.role == SeedRole::Follower, config.reads.max_staleness);
@@ -92,14 +86,15 @@ impl Core {
         });
         let state = tokio::task::spawn_blocking(move || StateStore::open(&for_state));
         let (log, state) = tokio::try_join!(log, state).context(Exit::Fault, "storage")?;
-        let (mark_file, log, recovery) = log.context(Exit::Fault, "storage")?;
-        let state = state.context(Exit::Fault, "storage")?;
+        let (mark_file, log, recovery) =
+            log.map_err(StorageError::with_remedy).context(Exit::Fault, "storage")?;
+        let state = state.map_err(StorageError::with_remedy).context(Exit::Fault, "storage")?;
         let (for_log, for_state) = (log.clone(), state.clone());
         let replayed = tokio::task::spawn_blocking(move || apply_committed(&for_log, &for_state));
         let replayed = replayed.await.context(Exit::Fault, "storage")?;
         // First, because it explains why an entry could not be read.
         check_feature_level(&state)?;
-        replayed.context(Exit::Fault, "storage")?;
+        replayed.map_err(StorageError::with_remedy).context(Exit::Fault, "storage")?;
         tracing::info!(
             entries = recovery.entries,
             opens = recovery.open_count,
@@ -107,14 +102,8 @@ impl Core {
             "storage.opened"
         );
 
-        let keys = KeyProvider::new(state.clone(), root_key, node_key.clone());
-        let reset_secret = reset_secret(&node_key);
-        let identity = Identity {
-            cluster,
-            node_id: node.node_id,
-            key: node_key,
-            disk_state: bytes::Bytes::new(),
-        };
+        let keys = KeyProvider::new(state.clone(), root_key, identity.key.clone());
+        let reset_secret = reset_secret(&identity.key);
         let runtime = raft_runtime().context(Exit::Failed, "cannot start the Raft threads")?;
         let quic = {
             let _on_raft_runtime = runtime.enter();
@@ -217,6 +206,7 @@ impl RunningNode {
             tracing::warn!(%error, "disk.room: cannot check the disk space");
         }
         let datadir = Datadir::open(&config.node.data, FailPoints::new())
+            .map_err(StorageError::with_remedy)
             .context(Exit::Fault, "data directory")?;
         let audit_folder = datadir.audit_dir();
         let spool = Spool::open(&audit_folder, config.audit.durability, SystemClock.now())
@@ -258,6 +248,8 @@ impl RunningNode {
         let tls = ServerTls::new(presented, Some(app.certificate_demand()));
         let tls = Arc::new(tls.context(Exit::Fault, "TLS for client connections")?);
         tls.set_proxy_protocol(config.api.proxy_protocol());
+        let is_held = config.node.data.join(HOLD_FILE).exists();
+        core.peer_service.has_pending_hold.store(is_held, std::sync::atomic::Ordering::Release);
         core.peer_service.serve_health_of(&app, config.cluster.level_max);
         let config = watch::Sender::new(Arc::new(config.clone()));
         core.peer_service.serve_settings_of(config.subscribe());

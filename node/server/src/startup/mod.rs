@@ -2,5 +2,7 @@
 
 pub mod compose;
 pub mod master_key;
+pub(crate) mod peer_credentials;
+pub(crate) mod repair;
 pub mod sealed_server;
 pub(crate) mod waiting;

@@ -1,5 +1,5 @@
-//! The servers of a node without a master key: HTTPS and health checks answer that it is sealed,
-//! and the admin socket shows its status and accepts a passphrase or recovery shares.
+//! The servers of a node that is sealed or repairs its data: HTTPS and health checks answer with that reason, and the
+//! admin socket shows its status. A sealed node also accepts a passphrase or recovery shares there.
 //!
 //! The key of the node's certificate is sealed too, so HTTPS uses a temporary self-signed one.
 //! Clients refuse it like a closed port, but load balancers that do not verify certificates can
@@ -24,6 +24,7 @@ use tokio::time::timeout;
 
 use crate::admin::health::{Health, Problem};
 use crate::admin::socket::{Incoming, LocalUser, listen, reply};
+use crate::cluster::diagnosis::{REPAIRING, SEALED};
 use crate::cluster_ca::self_signed;
 use crate::cluster_ca::tls::server_certificates;
 use crate::config::Config;
@@ -64,8 +65,23 @@ impl SealedServer {
         reason: String,
         ask: mpsc::Sender<Attempt>,
     ) -> Result<Self, Failure> {
+        Self::bind(config, sealed_message(what), reason, Some(ask)).await
+    }
+
+    /// As [`Self::open`], for a node that repairs the damage in `finding`.
+    pub(super) async fn open_for_repair(config: &Config, finding: String) -> Result<Self, Failure> {
+        Self::bind(config, REPAIRING.to_owned(), finding, None).await
+    }
+
+    /// Only a sealed node has `ask`.
+    async fn bind(
+        config: &Config,
+        public_reason: String,
+        reason: String,
+        ask: Option<mpsc::Sender<Attempt>>,
+    ) -> Result<Self, Failure> {
         let identity = NodeDir::new(&config.node.data).read_node(&config.node.name)?;
-        let public_reason: SealedReason = Arc::new(ArcSwap::from_pointee(sealed_message(what)));
+        let public_reason: SealedReason = Arc::new(ArcSwap::from_pointee(public_reason));
         let reason: Reason = Arc::new(ArcSwap::from_pointee(reason));
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
@@ -102,13 +118,16 @@ impl SealedServer {
         let handler = {
             let reason = reason.clone();
             move |request: Incoming, mut write| {
-                let status = status(&identity, &api_url, &reason.load());
+                let mut status = status(&identity, &api_url, &reason.load());
+                if ask.is_none() {
+                    status = while_repairing(status, &reason.load());
+                }
                 let (sealed_reason, ask) = (reason.clone(), ask.clone());
                 async move {
                     reply(
                         &mut write,
                         request.spec,
-                        handle_request(&request, status, &sealed_reason, &ask).await,
+                        handle_request(&request, status, &sealed_reason, ask.as_ref()).await,
                     )
                     .await
                 }
@@ -142,19 +161,20 @@ impl SealedServer {
 }
 
 fn sealed_message(what: &str) -> String {
-    format!("this node is sealed: {what}")
+    format!("{SEALED}: {what}")
 }
 
 async fn handle_request(
     request: &Incoming,
     status: AdminStatus,
     reason: &Reason,
-    ask: &mpsc::Sender<Attempt>,
+    ask: Option<&mpsc::Sender<Attempt>>,
 ) -> Result<Bytes, Failure> {
     const UNENCODABLE: &str = "cannot encode the response";
     if request.spec.name == GetStatus::SPEC.name {
         return to_bytes(&status).context(Exit::Failed, UNENCODABLE);
     }
+    let ask = ask.ok_or_else(|| Failure::new(Exit::Unavailable, REPAIRING))?;
     let is_share = request.spec.name == UnsealWithShare::SPEC.name;
     let input = if is_share {
         let UnsealWithShare { share } =
@@ -179,6 +199,22 @@ async fn handle_request(
     let progress = answered.await.map_err(|_| unavailable())??;
     if is_share { to_bytes(&progress) } else { to_bytes(&Done {}) }
         .context(Exit::Failed, UNENCODABLE)
+}
+
+fn while_repairing(status: AdminStatus, finding: &str) -> AdminStatus {
+    let problem = Problem::critical(
+        "member-repairing",
+        format!("This node is repairing damaged data: {finding}."),
+        "The repair may need a copy from another voter. If it does not finish, check this node's \
+         log, and that another voter is running and reachable.",
+    );
+    AdminStatus {
+        part: "repairing".to_owned(),
+        sealed: false,
+        sealed_reason: None,
+        health: Some(Health::of(vec![problem.on_member(&status.name)])),
+        ..status
+    }
 }
 
 fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {

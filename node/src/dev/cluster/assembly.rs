@@ -127,7 +127,11 @@ impl DevCluster {
         let index = self.nodes.len() - 1;
         self.kill(index).await?;
         let NodeLayout { name: member, home, .. } = self.nodes[index].layout.clone();
-        admin::send(&self.data_dir(0), &RemoveMember { member, lose_audit_records: false }).await?;
+        admin::send(
+            &self.data_dir(0),
+            &RemoveMember { member, lose_audit_records: false, confirm: None },
+        )
+        .await?;
         self.nodes.pop();
         let mut layout = self.layout();
         layout.nodes.pop();

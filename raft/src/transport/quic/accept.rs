@@ -1,26 +1,28 @@
 //! Accepts connections of peers and serves their streams.
 
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use tokio::sync::{Semaphore, watch};
 
-use super::endpoint::{HANDSHAKES_MAX, QuicEndpoint, code, describe_error};
+use super::endpoint::{HANDSHAKES_MAX, QuicEndpoint, code, describe_error, is_tls_alert};
 use super::frames::{FrameReader, STREAM_CALL, STREAM_PIPE, pipe, send_last};
 use super::settings::RECEIVE_WINDOW;
 use crate::transport::identity::{IdentityError, PROOF_BYTES_MAX, check_hello, encode_proof};
-use crate::transport::interface::{AdmissionError, PeerServer};
+use crate::transport::interface::{AdmissionError, Origin, PeerServer};
 use crate::transport::peer::{
-    Lane, PeerIdentity, PeerKind, Priority, RefusedOperation, RefusedPeer,
+    Lane, Peer, PeerIdentity, PeerKind, Priority, RefusedOperation, RefusedPeer,
 };
 use crate::transport::tls::{has_follower_certificate, has_seed_certificate, tls_exporter};
 use crate::wire::{FRAME_BYTES_MAX, Versions};
 
 /// How long an accepted connection may take to authenticate, and how long a request may make no progress.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member may take to respond at its address when a process elsewhere uses its identity.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Why an incoming connection was refused.
 pub(super) struct Rejection {
@@ -41,9 +43,6 @@ enum Severity {
     Suspicious,
 }
 
-/// QUIC's error codes for TLS alerts (RFC 9001 section 4.8).
-const TLS_ALERTS: Range<u64> = 0x100..0x200;
-
 /// How quinn describes an Initial packet that it cannot decrypt.
 const UNDECRYPTABLE: &str = "authentication failed";
 
@@ -54,8 +53,7 @@ impl Rejection {
         let severity = if matches!(error, ConnectionError::TransportError(error) if error.reason != UNDECRYPTABLE)
         {
             Severity::Suspicious
-        } else if matches!(error, ConnectionError::ConnectionClosed(close) if TLS_ALERTS.contains(&close.error_code.into()))
-        {
+        } else if is_tls_alert(error) {
             Severity::Problem
         } else {
             Severity::Routine
@@ -232,7 +230,11 @@ impl QuicEndpoint {
                 severity: Severity::Suspicious,
             });
         } else {
-            let admitted = node.server.admit(proven.from, proven.disk_state.clone()).await;
+            let address = node.members.address_of(proven.from).unwrap_or_default();
+            let member = Peer { id: proven.from, address };
+            let origin =
+                self.find_origin(&member, connection.remote_address(), &proven.disk_state).await?;
+            let admitted = node.server.admit(proven.from, proven.disk_state.clone(), origin).await;
             admitted.map_err(|error| Rejection {
                 reason: error.to_string(),
                 member: Some(proven.from),
@@ -249,6 +251,42 @@ impl QuicEndpoint {
         let follower_certificate = has_follower_certificate(connection);
         let address = Some(connection.remote_address());
         Ok((PeerIdentity { who, follower_certificate, address }, proven.lane))
+    }
+
+    /// Refuses a process that uses the identity of a member while another one runs at that member's address.
+    async fn find_origin(
+        &self,
+        member: &Peer,
+        caller: SocketAddr,
+        disk_state: &Bytes,
+    ) -> Result<Origin, Rejection> {
+        if let Some(origin) = self.links.origin(member.id, disk_state) {
+            return Ok(origin);
+        }
+        let probe = async {
+            let addresses = self.resolve(&member.address).await.ok()?;
+            let caller = SocketAddr::new(caller.ip().to_canonical(), caller.port());
+            if addresses.contains(&caller) {
+                return Some(disk_state.clone());
+            }
+            // The caller may be behind a NAT, or have several interfaces.
+            self.probe_disk_state(member, addresses).await
+        };
+        let Ok(Some(found)) = tokio::time::timeout(PROBE_TIMEOUT, probe).await else {
+            self.links.record_visitor(member.id, disk_state.clone());
+            return Ok(Origin::Elsewhere);
+        };
+        self.links.record_process(member.id, found.clone());
+        if found == disk_state {
+            return Ok(Origin::MemberAddress);
+        }
+        self.links.record_duplicate(member.id, caller);
+        Err(Rejection {
+            reason: format!("another process is running as {member}; stop one of them"),
+            member: Some(member.id),
+            maybe_outdated: false,
+            severity: Severity::Suspicious,
+        })
     }
 
     pub(super) async fn serve_connection(
@@ -316,6 +354,7 @@ impl QuicEndpoint {
                 });
             }
         }
+        self.links.retain(|id| !is_stranger(id));
         self.outgoing().retain(|(peer, _), slot| {
             let keep = !is_stranger(peer.id);
             if !keep {

@@ -3,22 +3,24 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::select_ok;
 use futures::stream::FuturesUnordered;
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::time::Instant;
 
-use super::endpoint::{QuicEndpoint, code, describe_error};
+use super::endpoint::{QuicEndpoint, code, describe_error, is_tls_alert};
 use super::frames::{FrameReader, STREAM_PIPE, pipe, send_last, send_request};
 use super::slot::{ConnectionSlot, SlotState};
 use crate::error::CallError;
 use crate::transport::identity::{
     Identity, IdentityError, PROOF_BYTES_MAX, UnverifiedIdentity, check_proof, encode_hello,
 };
-use crate::transport::interface::{AdmissionError, Pipe};
+use crate::transport::interface::{AdmissionError, LinkFailure, Origin, Pipe};
 use crate::transport::peer::{Lane, Peer, Priority};
 use crate::transport::tls::{SNI, has_follower_certificate, tls_exporter};
 
@@ -119,19 +121,81 @@ impl QuicEndpoint {
 
     /// Dials a peer at the addresses of its name.
     pub(super) async fn dial(&self, peer: &Peer, lane: Lane) -> Result<Connection, String> {
-        let resolve = || self.resolve(&peer.address);
+        let is_resolved = AtomicBool::new(false);
+        let resolve = || async {
+            let addresses = self.resolve(&peer.address).await;
+            is_resolved.store(addresses.is_ok(), Ordering::Relaxed);
+            addresses
+                .inspect_err(|reason| self.note_failure(peer, LinkFailure::Dns(reason.clone())))
+        };
         let dial = |address| self.dial_address(address, peer, lane);
         let dial = dial_in_turn(self.settings.dial_timeout, resolve, dial);
-        let result = tokio::time::timeout(DIAL_MAX, dial).await;
-        result.unwrap_or_else(|_| Err("the connection attempt timed out".to_owned()))
+        if let Ok(result) = tokio::time::timeout(DIAL_MAX, dial).await {
+            return result;
+        }
+        if is_resolved.load(Ordering::Relaxed) {
+            self.note_failure(peer, LinkFailure::NoResponse);
+            return Err("the connection attempt timed out".to_owned());
+        }
+        let reason = format!("{}: the DNS lookup timed out", peer.address);
+        self.note_failure(peer, LinkFailure::Dns(reason.clone()));
+        Err(reason)
     }
 
-    async fn connect(&self, address: SocketAddr) -> Result<Connection, String> {
-        self.endpoint
-            .connect_with(self.client.clone(), address, SNI)
-            .map_err(|error| error.to_string())?
-            .await
-            .map_err(|error| describe_error(&error, self.settings.versions))
+    fn origin_of(&self, peer: &Peer) -> Origin {
+        let listed = self.node.get().and_then(|node| node.members.address_of(peer.id));
+        if listed.as_ref() == Some(&peer.address) {
+            Origin::MemberAddress
+        } else {
+            Origin::Elsewhere
+        }
+    }
+
+    fn note_failure(&self, peer: &Peer, failure: LinkFailure) {
+        if self.origin_of(peer) == Origin::MemberAddress {
+            self.links.record_failure(peer, failure);
+        }
+    }
+
+    async fn connect(
+        &self,
+        address: SocketAddr,
+        peer: Option<&Peer>,
+    ) -> Result<Connection, String> {
+        let connecting = self.endpoint.connect_with(self.client.clone(), address, SNI);
+        connecting.map_err(|error| error.to_string())?.await.map_err(|error| {
+            let reason = describe_error(&error, self.settings.versions);
+            if let Some(peer) = peer {
+                let rejected = is_tls_alert(&error).then(|| LinkFailure::Handshake(reason.clone()));
+                self.note_failure(peer, rejected.unwrap_or(LinkFailure::NoResponse));
+            }
+            reason
+        })
+    }
+
+    /// The disk state of the process that proves a member's key at one of these addresses. It uses the join lane, in which
+    /// that process does not probe this node in turn.
+    pub(super) async fn probe_disk_state(
+        &self,
+        member: &Peer,
+        addresses: Vec<SocketAddr>,
+    ) -> Option<Bytes> {
+        let key = self.node.get()?.members.node_key(member.id)?;
+        let probe = |address| async move {
+            let (me, connection) = (self.as_joiner(), self.connect(address, None).await?);
+            let exporter = tls_exporter(&connection)?;
+            let proof =
+                send_hello(&connection, encode_hello(&me, 0, Lane::Join, &exporter)).await?;
+            connection.close(VarInt::from_u32(code::SHUTDOWN), b"answered");
+            check_proof(&me, proof, Lane::Join, &exporter, (member.id, Some(key)))
+                .map_err(|error| error.to_string())
+        };
+        let probes = addresses.into_iter().map(|address| Box::pin(probe(address)));
+        select_ok(probes).await.ok().map(|(disk_state, _)| disk_state)
+    }
+
+    fn as_joiner(&self) -> Identity {
+        Identity { node_id: 0, disk_state: Bytes::new(), ..(**self.identity.load()).clone() }
     }
 
     async fn dial_address(
@@ -140,7 +204,7 @@ impl QuicEndpoint {
         peer: &Peer,
         lane: Lane,
     ) -> Result<Connection, String> {
-        let connection = self.connect(address).await?;
+        let connection = self.connect(address, Some(peer)).await?;
         // A joining node sends its token to whichever voter responds. The notice of a recovery contains no secret.
         if lane == Lane::Join && peer.id == 0 {
             self.tls.check_valid_now(&connection).map_err(|error| error.to_string())?;
@@ -155,10 +219,20 @@ impl QuicEndpoint {
                 // The peer's close reason is more specific than the local error.
                 let reason = match connection.close_reason() {
                     Some(ConnectionError::ApplicationClosed(close)) => {
-                        String::from_utf8_lossy(&close.reason).into_owned()
+                        let reason = String::from_utf8_lossy(&close.reason).into_owned();
+                        if close.error_code != VarInt::from_u32(code::SHUTDOWN) {
+                            self.note_failure(peer, LinkFailure::Handshake(reason.clone()));
+                        }
+                        reason
                     }
-                    Some(other) => describe_error(&other, self.settings.versions),
-                    None => reason,
+                    Some(ConnectionError::LocallyClosed) | None => reason,
+                    Some(other) => {
+                        let reason = describe_error(&other, self.settings.versions);
+                        if is_tls_alert(&other) {
+                            self.note_failure(peer, LinkFailure::Handshake(reason.clone()));
+                        }
+                        reason
+                    }
                 };
                 connection.close(VarInt::from_u32(code::REFUSED), reason.as_bytes());
                 Err(reason)
@@ -183,19 +257,25 @@ impl QuicEndpoint {
         let answer =
             send_hello(connection, encode_hello(&identity, peer.id, lane, &exporter)).await?;
         let disk_state = check_proof(&identity, answer, lane, &exporter, (peer.id, key))
-            .map_err(|error| error.to_string())?;
-        match self.node.get() {
-            Some(node) if lane != Lane::Join => {
-                node.server.admit(peer.id, disk_state).await.map_err(|error| {
-                    let reason = error.to_string();
-                    if matches!(error, AdmissionError::Disk(_)) {
-                        connection.close(VarInt::from_u32(code::WRONG_DISK), reason.as_bytes());
-                    }
-                    reason
-                })
+            .map_err(|error| error.to_string())
+            .inspect_err(|reason| {
+                self.note_failure(peer, LinkFailure::Handshake(reason.clone()))
+            })?;
+        let Some(node) = self.node.get().filter(|_| lane != Lane::Join) else { return Ok(()) };
+        let origin = self.origin_of(peer);
+        if let Err(error) = node.server.admit(peer.id, disk_state.clone(), origin).await {
+            let reason = error.to_string();
+            if matches!(error, AdmissionError::Disk(_)) {
+                self.note_failure(peer, LinkFailure::OldDisk(reason.clone()));
+                connection.close(VarInt::from_u32(code::WRONG_DISK), reason.as_bytes());
             }
-            _ => Ok(()),
+            return Err(reason);
         }
+        if origin == Origin::MemberAddress {
+            self.links.record_process(peer.id, disk_state);
+            self.links.record_success(peer.id);
+        }
+        Ok(())
     }
 
     /// Sends a request to an address, like a joining node. The certificate proves that the peer is
@@ -205,12 +285,11 @@ impl QuicEndpoint {
         address: SocketAddr,
         request: Bytes,
     ) -> Result<(Bytes, UnverifiedIdentity), String> {
-        let connection = self.connect(address).await?;
+        let connection = self.connect(address, None).await?;
         if has_follower_certificate(&connection) {
             return Err("the peer is a follower".to_owned());
         }
-        let me =
-            Identity { node_id: 0, disk_state: Bytes::new(), ..(**self.identity.load()).clone() };
+        let me = self.as_joiner();
         let exporter = tls_exporter(&connection)?;
         let proof = send_hello(&connection, encode_hello(&me, 0, Lane::Join, &exporter)).await?;
         check_proof(&me, proof.clone(), Lane::Join, &exporter, (0, None))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use quinn::{Connection, ConnectionError, Endpoint, VarInt};
 
+use super::links::Links;
 use super::settings::{
     QuicSettings, SPARING_RTT, UNAUTHENTICATED_WINDOW, endpoint_config, transport_config,
 };
@@ -63,6 +64,7 @@ pub(super) struct QuicEndpoint {
     pub(super) inquirer: quinn::ClientConfig,
     pub(super) settings: QuicSettings,
     pub(super) node: OnceLock<ServedNode>,
+    pub(super) links: Links,
     pub(super) outgoing: Mutex<HashMap<(Peer, Lane), Arc<ConnectionSlot>>>,
     pub(super) incoming: Mutex<HashMap<usize, (u64, Connection)>>,
 }
@@ -109,6 +111,7 @@ impl QuicEndpoint {
             inquirer,
             settings,
             node: OnceLock::new(),
+            links: Links::default(),
             outgoing: Mutex::default(),
             incoming: Mutex::default(),
         }))
@@ -133,11 +136,13 @@ impl QuicEndpoint {
     }
 }
 
-/// Describes a handshake error for operators.
-pub(super) fn describe_error(error: &ConnectionError, speaks: Versions) -> String {
-    /// TLS alert `no_application_protocol` (RFC 7301 section 3.2).
-    const NOTHING_IN_COMMON: u8 = 120;
-    let code = match error {
+/// Whether TLS has rejected a certificate or a protocol version, at either end (RFC 9001 section 4.8).
+pub(super) fn is_tls_alert(error: &ConnectionError) -> bool {
+    error_code(error).is_some_and(|code| (0x100..0x200).contains(&u64::from(code)))
+}
+
+fn error_code(error: &ConnectionError) -> Option<quinn::TransportErrorCode> {
+    match error {
         ConnectionError::TransportError(error) => Some(error.code),
         ConnectionError::ConnectionClosed(close) => Some(close.error_code),
         ConnectionError::VersionMismatch
@@ -146,8 +151,14 @@ pub(super) fn describe_error(error: &ConnectionError, speaks: Versions) -> Strin
         | ConnectionError::TimedOut
         | ConnectionError::LocallyClosed
         | ConnectionError::CidsExhausted => None,
-    };
-    if code == Some(quinn::TransportErrorCode::crypto(NOTHING_IN_COMMON)) {
+    }
+}
+
+/// Describes a handshake error for operators.
+pub(super) fn describe_error(error: &ConnectionError, speaks: Versions) -> String {
+    /// TLS alert `no_application_protocol` (RFC 7301 section 3.2).
+    const NOTHING_IN_COMMON: u8 = 120;
+    if error_code(error) == Some(quinn::TransportErrorCode::crypto(NOTHING_IN_COMMON)) {
         return format!(
             "no common peer protocol version: this node supports {speaks}; upgrade the older node"
         );

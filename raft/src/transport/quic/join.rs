@@ -103,7 +103,7 @@ mod tests {
     use super::super::endpoint::{ServedNode, code};
     use super::*;
     use crate::transport::identity::NodeKey;
-    use crate::transport::interface::{AdmissionError, PeerServer, Pipe};
+    use crate::transport::interface::{AdmissionError, Origin, PeerServer, Pipe};
     use crate::transport::members::{MemberList, Members};
     use crate::transport::peer::{PeerIdentity, RefusedPeer};
     use crate::transport::tls::TlsMaterial;
@@ -112,7 +112,7 @@ mod tests {
     struct JoinServer;
 
     impl PeerServer for JoinServer {
-        fn admit(&self, _id: u64, _disk_state: Bytes) -> BoxFuture<'_, Result<(), AdmissionError>> {
+        fn admit(&self, _: u64, _: Bytes, _: Origin) -> BoxFuture<'_, Result<(), AdmissionError>> {
             Box::pin(std::future::ready(Ok(())))
         }
 

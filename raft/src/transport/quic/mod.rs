@@ -16,6 +16,7 @@ mod endpoint;
 mod frames;
 mod inquiry;
 mod join;
+mod links;
 mod notice;
 mod presence;
 mod settings;
@@ -23,6 +24,7 @@ mod slot;
 mod socket;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,17 +34,17 @@ use quinn::Connection;
 use tokio::time::Instant;
 
 use super::identity::{Identity, UnverifiedIdentity};
-use super::interface::{PathStats, PeerServer, Pipe, Question, Transport};
+use super::interface::{LinkFailure, PathStats, PeerServer, Pipe, Question, Transport};
 use super::members::Members;
 use super::peer::{Lane, Peer, Priority};
 use super::tls::{Tls, negotiated_version};
 use crate::error::CallError;
 use endpoint::{QuicEndpoint, ServedNode, code};
-use slot::SlotState;
+use slot::{ConnectionSlot, SlotState};
 
 pub use endpoint::QuicError;
 pub use join::join_call;
-pub use notice::retire_call;
+pub use notice::{notice_call, retire_call};
 pub use presence::is_listening;
 pub use settings::QuicSettings;
 
@@ -98,6 +100,18 @@ impl Transport for Quic {
 
     fn take_refusal(&self, peer: u64) -> Option<Instant> {
         self.0.socket.take_refusal(peer)
+    }
+
+    fn link_failure(&self, member: u64) -> Option<LinkFailure> {
+        let is_open = |slot: &ConnectionSlot| matches!(&*slot.state.borrow(), SlotState::Ready(one) if one.close_reason().is_none());
+        let is_connected = self.0.outgoing().iter().any(|((peer, lane), slot)| {
+            (peer.id, *lane) == (member, Lane::Control) && is_open(slot)
+        });
+        self.0.links.failure(member).filter(|_| !is_connected)
+    }
+
+    fn duplicates(&self) -> BTreeMap<u64, SocketAddr> {
+        self.0.links.duplicates()
     }
 
     fn round_trips(&self) -> BTreeMap<u64, Duration> {

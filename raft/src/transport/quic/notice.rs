@@ -1,4 +1,5 @@
-//! The call of a recovered node to a member of its former cluster.
+//! The calls of a process that takes no part in a cluster: a recovered node to a member of its former cluster, and a
+//! member that has stopped to the voters.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -33,6 +34,22 @@ pub async fn retire_call(
     peer_key: Option<[u8; 32]>,
     body: impl FnOnce() -> Vec<u8>,
 ) -> Result<Vec<u8>, CallError> {
+    notice_call(tls, identity, from, to, peer_key, SERVICE_RETIRE, body).await
+}
+
+/// As [`retire_call`], for any kind of service.
+///
+/// # Errors
+/// As [`retire_call`].
+pub async fn notice_call(
+    tls: &Tls,
+    identity: Identity,
+    from: IpAddr,
+    to: &Peer,
+    peer_key: Option<[u8; 32]>,
+    kind: u8,
+    body: impl FnOnce() -> Vec<u8>,
+) -> Result<Vec<u8>, CallError> {
     let settings = QuicSettings {
         dial_timeout: CONNECT_MAX,
         idle_timeout: RESPONSE_MAX,
@@ -42,7 +59,7 @@ pub async fn retire_call(
     };
     let endpoint = QuicEndpoint::bind(settings, tls, identity)
         .map_err(|error| CallError::NoPeer(error.to_string()))?;
-    let response = call(&endpoint, to, body).await;
+    let response = call(&endpoint, to, kind, body).await;
     endpoint.close("done").await;
     response
 }
@@ -50,6 +67,7 @@ pub async fn retire_call(
 async fn call(
     endpoint: &QuicEndpoint,
     to: &Peer,
+    kind: u8,
     body: impl FnOnce() -> Vec<u8>,
 ) -> Result<Vec<u8>, CallError> {
     let silent = |waited| CallError::Timeout { peer: to.to_string(), waited };
@@ -57,7 +75,7 @@ async fn call(
     endpoint.resolve(&to.address).await.map_err(CallError::NoPeer)?;
     let dialed = timeout(CONNECT_MAX, endpoint.dial(to, Lane::Join)).await;
     let connection = dialed.map_err(|_| silent(CONNECT_MAX))?.map_err(refused)?;
-    let request = Request::Service { kind: SERVICE_RETIRE, body: body().into() };
+    let request = Request::Service { kind, body: body().into() };
     let exchange = send_request(&connection, to.to_string(), Priority::Normal, request.encode());
     let bytes = timeout(RESPONSE_MAX, exchange).await.map_err(|_| silent(RESPONSE_MAX))??;
     Response::decode(bytes)

@@ -60,7 +60,7 @@ impl QuicSettings {
     }
 
     /// The default settings for an endpoint that is closed after one call.
-    pub(super) fn temporary(listen: SocketAddr) -> Result<Self, CallError> {
+    pub fn temporary(listen: SocketAddr) -> Result<Self, CallError> {
         let mut secret = [0; 32];
         aws_lc_rs::rand::fill(&mut secret)
             .map_err(|_| CallError::NoPeer("the system's random generator failed".to_owned()))?;

@@ -174,6 +174,10 @@ impl Engine for WriteBehind {
         self.engine.rewrite(keys)
     }
 
+    fn ensure_files_exist(&self) -> Result<(), StorageError> {
+        self.engine.ensure_files_exist()
+    }
+
     fn is_backlogged(&self) -> bool {
         let queued = self.shared.lock().queue.bytes();
         queued > QUEUE_BYTES_MAX || self.engine.is_backlogged()

@@ -82,10 +82,13 @@ pub(crate) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
         extra_roots: &extra_roots,
         nameservers: &args.nameserver,
     };
-    let text = balancer.configuration()?;
+    let mut text = balancer.configuration()?;
+    if status.rehearsal {
+        text = text.replace("    http-check expect ! hdr name x-conclave-rehearsal\n", "");
+    }
     let setting = if args.followers { "api.trusted_proxies" } else { "api.proxy_protocol_from" };
     print_note(format_args!(
-        "Make sure that {setting} on each node includes the load balancer's address."
+        "Make sure that {setting} includes the load balancer's address; see `conclave config show {setting}`."
     ));
     output.show(&json!({ "configuration": text }), || Text::document(&text))
 }

@@ -80,3 +80,8 @@ fn connect(config: &KmsConfig) -> io::Result<Box<dyn Kms + '_>> {
         KmsService::Google(credentials) => Box::new(google::Google { server, credentials }),
     })
 }
+
+/// See [`Kms::renew_token`]. Blocks.
+pub(crate) fn renew_token(config: &KmsConfig) -> Option<service::TokenLease> {
+    call(config, "renew the token for", async |kms| Ok(kms.renew_token().await)).ok().flatten()
+}

@@ -1,6 +1,7 @@
 //! What every key management service offers.
 
 use std::io;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use conclave_storage::seal::Secret;
@@ -22,4 +23,17 @@ pub(super) trait Kms {
     async fn wrap(&self, name: &str, plain: &Secret) -> io::Result<Wrapped>;
 
     async fn unwrap(&self, wrapped: &Wrapped) -> io::Result<Secret>;
+
+    /// Renews the token that the operator has given to the node. `None` if there is none that expires.
+    async fn renew_token(&self) -> Option<TokenLease> {
+        None
+    }
+}
+
+/// The remaining lifetime of a token after a renewal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TokenLease {
+    pub(crate) ttl: Duration,
+    /// Whether further renewals cannot extend it.
+    pub(crate) is_final: bool,
 }

@@ -1,6 +1,7 @@
 //! The transit secrets engine of Vault and OpenBao.
 
 use std::io;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use super::request::{
     as_path, decode, encode, exchange, parse, post, read_token, set_header, unexpected,
 };
-use super::service::{Kms, Wrapped};
+use super::service::{Kms, TokenLease, Wrapped};
 use crate::cloud::error::no_response;
 use crate::cloud::transport::{Transport, http_error};
 use crate::config::{TransitConfig, TransitLogin};
@@ -50,6 +51,17 @@ struct Auth {
     client_token: PrivateText,
 }
 
+#[derive(Deserialize)]
+struct Renewal {
+    auth: RenewedAuth,
+    warnings: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct RenewedAuth {
+    lease_duration: u64,
+}
+
 #[async_trait(?Send)]
 impl Kms for Transit<'_> {
     async fn wrap(&self, name: &str, plain: &Secret) -> io::Result<Wrapped> {
@@ -66,6 +78,15 @@ impl Kms for Transit<'_> {
         let Plain { plaintext } = self.use_key("decrypt", name, &request).await?;
         decode(&STANDARD, plaintext.expose())
     }
+
+    async fn renew_token(&self) -> Option<TokenLease> {
+        let TransitLogin::Token(file) = &self.config.login else { return None };
+        let (token, empty) = (read_token("token_file", file).ok()?, BTreeMap::<&str, &str>::new());
+        let renewal: Renewal = self.send("auth/token/renew-self", &token, &empty).await.ok()?;
+        let is_final = renewal.warnings.iter().flatten().any(|text| text.contains("max_ttl"));
+        let ttl = Duration::from_secs(renewal.auth.lease_duration);
+        (!ttl.is_zero()).then_some(TokenLease { ttl, is_final })
+    }
 }
 
 impl Transit<'_> {
@@ -78,11 +99,11 @@ impl Transit<'_> {
         let path = format!("{}/{action}/{}", self.config.mount, as_path(name)?);
         let token = self.token().await?;
         let response = self.send::<Response<T>>(&path, &token, body).await;
-        // The hourly check thus keeps a periodic token alive, and leaves no token of a login behind. Neither has to be
-        // allowed.
-        let is_given = matches!(self.config.login, TransitLogin::Token(_));
-        let upkeep = if is_given { "auth/token/renew-self" } else { "auth/token/revoke-self" };
-        self.send::<IgnoredAny>(upkeep, &token, &BTreeMap::<&str, &str>::new()).await.ok();
+        // A login leaves no token behind, if it is allowed to revoke it.
+        if !matches!(self.config.login, TransitLogin::Token(_)) {
+            let empty = BTreeMap::<&str, &str>::new();
+            self.send::<IgnoredAny>("auth/token/revoke-self", &token, &empty).await.ok();
+        }
         Ok(response?.data)
     }
 

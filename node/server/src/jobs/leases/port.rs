@@ -192,6 +192,15 @@ async fn respond(node: &RunningNode, request: Request) -> Result<Value, LeaseJob
     })
 }
 
+/// A site that this one has replaced cannot be promoted until it has rejoined.
+fn may_have_been_replaced(node: &RunningNode) -> bool {
+    let (raft, Some(sites)) = (&node.core.raft, node.core.state.sites()) else { return false };
+    let has_rejoined =
+        raft.status().members.iter().any(|one| sites.is_passive(one.id) && one.matched.is_some());
+    raft.passive_site_staleness().is_some_and(|age| age > Duration::from_secs(2))
+        && (sites.promotion.is_none() || has_rejoined)
+}
+
 async fn sweep(
     node: &RunningNode,
     key: &IssuerKey,
@@ -204,6 +213,12 @@ async fn sweep(
         .map_err(|blocked| LeaseJobError::Database(blocked.to_string()))?;
     if node.core.raft.are_writes_suspended() {
         return Err(unavailable(ProposeError::WritesSuspended));
+    }
+    if all && may_have_been_replaced(node) {
+        return Err(unavailable(
+            "the passive site is unreachable, and its users would be dropped if it has been promoted; \
+             restore the link, or sweep without --all",
+        ));
     }
     let (reply, result) = oneshot::channel();
     let handle = node.issuers.handle(key);

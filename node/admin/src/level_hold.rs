@@ -1,0 +1,8 @@
+//! How the feature level is held for a rollback.
+
+/// The cluster setting.
+pub const HOLD_SETTING: &str = "cluster.hold_feature_level";
+
+/// A release that does not know the setting refuses to store it. The command then creates this file in the voter's data
+/// directory, and the upgraded node stores the setting before it offers a higher level.
+pub const HOLD_FILE: &str = "hold-feature-level";

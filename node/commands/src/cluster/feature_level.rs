@@ -1,0 +1,106 @@
+//! `conclave cluster feature-level`: holds the feature level during an upgrade, and releases it.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use clap::Subcommand;
+use conclave_admin::level_hold::{HOLD_FILE, HOLD_SETTING};
+use conclave_client::terminal::output::OutputFormat;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_domain::model::feature_level::CLUSTER_SETTINGS;
+use conclave_operations::results::AdminStatus;
+use conclave_operations::settings::SettingChanges;
+use conclave_operations::{ChangeSettings, ListSettings};
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::connection::config_arg::ConfigArg;
+
+/// What the operator does with the feature level.
+#[derive(Debug, Subcommand)]
+pub enum FeatureLevelCommand {
+    /// Keep the cluster at its current feature level, so that an upgrade can be rolled back.
+    ///
+    /// Run this command before you restart the last member with the new version. If the node still runs a version
+    /// without this command, run the new binary on a voter, with its configuration file.
+    Hold(ConfigArg),
+    /// Let the cluster move to the newest feature level that all members support. The upgrade is then final.
+    Release(ConfigArg),
+}
+
+pub(super) async fn run(command: FeatureLevelCommand, output: OutputFormat) -> Result<(), Failure> {
+    let (config, is_hold) = match &command {
+        FeatureLevelCommand::Hold(config) => (config, true),
+        FeatureLevelCommand::Release(config) => (config, false),
+    };
+    let mut connection = Connection::open(config).await?;
+    let status = connection.status().await?;
+    if status.level < CLUSTER_SETTINGS {
+        let text = format!(
+            "the cluster is at feature level {}, which cannot store settings; use cluster.feature_level_max in \
+             the members' files instead",
+            status.level
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let settings = connection.send(&ListSettings {}).await?.settings;
+    let is_known = settings.iter().any(|setting| setting.key == HOLD_SETTING);
+    if is_hold && !is_known {
+        request_hold(&connection, &status)?;
+    } else {
+        let mut changes = SettingChanges::default();
+        if is_hold {
+            changes.set.insert(HOLD_SETTING.to_owned(), "true".to_owned());
+        } else {
+            withdraw_request(&connection)?;
+            changes.unset.push(HOLD_SETTING.to_owned());
+        }
+        let result = connection.send(&ChangeSettings { changes, may_delete: false }).await;
+        // An earlier release removes a stored key that it does not know, and refuses one that is not stored.
+        if let Err(failure) = result
+            && (is_known || failure.exit != Exit::Configuration)
+        {
+            return Err(failure);
+        }
+    }
+    // The level may have risen just before the hold.
+    let level = connection.status().await?.level;
+    output.show(&json!({ "level": level, "held": is_hold }), || {
+        Text::line(if is_hold {
+            format!("The cluster stays at feature level {level} until you run `conclave cluster feature-level release`.")
+        } else {
+            format!("The cluster is at feature level {level}, and moves to a higher one once all members support it.")
+        })
+    })
+}
+
+fn request_hold(connection: &Connection, status: &AdminStatus) -> Result<(), Failure> {
+    let is_voter = status.members.iter().any(|one| one.id == status.node_id && one.votes);
+    let (Connection::Socket(data), true) = (connection, is_voter) else {
+        let text = format!(
+            "{} runs version {}, so run this command on a voter, with --config FILE",
+            status.name, status.version
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    };
+    let path = data.join(HOLD_FILE);
+    // It does not follow a symbolic link that the node's user has placed there.
+    match std::fs::File::create_new(&path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|_| sync(data)).context(Exit::Failed, path.display()),
+    }
+}
+
+fn withdraw_request(connection: &Connection) -> Result<(), Failure> {
+    let Connection::Socket(data) = connection else { return Ok(()) };
+    let path = data.join(HOLD_FILE);
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync(data)).context(Exit::Failed, path.display()),
+    }
+}
+
+fn sync(directory: &Path) -> std::io::Result<()> {
+    std::fs::File::open(directory)?.sync_all()
+}

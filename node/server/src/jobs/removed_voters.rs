@@ -1,0 +1,85 @@
+//! After a promotion, keeps probing the voters of the old site that have been removed since. If that site has removed
+//! this one's voters too, nothing can fence it, and this probe is all that reveals it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_raft::timeline::TimelineId;
+use futures::future::join_all;
+
+use crate::membership::members::{KnownMemberRecord, known_members};
+use crate::membership::seed::SeedRole;
+use crate::running_node::RunningNode;
+
+/// Of this process's uptime.
+const FORGET_AFTER: Duration = Duration::from_hours(30 * 24);
+
+pub(super) struct RemovedVoters {
+    node: Arc<RunningNode>,
+    /// The voters from before the promotion, including those that are still members.
+    voters: Vec<KnownMemberRecord>,
+    heard_at: BTreeMap<u64, Duration>,
+    changes: tokio::sync::watch::Receiver<u64>,
+}
+
+impl RemovedVoters {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        let (voters, changes) =
+            (node.dir.voters_before_promotion(), node.core.raft.watch_members());
+        Self { node, voters, heard_at: BTreeMap::new(), changes }
+    }
+}
+
+impl Job for RemovedVoters {
+    const SPEC: Spec = Spec::new(
+        "removed-voters",
+        Scope::Member,
+        "Check that the member can write to its data directory.",
+    )
+    .external()
+    .every(Duration::from_secs(3));
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        if self.node.identity.role == SeedRole::Follower {
+            return Ok(Next::Done);
+        }
+        let timeline = control.raft().timeline_report().timeline;
+        if timeline.id == TimelineId::default() {
+            return Ok(Next::Idle);
+        }
+        let (members, now) = (known_members(control.raft()), control.uptime());
+        // A node's ID is the index of its admission.
+        let is_old = |one: &&KnownMemberRecord| {
+            one.role == SeedRole::Voter
+                && one.id < timeline.first_index
+                && !timeline.voters.contains(&one.id)
+        };
+        let mut removed = self.voters.clone();
+        removed.retain(|voter| {
+            let is_listed = members
+                .iter()
+                .any(|one| one.id == voter.id || one.peer_address == voter.peer_address);
+            !is_listed && now < *self.heard_at.entry(voter.id).or_insert(now) + FORGET_AFTER
+        });
+        let voters: Vec<_> = removed.iter().chain(members.iter().filter(is_old)).cloned().collect();
+        if voters != self.voters {
+            self.node.dir.write_voters_before_promotion(&voters)?;
+            self.voters = voters;
+        }
+        let probes =
+            removed.iter().filter_map(KnownMemberRecord::to_known).map(|voter| async move {
+                control.raft().probe_removed_voter(&voter).await.then_some((voter.id, now))
+            });
+        self.heard_at.extend(join_all(probes).await.into_iter().flatten());
+        Ok(Next::Idle)
+    }
+
+    async fn event(&mut self, _: &Control) {
+        if self.changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Repairs a damaged state before the member starts, with a snapshot from a voter if its own files do not suffice.
+//! [`conclave_storage::repair`] decides what is needed.
+//!
+//! The member takes no part in Raft meanwhile, and its log stays as it is, so to the others it is merely down. A snapshot
+//! has only committed entries, so that of any voter will do. Followers are not asked, because they may not change the state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_storage::repair::Assessment;
+use conclave_storage::{Datadir, LogStore, SnapshotFiles, StorageError};
+use futures::future::BoxFuture;
+use tokio::time::{sleep, timeout};
+
+use crate::adapter::snapshot::{
+    INSTALL_MAX, SnapshotSender, next_frame, offer_snapshot, receive_snapshot, refused_frame,
+};
+use crate::adapter::{convert, disk_state, replay};
+use crate::config::Config;
+use crate::engine::runtime::run_blocking;
+use crate::engine::types::EngineVote;
+use crate::handle::RaftHandle;
+use crate::node::RaftNode;
+use crate::timeline::TimelineId;
+use crate::timeline::fence::tag;
+use crate::timeline::record::Record;
+use crate::transport::members::{MemberList, Members};
+use crate::transport::{
+    AdmissionError, Lane, Origin, Peer, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedPeer,
+    Transport,
+};
+use crate::wire::latest::{Refusal, Response, SnapshotFrame};
+
+/// The pause after all voters have been asked in vain.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Repairs a data directory in which damage was found, and returns whether that was needed. It waits for as long as no
+/// voter in `config.known_members` supplies a snapshot. Afterwards, use a new [`Datadir`] and a new transport.
+///
+/// # Errors
+/// [`StorageError::Unrepairable`], [`StorageError::OnlyCopyDamaged`]; errors of the disk.
+pub async fn repair(
+    datadir: &Datadir,
+    config: &Config,
+    transport: &dyn Transport,
+) -> Result<bool, StorageError> {
+    let directory = datadir.clone();
+    let assessed = blocking(move || {
+        let Some(assessment) = Assessment::after_alarm(&directory)? else { return Ok(None) };
+        let (log, _) = LogStore::open(&directory).map_err(StorageError::with_remedy)?;
+        Ok(Some((assessment, log)))
+    });
+    let Some((mut assessment, log)) = assessed.await? else { return Ok(false) };
+    let list = MemberList::from_known(&config.known_members);
+    let voters =
+        list.members.values().filter(|one| one.id != config.node_id && list.may_vote(one.id));
+    let voters: Vec<_> =
+        voters.map(|one| Peer { id: one.id, address: one.info.peer_address.clone() }).collect();
+    let Some(index) = assessment.required_index(&log, !voters.is_empty())? else {
+        return blocking(move || assessment.finish(None)).await;
+    };
+    let disk_state =
+        disk_state::encode_disk_state(&log).map_err(|error| replay::damaged(&error))?;
+    transport.serve(Arc::new(Absent), Members::new(config.node_id, list), disk_state);
+    let request = SnapshotRequest {
+        datadir,
+        transport,
+        own: assessment.take_snapshot().map(Arc::new),
+        timeline: Record::load(&log)?.timeline.id,
+        index,
+        stall: config.snapshot_stall,
+    };
+    let (vote, snapshot) = request.ask_in_turn(&voters).await;
+    blocking(move || {
+        adopt_later_vote(&log, &vote)?;
+        assessment.finish(Some(&snapshot))
+    })
+    .await
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
+) -> Result<T, StorageError> {
+    run_blocking(work).await.map_err(|error| StorageError::InvalidOperation(error.to_string()))?
+}
+
+/// The snapshot may have entries of a later term. With its old vote, the member would acknowledge a deposed leader's
+/// entries at the same indexes.
+fn adopt_later_vote(log: &LogStore, vote: &EngineVote) -> Result<(), StorageError> {
+    let own = log.vote().map(|bytes| convert::decode_vote(&bytes)).transpose();
+    let own = own.map_err(|error| replay::damaged(&error))?;
+    if own.is_none_or(|own| convert::term(&own) < convert::term(vote)) {
+        log.save_vote(&convert::encode_vote(vote))?;
+    }
+    Ok(())
+}
+
+struct SnapshotRequest<'a> {
+    datadir: &'a Datadir,
+    transport: &'a dyn Transport,
+    own: Option<Arc<SnapshotFiles>>,
+    timeline: TimelineId,
+    index: u64,
+    stall: Duration,
+}
+
+impl SnapshotRequest<'_> {
+    async fn ask_in_turn(&self, voters: &[Peer]) -> (EngineVote, Arc<SnapshotFiles>) {
+        let mut round = 0_u64;
+        loop {
+            round += 1;
+            for voter in voters {
+                match self.ask(voter).await {
+                    Ok(received) => return received,
+                    // The first attempt may only establish the connection, and voters may be down for days.
+                    Err(reason) if round > 1 && round.is_power_of_two() => {
+                        tracing::warn!(%voter, reason, "storage.repairing: cannot fetch a snapshot");
+                    }
+                    Err(_) => {}
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn ask(&self, voter: &Peer) -> Result<(EngineVote, Arc<SnapshotFiles>), String> {
+        let opened = self.transport.open(voter, Lane::Snapshot).await;
+        let mut pipe = opened.map_err(|error| error.to_string())?;
+        for frame in
+            tag(self.timeline).into_iter().chain([SnapshotFrame::Request(self.index).encode()])
+        {
+            pipe.outgoing.send(frame).await.map_err(|_| "the voter has disconnected")?;
+        }
+        // The voter repeats the request while it builds the snapshot.
+        let offer = loop {
+            let frame = next_frame(&mut pipe, self.stall).await.map_err(reason_of)?;
+            if matches!(frame, SnapshotFrame::Refused { .. }) {
+                return Err(reason_of(frame));
+            }
+            if !matches!(frame, SnapshotFrame::Request(_)) {
+                break frame.encode();
+            }
+        };
+        let received =
+            receive_snapshot(self.datadir, self.own.clone(), offer, &mut pipe, self.stall, |_| {
+                true
+            });
+        let (last, result) = match received.await {
+            Ok((vote, snapshot)) => {
+                (SnapshotFrame::Installed(convert::vote(&vote)), Ok((vote, snapshot.snapshot.0)))
+            }
+            Err(refusal) => (refusal.clone(), Err(reason_of(refusal))),
+        };
+        drop(pipe.outgoing.send(last.encode()).await);
+        result
+    }
+}
+
+fn reason_of(refusal: SnapshotFrame) -> String {
+    let SnapshotFrame::Refused { text, .. } = refusal else {
+        return "frames out of order".to_owned();
+    };
+    text
+}
+
+impl RaftNode {
+    /// Sends a new snapshot that includes the entry at `index` to a member that repairs its state.
+    pub(crate) async fn supply_snapshot(
+        self: Arc<Self>,
+        from: PeerIdentity,
+        timeline: TimelineId,
+        index: u64,
+        pipe: Pipe,
+    ) {
+        let PeerKind::Member(id) = from.who else { return };
+        let Ok(peer) = self.peer(id) else { return };
+        let (vote, files) = match self.build_snapshot_for(timeline, index, &pipe).await {
+            Ok(built) => built,
+            Err(reason) => return drop(pipe.outgoing.send(refused_frame(&reason).encode()).await),
+        };
+        tracing::info!(%peer, index = files.mark().index, "sending a snapshot for a repair");
+        let sender = SnapshotSender { pipe, peer: &peer, stall: self.config.snapshot_stall };
+        if let Err(error) = offer_snapshot(sender, &vote, &files, true, &self.catch_ups).await {
+            tracing::warn!(%error, "cannot send a snapshot for a repair");
+        }
+    }
+
+    async fn build_snapshot_for(
+        self: &Arc<Self>,
+        timeline: TimelineId,
+        index: u64,
+        pipe: &Pipe,
+    ) -> Result<(EngineVote, Arc<SnapshotFiles>), String> {
+        let is_current = || self.fence.is_established() && self.fence.current() == Some(timeline);
+        if !is_current() || self.state.applied_index() < index {
+            return Err(format!("this voter has not applied entry {index} of that timeline yet"));
+        }
+        let handle = RaftHandle(Arc::clone(self));
+        let mut building = std::pin::pin!(handle.create_snapshot(INSTALL_MAX));
+        let built = loop {
+            match timeout(self.config.snapshot_stall / 4, &mut building).await {
+                Ok(built) => break built,
+                Err(_) => drop(pipe.outgoing.try_send(SnapshotFrame::Request(index).encode())),
+            }
+        };
+        built.map_err(|error| error.to_string())?;
+        let files = self.state.current_snapshot().filter(|files| files.mark().index >= index);
+        // Read after the snapshot, so that its term is not lower than that of any entry there.
+        let offer = files.and_then(|files| Some((self.saved_vote()?, files)));
+        offer.filter(|_| is_current()).ok_or_else(|| "this voter is changing its state".to_owned())
+    }
+}
+
+/// The server of a member that only dials.
+struct Absent;
+
+impl PeerServer for Absent {
+    fn admit(&self, _: u64, _: Bytes, _: Origin) -> BoxFuture<'_, Result<(), AdmissionError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn on_shut_out(&self, _by: PeerIdentity, _reason: &str) {}
+
+    fn on_refused(&self, _refused: RefusedPeer) {}
+
+    fn call(&self, _from: PeerIdentity, _request: Bytes) -> BoxFuture<'_, Bytes> {
+        let refusal = Response::refused(Refusal::Stopped, "the node is repairing its data");
+        Box::pin(std::future::ready(refusal.encode()))
+    }
+
+    fn pipe(&self, _from: PeerIdentity, _lane: Lane, _pipe: Pipe) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+}
