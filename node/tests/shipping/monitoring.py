@@ -1,10 +1,12 @@
 """promtool tests the alerts, and Grafana's SDK reads the dashboard. Then Prometheus scrapes a cluster: every metric and
-query has data, and alerts begin when members stop."""
+query has data, a killed member is a problem until it returns, and alerts begin when members stop."""
 
 import json
 import os
 import re
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,9 @@ from tools import (CONCLAVE, DEPLOY, NODE, SCRATCH, Case, background, code_block
 ALERTS = DEPLOY / "monitoring/alerts.yml"
 RULES = yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]
 DASHBOARD = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
+TARGETS = [target for panel in DASHBOARD["panels"] for target in panel["targets"]]
+# It has no series while the cluster is healthy.
+PROBLEM = "conclave_problem"
 
 
 def assert_contains(whole: Any, part: Any, path: str) -> None:
@@ -32,12 +37,17 @@ def assert_contains(whole: Any, part: Any, path: str) -> None:
         assert whole == part, f"Grafana does not know {path}"
 
 
+def assert_runbook(link: str) -> None:
+    page, anchor = link.split("#")
+    headings = re.findall(r"^### `?(.*?)`?$", (NODE / "docs" / page).read_text(), re.MULTILINE)
+    assert anchor in [heading.lower().replace(" ", "-") for heading in headings], link
+
+
 def check_files() -> None:
     run("promtool", "test", "rules", Path(__file__).with_name("alert_cases.yml"))
     for rule in RULES:
-        page, anchor = rule["annotations"]["runbook"].split("#")
-        section = f"## {anchor.replace('-', ' ').capitalize()}\n\n`{rule['alert']}`"
-        assert section in (NODE / "docs" / page).read_text(), section
+        assert f"| `{rule['alert']}` |" in (NODE / "docs/operate/monitoring.md").read_text(), rule["alert"]
+        assert_runbook(rule["annotations"]["runbook"].replace("{{ $labels.code }}", "member-down"))
     register_default_plugins()
     assert_contains(json.loads(JSONEncoder().encode(Dashboard.from_json(DASHBOARD))), DASHBOARD, "dashboard")
 
@@ -50,23 +60,47 @@ def series(url: str, query: str) -> list[dict[str, str]]:
 
 
 def check_queries(url: str) -> None:
-    for metric in set(re.findall(r"conclave_\w+", json.dumps([RULES, DASHBOARD]))):
+    for metric in set(re.findall(r"conclave_\w+", json.dumps([RULES, DASHBOARD]))) - {PROBLEM}:
         until(f"{metric} has data", lambda: series(url, metric))
-    for target in (target for panel in DASHBOARD["panels"] for target in panel["targets"]):
+    for target in (target for target in TARGETS if PROBLEM not in target["expr"]):
         query = target["expr"].replace("$job", "conclave").replace("$__rate_interval", "1m")
         labels = until(f"{query} has data", lambda: run(CONCLAVE, "whoami") and series(url, query))[0]
         assert set(re.findall(r"{{(\w+)}}", target.get("legendFormat", ""))) <= set(labels), (target, labels)
 
 
-def check_alerts(url: str, nodes: list[Any]) -> None:
-    until("a healthy cluster has no alert", lambda: not any(series(url, rule["expr"]) for rule in RULES))
+@contextmanager
+def killed(cluster: Path, node: Any) -> Iterator[None]:
+    """The dev cluster restarts a node as soon as its configuration file is back."""
+    file = cluster / node["name"] / "conclave.toml"
+    away = file.rename(file.with_suffix(".away"))
     try:
-        for role, alert in [("follower", "ConclaveMemberSilent"), ("voter", "ConclaveNoLeader")]:
-            os.kill(next(node["pid"] for node in nodes if node["role"] == role), signal.SIGSTOP)
-            until(f"{alert} begins", lambda: series(url, f'ALERTS{{alertname="{alert}"}}'))
+        os.kill(node["pid"], signal.SIGKILL)
+        yield
     finally:
-        for node in nodes:
-            os.kill(node["pid"], signal.SIGCONT)
+        away.rename(file)
+
+
+def check_problem(url: str, cluster: Path, voter: Any, follower: Any) -> None:
+    # Do not wait for the problems of the cluster's start to leave the rule's window.
+    until("a healthy cluster has no alert",
+          lambda: not any(series(url, rule["expr"].replace("[2m]", "[2s]")) for rule in RULES))
+    labels = f'code="member-down",severity="warning",member="{follower["name"]}"'
+    with killed(cluster, follower):
+        until("the alert begins", lambda: series(url, f'ALERTS{{alertname="ConclaveWarning",{labels}}}'))
+        [panel] = [target["expr"].replace("$job", "conclave") for target in TARGETS if PROBLEM in target["expr"]]
+        assert {"code": "member-down", "severity": "warning", "member": follower["name"]} in series(url, panel)
+        text = run("curl", "-sSf", "--noproxy", "*", "--cacert", cluster / "root.pem", f"{voter['url']}/metrics")
+        assert f"\n{PROBLEM}{{{labels}}} 1" in text, text
+        run("promtool", "check", "metrics", input=text + "\n")
+    until("the problem ends", lambda: len(series(url, "up == 1")) == 2 and not series(url, PROBLEM))
+
+
+def check_no_leader(url: str, voter: Any) -> None:
+    os.kill(voter["pid"], signal.SIGSTOP)
+    try:
+        until("ConclaveNoLeader begins", lambda: series(url, 'ALERTS{alertname="ConclaveNoLeader"}'))
+    finally:
+        os.kill(voter["pid"], signal.SIGCONT)
 
 
 def main() -> None:
@@ -84,7 +118,7 @@ def main() -> None:
     (SCRATCH / "issuer.yml").write_text(issuer)
     run(CONCLAVE, "policy", "load", "root", SCRATCH / "issuer.yml")
 
-    config = yaml.safe_load(code_blocks("operate/monitoring.md")[0])
+    [config] = [yaml.safe_load(block) for block in code_blocks("operate/monitoring.md") if "scrape_configs" in block]
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
     config["scrape_configs"][0]["static_configs"] = [{"targets": [node["url"].removeprefix("https://") for node in nodes]}]
     (SCRATCH / "prometheus.yml").write_text(yaml.safe_dump(config))
@@ -94,7 +128,13 @@ def main() -> None:
         log = SCRATCH / "prometheus.log"
         address = until("Prometheus listens", lambda: re.search(r"address=(127.0.0.1:[1-9]\d+)\s", log.read_text()))[1]
         url = f"http://{address}"
-        run_all([check_files, Case(check_queries, url), Case(check_alerts, url, nodes, needs=[check_queries])])
+        voter, follower = (next(node for node in nodes if node["role"] == role) for role in ["voter", "follower"])
+        run_all([
+            check_files,
+            Case(check_queries, url),
+            Case(check_problem, url, cluster, voter, follower, needs=[check_queries]),
+            Case(check_no_leader, url, voter, needs=[check_problem]),
+        ])
 
 
 main()
