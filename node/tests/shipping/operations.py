@@ -9,7 +9,6 @@ import re
 import shutil
 import socket
 import ssl
-import textwrap
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -17,21 +16,27 @@ from pathlib import Path
 from typing import Any
 
 from containers import Container, isolate, require_root
-from machines import ADDRESSES, PACKAGES, TEST_SETTINGS, booted, build_packages, create_network
-from tools import NODE, SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
+from machines import (
+    ADDRESSES,
+    PACKAGES,
+    api_key_in,
+    booted,
+    build_packages,
+    create_network,
+    example,
+    follow,
+    install_haproxy,
+)
+from tools import SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
 
 SITE = "secrets.example.com"
-SECRET = "/secrets/acme/variable/password"
+SECRET = "/secrets/acme/variable/demo%2Fpassword"
 # The working directory of all machines, so that no step has to copy files.
 SHARED = PACKAGES / "1"
-INSTALL, CREATE, JOIN, USE = code_blocks("operate/install/packages.md")
-CERTIFICATES = "operate/cluster-certificates.md"
-
-
-def example(page: str, fragment: str) -> str:
-    """The first code block of a page that contains the fragment."""
-    blocks = re.findall(r"^ *```\w+\n(.*?)^ *```", (NODE / "docs" / page).read_text(), re.MULTILINE | re.DOTALL)
-    return textwrap.dedent(next(block for block in blocks if fragment in block))
+INSTALL, CREATE, JOIN, *_, USE = code_blocks("operate/production.md")
+MEMBERS = "operate/members.md"
+COMPANY_CA = "operate/company-ca.md"
+NEW_ROOT = "operate/replace-root.md"
 
 
 def paste(machine: Container, block: str, typed: str = "") -> str:
@@ -40,19 +45,6 @@ def paste(machine: Container, block: str, typed: str = "") -> str:
 
 def status(machine: Container) -> Any:
     return json.loads(machine.shell("conclave cluster status --output json"))
-
-
-def install_haproxy(machine: Container) -> None:
-    """Copies Debian's binary and unit, because the machine has no package mirror."""
-    servers = toolbox.installed("servers", "system")
-    for path in ("usr/sbin/haproxy", "lib/systemd/system/haproxy.service"):
-        shutil.copy(servers / path, machine.root / path)
-    for library in re.findall(r"=> /(\S+)", run("ldd", servers / "usr/sbin/haproxy")):
-        if not (machine.root / library).exists():
-            shutil.copy(f"/{library}", machine.root / library)
-    # The unit reloads with the `kill` of procps, which the minimal system lacks.
-    machine.shell("install /dev/stdin /bin/kill", '#!/bin/sh\nkill "$@"\n')
-    machine.shell("useradd -rU haproxy; mkdir -p /etc/haproxy /var/lib/haproxy/dev; systemctl daemon-reload")
 
 
 class Client:
@@ -82,10 +74,13 @@ class Site:
 
     def install(self, name: str) -> Container:
         machine = self.boot(name)
-        api, tls = example("operate/load-balancer.md", "[tls]").split("\n\n")
-        paste(machine, INSTALL.replace("[node]", tls + TEST_SETTINGS).replace("[api]", api))
+        paste(machine, INSTALL)
         self.voters.append(machine)
         return machine
+
+    def join(self, name: str) -> None:
+        self.install(name)
+        follow(name, example(MEMBERS, "cluster join").replace("n2", name))
 
     def follow(self, page: str, fragment: str) -> None:
         paste(self.voters[0], example(page, fragment))
@@ -150,11 +145,13 @@ class Site:
 def set_up(site: Site) -> None:
     install_haproxy(site.balancer)
     first = site.install("n1")
-    site.api_key = paste(first, CREATE).split("shown only once:\n")[1].split()[0]
-    paste(first, USE, site.api_key)
+    site.api_key = api_key_in(follow("n1", CREATE))
     for name in ("n2", "n3"):
-        paste(site.install(name), JOIN)
+        site.install(name)
+    follow("n1", JOIN)
+    site.follow("operate/load-balancer.md", "config set")
     site.update_balancer()
+    follow("n1", USE, site.api_key)
     paste(first, """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=Company \
         -addext keyUsage=critical,keyCertSign,cRLSign -keyout company-root.key -out company-root.pem
         cat company-root.pem /var/lib/conclave/tls/root.pem > ca.pem""")
@@ -170,19 +167,19 @@ def balancer_is_unprivileged_and_hides_metrics(site: Site) -> None:
 def change_to_the_company_root(site: Site) -> None:
     with site.under_load():
         for step in ("cert request", "openssl x509", "import cluster-ca", "haproxy --root"):
-            site.follow(CERTIFICATES, step)
+            site.follow(COMPANY_CA, step)
         site.reload_balancer()
-        site.follow(CERTIFICATES, "rotate-ca --activate")
+        site.follow(COMPANY_CA, "rotate-ca --activate")
         site.finish_root_change()
     shutil.copy(SHARED / "company-root.pem", SHARED / "ca.pem")
 
 
 def replace_a_voter(site: Site) -> None:
     with site.under_load():
-        paste(site.voters.pop(), example("operate/operations.md", "drain --wait") + "systemctl stop conclave")
-        seed = example("operate/operations.md", "--replace n3")
+        paste(site.voters.pop(), example(MEMBERS, "drain --wait") + "systemctl stop conclave")
+        seed = example(MEMBERS, "--replace n3")
         paste(site.voters[0], seed.replace("--name n3", "--name n4").replace("n3.seed", "n4.seed"))
-        paste(site.install("n4"), JOIN)
+        site.join("n4")
         site.update_balancer()
 
 
@@ -196,31 +193,26 @@ def rolling_restart(site: Site) -> None:
 def remove_a_voter(site: Site) -> None:
     with site.under_load():
         leaving = site.voters.pop()
-        paste(leaving, example("operate/operations.md", "drain --wait"))
-        paste(site.voters[0], example("operate/operations.md", "cluster remove").replace("n3", leaving.name))
+        paste(leaving, example(MEMBERS, "drain --wait"))
+        paste(site.voters[0], example(MEMBERS, "cluster remove").replace("n3", leaving.name))
         leaving.shell("systemctl stop conclave")
         site.update_balancer()
 
 
-def configure_backups(machine: Container) -> None:
-    paste(machine, example("recover/backup.md", "-o conclave backup.key"))
-    machine.shell("cat >> /etc/conclave/conclave.toml", example("recover/backup.md", "[backup]"))
-
-
 def restore_onto_new_machines(site: Site) -> None:
     Client("ca.pem", site.api_key).expect(201, "POST", SECRET, b"backed up")
-    site.follow("recover/backup.md", "backup key")
-    configure_backups(site.voters[0])
-    site.follow("recover/backup.md", "create --store")
-    paste(site.voters[0], "mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store")
+    paste(site.voters[0], """conclave config set backup.to /var/backups/conclave
+        conclave backup create --store
+        mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store
+        mv /root/shares shares""")
     site.voters.clear()
     first = site.install("n5")
-    configure_backups(first)
     paste(first, "install -m 0600 -o conclave store/* /var/backups/conclave")
-    for step in ("restore --from", "systemctl enable"):
-        site.follow("recover/backup.md", step)
-    paste(first, example("operate/operations.md", "seed --name n2").replace("n2", "n6"))
-    paste(site.install("n6"), JOIN)
+    shares = " ".join(f"--share shares/*-{number}.txt" for number in (1, 2, 3))
+    follow("n5", f"conclave restore --host n5.example.com --from /var/backups/conclave {shares} "
+                 "--recovery-shares keep\nsystemctl enable --now conclave")
+    paste(first, example(MEMBERS, "seed --name n2").replace("n2", "n6"))
+    site.join("n6")
     site.update_balancer()
     assert Client("ca.pem", site.api_key).expect(200, "GET", SECRET) == b"backed up"
 
@@ -233,10 +225,10 @@ def nodes_of_the_old_cluster_fail_the_checks(site: Site) -> None:
 
 
 def change_to_a_generated_root(site: Site) -> None:
-    site.follow(CERTIFICATES, "rotate-ca\n   conclave cluster cert export-ca")
+    site.follow(NEW_ROOT, "rotate-ca\n   conclave cluster cert export-ca")
     with site.under_load():
         site.update_balancer()
-        site.follow(CERTIFICATES, "--activate")
+        site.follow(NEW_ROOT, "--activate")
         site.finish_root_change()
 
 
@@ -247,7 +239,6 @@ def main() -> None:
     isolate()
     build_packages("1", "deb.sh")
     create_network()
-    run("ip", "address", "add", "10.0.0.100/24", "dev", "lan")
     # Only this script's mount namespace sees the file.
     (SCRATCH / "hosts").write_text("".join(f"{address} {name}.example.com\n" for name, address in ADDRESSES.items()))
     run("mount", "--bind", SCRATCH / "hosts", "/etc/hosts")

@@ -22,7 +22,7 @@ assert changed_keys(OLD) == ["node.disk_reserve_mb", "api.trusted_proxies", "clu
                              "console.enabled", "history.retention_days", "history.entries_max", "history.undo_days"]
 checked = attempt(CONCLAVE, "config", "check", FILE, "--upgrade-notes")
 assert (checked.returncode, checked.stdout) == (0, f"{FILE} is valid\n")
-example = next(line for line in (NODE / "docs/operate/upgrading.md").read_text().splitlines() if "  changed in" in line)
+example = next(line for line in (NODE / "docs/operate/upgrade-prerelease.md").read_text().splitlines() if line.startswith("changed in"))
 assert example.strip() in checked.stderr.splitlines(), checked.stderr
 
 adapted = (OLD.replace("\n[node]", "\n[node]\ndisk_reserve_mb = 1024")
