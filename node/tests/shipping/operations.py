@@ -201,16 +201,17 @@ def remove_a_voter(site: Site) -> None:
 
 def restore_onto_new_machines(site: Site) -> None:
     Client("ca.pem", site.api_key).expect(201, "POST", SECRET, b"backed up")
-    paste(site.voters[0], """conclave config set backup.to /var/backups/conclave
-        conclave backup create --store
-        mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store
+    for step in ("config set", "create --store"):
+        site.follow("recover/backup.md", step)
+    paste(site.voters[0], """mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store
         mv /root/shares shares""")
     site.voters.clear()
     first = site.install("n5")
     paste(first, "install -m 0600 -o conclave store/* /var/backups/conclave")
     shares = " ".join(f"--share shares/*-{number}.txt" for number in (1, 2, 3))
-    follow("n5", f"conclave restore --host n5.example.com --from /var/backups/conclave {shares} "
-                 "--recovery-shares keep\nsystemctl enable --now conclave")
+    # There is no terminal for the prompts.
+    follow("n5", example("recover/restore.md", "--from /var").replace("--share", f"{shares} --recovery-shares keep"))
+    follow("n5", example("recover/restore.md", "systemctl enable"))
     paste(first, example(MEMBERS, "seed --name n2").replace("n2", "n6"))
     site.join("n6")
     site.update_balancer()
