@@ -63,10 +63,9 @@ struct DrillArgs {
     /// Writes per second, for failover and hand-over; for upgrade and jobs at most 100.
     #[arg(long, default_value_t = 500)]
     rate: u32,
-    /// Comma-separated faults of the drills diagnosis and failover, which runs `--trials` trials of each. Default: all. The drill company
-    /// supports kill, and has no faults by default.
-    #[arg(long, value_delimiter = ',', value_parser =
-        clap::builder::PossibleValuesParser::new(drill::failover::LEADER_FAULTS))]
+    /// Comma-separated faults of the drills diagnosis and failover, which runs `--trials` trials of each. Default: all.
+    /// The drill company supports kill, and has no faults by default.
+    #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Comma-separated scenarios of the drill sites. Default: switch, site-loss, partition, lease and removed-voters.
     #[arg(long, value_enum, value_delimiter = ',')]

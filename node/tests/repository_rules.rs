@@ -424,6 +424,42 @@ fn links_in_documents_lead_to_existing_files() {
     }
 }
 
+/// The problem codes in a source file: arguments of the constructors, directly or through a constant, and the first
+/// elements of the tuples from which a `code` is taken.
+fn problem_codes(text: &str) -> Vec<String> {
+    let text: String = text.split_whitespace().collect();
+    let is_code = |word: &&str| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+    let literal = |rest: &str| {
+        Some(rest.strip_prefix('"')?.split_once('"')?.0).filter(is_code).map(str::to_owned)
+    };
+    let mut codes = Vec::new();
+    for call in ["Problem::warning(", "Problem::critical(", "Self::critical(", ".problem("] {
+        for rest in text.split(call).skip(1) {
+            let constant = format!("const{}:&str=", rest.split([',', ')']).next().unwrap_or(""));
+            codes.extend(literal(rest).or_else(|| literal(text.split_once(&constant)?.1)));
+        }
+    }
+    for tuples in text.split("let(code,").skip(1) {
+        if let Some((tuples, _)) = tuples.split_once("Problem::warning(code,") {
+            codes.extend(tuples.split('(').filter_map(literal).filter(|code| code.contains('-')));
+        }
+    }
+    codes
+}
+
+#[test]
+fn troubleshooting_page_has_one_entry_for_each_problem_code() {
+    let mut codes = BTreeSet::from(["job-failing".to_owned()]);
+    for source in sources().iter().filter(|name| name.contains("/src/")) {
+        codes.extend(problem_codes(read(source).split("#[cfg(test)]").next().unwrap()));
+    }
+    let page = read("node/docs/operate/troubleshooting.md");
+    let mut entries: Vec<_> =
+        page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`')).collect();
+    entries.sort_unstable();
+    assert_eq!(entries, Vec::from_iter(&codes));
+}
+
 #[test]
 fn every_crate_is_in_architecture_md() {
     let spans: BTreeSet<String> =

@@ -115,7 +115,8 @@ impl SnapshotRequest<'_> {
                     Ok(received) => return received,
                     // The first attempt may only establish the connection, and voters may be down for days.
                     Err(reason) if round > 1 && round.is_power_of_two() => {
-                        tracing::warn!(%voter, reason, "storage.repairing: cannot fetch a snapshot");
+                        tracing::warn!(%voter, reason, "storage.repairing: cannot fetch a snapshot; start a voter of version 0.3.0 or later, or \
+                            replace this member with `conclave cluster seed --replace`");
                     }
                     Err(_) => {}
                 }

@@ -113,6 +113,11 @@ impl PeerServer for NodeServer {
         }
     }
 
+    fn is_vote_request(&self, request: &Bytes) -> bool {
+        let decoded = untag(request.clone()).and_then(|(_, request)| Request::decode(request));
+        matches!(decoded, Ok(Request::Vote(_)))
+    }
+
     fn call(&self, from: PeerIdentity, request: Bytes) -> BoxFuture<'_, Bytes> {
         let node = self.0.upgrade();
         Box::pin(async move {

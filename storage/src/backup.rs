@@ -71,7 +71,8 @@ pub enum BackupError {
     /// Another master key sealed it.
     #[error(
         "the backup was created on node {node} with master key {sealed_by}, but the given \
-         master key is {given_key}: use the master key that {node} had at that time"
+         master key is {given_key}: use the master key or backup key that {node} had at that time, or \
+         the recovery shares with --share"
     )]
     WrongMasterKey {
         /// The node that made it.

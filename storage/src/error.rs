@@ -7,6 +7,8 @@ const REBUILD: &str = "rebuild this node from the other members: move its data d
  cluster seed --replace NAME --name NAME --role ROLE --out FILE` on another voter, and run `conclave cluster \
  join --seed FILE` here. If there are no other members, run `conclave restore` with a backup";
 
+pub(crate) const DELETED: &str = "its files were deleted while they were in use";
+
 /// A storage error. After an error the caller must stop using the store that returned it.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -25,7 +27,7 @@ pub enum StorageError {
     },
     /// The database refused an operation.
     #[error(
-        "database {path}: {message}; the node stops and verifies its data at the next start. If it fails again, check the disk and rebuild the node from the cluster"
+        "database {path}: {message}; the node has stopped. Check the disk (space, kernel log), and start the node again"
     )]
     Database {
         /// Its directory.
@@ -167,7 +169,7 @@ impl StorageError {
     }
 
     pub(crate) fn deleted(folder: &Path) -> Self {
-        Self::corrupt(folder.display().to_string(), "its files were deleted while they were in use")
+        Self::corrupt(folder.display().to_string(), DELETED)
     }
 
     /// Adds the remedy to damage in a node's own files that it cannot repair.

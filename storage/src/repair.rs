@@ -16,7 +16,7 @@ use std::path::Path;
 use crate::datadir::Datadir;
 use crate::datadir::damage::is_damage;
 use crate::disk::Tables;
-use crate::error::StorageError;
+use crate::error::{DELETED, StorageError};
 use crate::keys::Table;
 use crate::log::{self, LogStore};
 use crate::snapshot::applied_mark::AppliedMark;
@@ -108,8 +108,10 @@ impl Assessment {
     /// Errors of the disk.
     pub fn finish(self, fetched: Option<&SnapshotFiles>) -> Result<bool, StorageError> {
         let (datadir, disk) = (&self.datadir, self.datadir.disk());
-        let is_repair =
-            self.state_damage.is_some() || self.snapshot_damage.is_some() || fetched.is_some();
+        let is_repair = self.state_damage.is_some()
+            || self.snapshot_damage.is_some()
+            || fetched.is_some()
+            || self.finding.ends_with(DELETED);
         if is_repair {
             let aside = datadir.set_aside_dir();
             disk.remove(&aside)?;

@@ -37,7 +37,7 @@ impl Severity {
 pub struct Problem {
     /// Warning or critical.
     pub severity: Severity,
-    /// A stable name for scripts; `operate/monitoring.md` lists them.
+    /// A stable name for scripts; `operate/troubleshooting.md` lists them.
     pub code: String,
     /// What is wrong.
     pub message: String,
@@ -97,7 +97,7 @@ pub struct Health {
 /// A risk in the setup of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advice {
-    /// A stable name for scripts; `operate/monitoring.md` lists them.
+    /// A stable name for scripts; `operate/troubleshooting.md` lists them.
     pub code: String,
     /// The risk.
     pub message: String,

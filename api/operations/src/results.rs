@@ -432,7 +432,7 @@ pub struct BackupInfo {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ExportedBackupKey {
     /// The key, in hexadecimal.
-    pub key: crate::PrivateText,
+    pub key: crate::private_text::PrivateText,
 }
 
 /// A part of the history.

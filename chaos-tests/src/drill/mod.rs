@@ -104,6 +104,11 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         let text = format!("{name} has no --load or --disk-delay-ms; leader-kill and calm have");
         return Err(HarnessError(text));
     }
+    let is_unknown = |fault: &&String| !failover::LEADER_FAULTS.contains(&fault.as_str());
+    if let Some(fault) = options.faults.iter().find(is_unknown).filter(|_| name != "diagnosis") {
+        let names = failover::LEADER_FAULTS.join(", ");
+        return Err(HarnessError(format!("unknown fault {fault:?}; choose from: {names}")));
+    }
     if !options.scenarios.is_empty() && name != "sites" {
         return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
     }

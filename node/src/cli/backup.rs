@@ -212,6 +212,9 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         .then(Text::lines(
             rehearsal::shortfall(backup).map(|text| format!("The backup is incomplete: {text}.")),
         ))
+        .then(Text::lines(restored.inherited_settings.iter().map(|(key, value)| {
+            format!("The setting {key} is still {value}. If that does not suit this site, run `conclave config unset {key}`.")
+        })))
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })

@@ -61,8 +61,8 @@ Examples:
   conclave server --config n3.toml
   conclave cluster seed --config n3.toml --name n4 --role voter --out n4.seed
 
-Clients keep their API keys and the root certificate that they trust. Wipe the data directories of all
-other members of the old cluster, and join them again with new seeds.")]
+Clients keep their API keys and the root certificate that they trust. Move the data directories of all
+other members of the old cluster aside, and join them again with new seeds.")]
     Recover(RecoverArgs),
 }
 
@@ -221,7 +221,7 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
             .then(if recovered.rehearsal {
                 super::rehearsal::NOTICE
             } else {
-                "Wipe the data directories of all other nodes and join them again with new seeds."
+                "Move the data directories of all other nodes aside, and join them again with new seeds."
             })
             .then(recovered.trust.to_text(&recovered.root_certificate))
     })

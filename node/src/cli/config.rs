@@ -137,7 +137,9 @@ async fn apply(args: &ApplyArgs, output: OutputFormat) -> Result<(), Failure> {
             stored
                 .map(|setting| setting.key)
                 .chain(list.ignored)
-                .filter(|key| !values.contains_key(key)),
+                .filter(|key| !values.contains_key(key) && !skipped.contains(&key.as_str()))
+                // Releasing the level cannot be undone, so it takes a command of its own.
+                .filter(|key| key != conclave_server::admin::level_hold::HOLD_SETTING),
         );
     }
     let set = values.into_iter().map(|(key, value)| (key, value.to_string())).collect();

@@ -47,11 +47,12 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
         ));
     }
     confirm(&removed, &kept, args.yes)?;
+    let cluster_id = client::status(&config.node.data).await?.cluster_id;
     for member in removed {
         let removal = |lose_audit_records| RemoveMember {
             member: member.name.clone(),
             lose_audit_records,
-            confirm: None,
+            confirm: Some(cluster_id.clone()),
         };
         // An intruder must not be able to keep a member in the cluster by withholding audit records.
         if let Err(refusal) = connection.send(&removal(false)).await {

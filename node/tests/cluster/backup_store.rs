@@ -256,5 +256,5 @@ async fn every_member_reports_a_missing_store_until_the_schedule_recovers() {
     }
     configure(follower, "").await;
     wait_for_metric(follower, "conclave_backup_age_seconds NaN").await;
-    assert_error(&follower.operator_cli(&CREATE).await, EXIT_CONFIGURATION, "[backup]");
+    assert_error(&follower.operator_cli(&CREATE).await, EXIT_CONFIGURATION, "backup.to");
 }

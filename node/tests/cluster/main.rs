@@ -25,6 +25,7 @@ mod manual;
 mod operations;
 mod output;
 mod past;
+mod production;
 mod readiness;
 mod recovery;
 mod reports;

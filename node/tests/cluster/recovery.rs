@@ -272,7 +272,8 @@ async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one(
     let copy = start(&refused).await;
     wait_until("the recovered cluster reports the refusal after a restart", async || {
         let status = run(&refused, &["cluster", "status"]).await;
-        status["health"]["problems"].to_string().contains("fencing-failed")
+        let problems = status["health"]["problems"].as_array().unwrap();
+        problems.iter().any(|one| one["code"] == "fencing-failed" && one["severity"] == "critical")
     })
     .await;
     drop(copy);

@@ -207,15 +207,10 @@ async fn removed_site_is_fenced_and_reported_after_all_keys_were_rotated() {
     a[0].kill().await;
     let promote = async || serde_json::from_str::<Value>(&b[0].promote_site().await.stdout);
     wait_for("the site is promoted", promote).await;
-    succeed(&b[0], &format!("cluster remove {}", a[0].name())).await;
+    remove_with_confirmation(&b[0], &a[0]).await;
     succeed(&b[0], "keys rotate-all --yes").await;
 
     a[0].enable();
-    let has_problem = async |node: &Node, code: &str| {
-        let status = succeed(node, "cluster status").await;
-        let problems = status["health"]["problems"].as_array().unwrap();
-        problems.iter().any(|one| one["code"] == code && one["severity"] == "critical")
-    };
     wait_until("the old voter knows of its removal", async || has_problem(&a[0], "removed").await)
         .await;
     let response = old_admin.secret_request(Method::GET, SECRET).send_once().await.unwrap();
@@ -223,4 +218,57 @@ async fn removed_site_is_fenced_and_reported_after_all_keys_were_rotated() {
     wait_until("it is reported", async || has_problem(&b[0], "old-timeline-node").await).await;
     a[0].kill().await;
     wait_until("the report ends", async || !has_problem(&b[0], "old-timeline-node").await).await;
+}
+
+async fn has_problem(node: &Node, code: &str) -> bool {
+    let status = succeed(node, "cluster status").await;
+    let problems = status["health"]["problems"].as_array().unwrap();
+    problems.iter().any(|one| one["code"] == code && one["severity"] == "critical")
+}
+
+async fn remove_with_confirmation(at: &Node, last_voter: &Node) {
+    let remove = format!("cluster remove {}", last_voter.name());
+    expect_refusal(at, &remove, Exit::Usage, "--confirm").await;
+    let status = succeed(at, "cluster status").await;
+    succeed(at, &format!("{remove} --confirm {}", status["cluster_id"].as_str().unwrap())).await;
+}
+
+#[tokio::test]
+async fn old_site_is_reported_although_each_site_has_removed_the_other() {
+    let cluster = DevCluster::builder().sites(2).voters(1).start().await;
+    let ([a], [b]) = cluster.sites() else { panic!("each site has one voter") };
+    a.client().login("admin", cluster.admin_key()).await.set_secret(SECRET, "old").await;
+    b.client().login("admin", cluster.admin_key()).await.wait_for_secret(SECRET, "old").await;
+    b.kill().await;
+    remove_with_confirmation(a, b).await;
+    a.kill().await;
+    b.enable();
+    let promote = async || serde_json::from_str::<Value>(&b.promote_site().await.stdout);
+    wait_for("the site is promoted", promote).await;
+    remove_with_confirmation(b, a).await;
+    b.restart().await;
+
+    a.enable();
+    wait_until("it is reported", async || has_problem(b, "old-timeline-node").await).await;
+    a.kill().await;
+    wait_until("the report ends", async || !has_problem(b, "old-timeline-node").await).await;
+}
+
+#[tokio::test]
+async fn sweep_of_all_users_is_refused_while_the_passive_site_may_have_been_promoted() {
+    let cluster = DevCluster::builder().sites(2).voters(1).start().await;
+    let ([a], [b]) = cluster.sites() else { panic!("each site has one voter") };
+    let admin = a.client().login("admin", cluster.admin_key()).await;
+    admin
+        .load_policy("- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql}}")
+        .await;
+    let is_refused = async |all: bool| {
+        let path = format!("/lease-issuers/{}/shop/sweep?all={all}", fixture::ACCOUNT);
+        admin.post(&path).send_once().await.unwrap().text().contains("passive site")
+    };
+    b.kill().await;
+    wait_until("the sweep is refused", async || is_refused(true).await).await;
+    assert!(!is_refused(false).await);
+    b.enable();
+    wait_until("the sweep is attempted", async || !is_refused(true).await).await;
 }

@@ -51,14 +51,19 @@ async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
     voters[0].kill().await;
     for node in survivors {
         let members =
-            expect(async || check_over_https(&cluster, node).await, 9, &["member-unreachable"])
-                .await;
+            expect(async || check_over_https(&cluster, node).await, 9, &["member-down"]).await;
         assert_eq!(members[0]["reachable"], false);
+        let series = format!(
+            "\nconclave_problem{{code=\"member-down\",severity=\"warning\",member=\"{}\"}} 1\n",
+            voters[0].name()
+        );
+        let metrics = async || node.client().get("/metrics").send().await.text().contains(&series);
+        crate::fixture::wait_until("the problem is exported", metrics).await;
     }
 
     voters[1].kill().await;
     for node in survivors {
-        let codes = ["no-leader", "member-unreachable", "member-unreachable"];
+        let codes = ["no-leader", "member-down", "member-down"];
         expect(async || check_over_https(&cluster, node).await, 10, &codes).await;
         let output = node.operator_cli(&["cluster", "status"]).await;
         assert_eq!(output.assert_success().matches("silent").count(), 2);
@@ -105,7 +110,7 @@ async fn passive_site_is_healthy_until_it_is_stopped_and_again_after_its_return(
 
     active.operator_cli(&["site", "lease", "3"]).await.assert_success();
     let outage_file = cluster.write("b.down", "");
-    let codes = ["writes-suspended", "member-unreachable", "passive-site-down"];
+    let codes = ["writes-suspended", "member-down", "passive-site-down"];
     expect(async || active.operator_cli(&CHECK).await, 10, &codes).await;
     let metrics = active.client().get("/metrics").send().await;
     assert!(metrics.text().contains("\nconclave_site_writes_suspended 1\n"), "{metrics:?}");
@@ -128,6 +133,6 @@ async fn removal_while_down_and_unfinished_key_rotation_are_reported() {
 
     cluster.nodes()[2].kill().await;
     leader.operator_cli(&["keys", "rotate-all", "--yes", "--no-wait"]).await.assert_success();
-    let codes = ["member-unreachable", "key-rotation-unfinished", "exposed-secrets"];
+    let codes = ["member-down", "key-rotation-unfinished", "exposed-secrets"];
     expect(async || leader.operator_cli(&CHECK).await, 9, &codes).await;
 }

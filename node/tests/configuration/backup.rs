@@ -96,7 +96,7 @@ fn wrong_settings_are_refused_by_key_without_printing_credentials() {
         );
     };
     assert_refused("keep = 3", "to");
-    assert_refused("to = 'backups'", "key_file");
+    assert_refused("to = 'backups'\nkey_file = ''", "key_file");
     assert_refused("to = 's3://bucket'", "credentials_file");
     for to in [
         "",
@@ -167,4 +167,10 @@ fn bucket_on_the_command_line_uses_the_configured_service() {
     assert_eq!(from("copies"), StoreConfig::Directory("copies".into()));
     assert!(StoreConfig::from_argument("gs://other", Some(&configured)).is_err());
     assert!(StoreConfig::from_argument("s3://other", None).unwrap_err().contains("[backup]"));
+}
+
+#[test]
+fn key_and_schedule_can_be_configured_for_a_store_that_the_cluster_has_stored() {
+    assert_eq!(parse("[backup]\nkey_file = 'backup.key'\nkeep = 5\n").unwrap().backup, None);
+    assert!(parse("[backup]\nregion = 'eu-west-1'\n").is_err());
 }

@@ -55,7 +55,10 @@ fn archiving_requires_retention_and_a_store() {
     let node = SingleNode::new(MASTER_KEY_SETTING);
     node.configure_with(MASTER_KEY_SETTING, "[audit]\narchive = true");
     let error = node.run_err(&["config", "check"], 3);
-    assert!(error.contains("set audit.retention_days") && error.contains("[backup]"), "{error}");
+    assert!(
+        error.contains("set audit.retention_days") && error.contains("set backup.to"),
+        "{error}"
+    );
 }
 
 #[test]

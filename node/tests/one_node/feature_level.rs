@@ -50,3 +50,40 @@ fn new_cluster_stays_at_the_configured_level_and_records_when_it_rises() {
         assert_eq!(level(&node), NEWEST);
     }
 }
+
+#[test]
+fn held_level_stays_after_an_upgrade_until_it_is_released() {
+    // The second way is that of a node whose release does not know the setting.
+    for is_stored in [true, false] {
+        let mut node = SingleNode::new(MASTER_KEY_SETTING);
+        limit_level(&node, NEWEST - 1);
+        node.run_ok(&INIT);
+        node.start();
+        node.wait_until_healthy();
+        if is_stored {
+            node.run_ok(&["cluster", "feature-level", "hold"]);
+        } else {
+            std::fs::write(node.path("data/hold-feature-level"), "").unwrap();
+        }
+        node.kill();
+        node.configure(MASTER_KEY_SETTING);
+        node.start();
+        node.wait_until_healthy();
+        let status = ["cluster", "status", "--output", "json"];
+        node.wait_until("the job that raises the level has run", || {
+            let status: serde_json::Value = serde_json::from_str(&node.run_ok(&status)).unwrap();
+            let mut jobs = status["jobs"].as_array().unwrap().iter();
+            status["health"]["advice"].to_string().contains("feature-level-held")
+                && jobs.any(|job| job["name"] == "autopilot" && job["last_success_at"].is_string())
+        });
+        let settings = node.path("settings.toml");
+        std::fs::write(&settings, "[backup]\nkeep = 30\n").unwrap();
+        node.run_ok(&["config", "apply", settings.to_str().unwrap(), "--prune", "--yes"]);
+        assert!(node.run_ok(&status).contains("feature-level-held"));
+        assert_eq!(level(&node), NEWEST - 1);
+
+        node.run_ok(&["cluster", "feature-level", "release"]);
+        node.wait_until("the level has risen", || level(&node) == NEWEST);
+        assert!(!node.path("data/hold-feature-level").exists());
+    }
+}

@@ -30,6 +30,7 @@ def main():
         fixed = {"transit": lambda: Transit(bao, fixed=True), "aws": lambda: AwsKms(fixed=True)}
         independent = started(pool, [
             Case(outages.revoked_credential_causes_only_a_warning, bao),
+            Case(outages.short_token_is_kept_alive_and_its_end_is_announced, bao),
             Case(outages.rejected_secret_id_does_not_lock_the_role, bao),
             Case(outages.node_waits_for_its_kms),
             Case(outages.shares_are_discarded_after_ten_minutes),

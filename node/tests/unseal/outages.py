@@ -45,6 +45,26 @@ def token_file_is_read_for_each_attempt_and_has_no_fallback(name, service):
     assert not any(token[:40] in node.log.read_text() for token in [expired, service.workload_token])
 
 
+def short_token_is_kept_alive_and_its_end_is_announced(bao):
+    transit, node = Transit(bao), Node("renewal")
+    node.use(transit, "token")
+    node.found().wait_for_warning(False)
+    transit.replace_token(period="12s")
+    node.check_now()
+    token, renewals = transit.token_file.read_text().strip(), set()
+
+    def has_outlived_its_period():
+        renewals.add(transit.call("auth/token/lookup", token=token)["data"].get("last_renewal_time"))
+        return len(renewals - {None}) > 3
+
+    until("the token has been renewed four times", has_outlived_its_period)
+    node.wait_for_warning(False)
+    transit.replace_token(ttl="1h", explicit_max_ttl="1h")
+    node.check_now()
+    until("the end of the token is announced", lambda: node.problems().get("unseal-failing") == "warning")
+    node.kill()
+
+
 def revoked_credential_causes_only_a_warning(bao):
     transit, node = Transit(bao), Node("revoked")
     store = node.home / "store"

@@ -72,8 +72,8 @@ class Transit:
             place["auth_path"] = self.path(source)
         return {"by": self.method, "key": KEY, "endpoint": self.url, "credentials": source} | place | more
 
-    def replace_token(self):
-        created = self.call("auth/token/create-orphan", policies=[self.name], period="2h")
+    def replace_token(self, **lifetime):
+        created = self.call("auth/token/create-orphan", policies=[self.name], **(lifetime or {"period": "2h"}))
         self.token_file = secret_file(f"{created['auth']['client_token']}\n", self.token_file)
 
     def revoke_token(self):

@@ -54,7 +54,7 @@ pub enum AdmissionError {
 /// Where an authenticated member is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// At the address at which this node dials that member.
+    /// At the address at which this node dials that member, or acting as its voter while nothing responds there.
     MemberAddress,
     /// At another address, so it has moved, or it is a copy.
     Elsewhere,
@@ -103,6 +103,11 @@ pub trait PeerServer: Send + Sync + 'static {
         _question: &[u8],
     ) -> Option<Bytes> {
         None
+    }
+
+    /// Whether a request asks for a binding vote.
+    fn is_vote_request(&self, _request: &Bytes) -> bool {
+        false
     }
 
     /// Handles one request.

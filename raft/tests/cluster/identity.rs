@@ -222,3 +222,30 @@ async fn random_datagrams_do_not_disturb_the_cluster() {
     assert_eq!((status.leader, status.term), (Some(leader), term), "an election was provoked");
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn original_is_refused_after_its_copy_has_led_the_cluster() {
+    let mut cluster = TestCluster::start(2).await;
+    let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
+    let tls = || cluster.authority.tls();
+    let (for_copy, for_peer, for_original) = (tls(), tls(), tls());
+    cluster.wait_converged().await;
+    cluster.node_mut(2).stop().await;
+    cluster.node_mut(1).stop().await;
+    let mut copy =
+        TestNode { key: cluster.node(1).key.clone(), ..TestNode::new(1, NodeRole::Voter) };
+    let mut command = std::process::Command::new("cp");
+    command.arg("-aT").arg(cluster.node(1).folder.path()).arg(copy.folder.path());
+    assert!(command.status().unwrap().success());
+
+    copy.start(for_copy, &known).await;
+    let mut original = std::mem::replace(cluster.node_mut(1), copy);
+    cluster.node_mut(2).start(for_peer, &known).await;
+    drop(cluster.write(1, next_tag()).await);
+    cluster.node_mut(1).stop().await;
+
+    original.start(for_original, &known).await;
+    assert_refused_with(&original, 2, "old copy").await;
+    original.running.take().unwrap().handle.shutdown().await;
+    cluster.stop().await;
+}

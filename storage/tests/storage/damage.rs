@@ -50,7 +50,8 @@ fn flipped_bit_in_write_ahead_log_is_detected() {
         matches!(fault, StorageError::Corrupt { .. } | StorageError::OldDisk { .. }),
         "{fault}"
     );
-    assert!(fault.to_string().contains("remove the node from the cluster"), "{fault}");
+    let fault = fault.with_remedy();
+    assert!(fault.to_string().contains("cluster seed --replace"), "{fault}");
 }
 
 #[test]

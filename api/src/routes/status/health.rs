@@ -41,7 +41,17 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         report.is_role_wanted &= confirm_leadership(&call.services).await;
     }
     let (status, word) = health_status(report.exclusion_reason().is_none());
-    Ok(ApiResponse::json(&report.document()).status(status).header(CONJUR_HEALTH_HEADER, word))
+    Ok(mark_rehearsal(
+        ApiResponse::json(&report.document()).status(status).header(CONJUR_HEALTH_HEADER, word),
+    ))
+}
+
+fn mark_rehearsal(response: ApiResponse) -> ApiResponse {
+    if conclave_api_core::rehearsal::is_active() {
+        response.header(REHEARSAL_HEADER, HeaderValue::from_static("true"))
+    } else {
+        response
+    }
 }
 
 /// The health of another member. Only names of members are accepted, so that this node calls no
@@ -85,10 +95,7 @@ pub(crate) async fn ready(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         obstacle => ready_status(obstacle.is_none()),
     };
     let readiness = Readiness { ready: obstacle.is_none(), reason: obstacle.map(str::to_owned) };
-    let mut response = ApiResponse::json(&readiness).status(status);
-    if conclave_api_core::rehearsal::is_active() {
-        response = response.header(REHEARSAL_HEADER, HeaderValue::from_static("true"));
-    }
+    let response = mark_rehearsal(ApiResponse::json(&readiness).status(status));
     Ok(if report.status.role == RaftRole::Passive {
         response.header(FALLBACK_HEADER, HeaderValue::from_static("passive"))
     } else {

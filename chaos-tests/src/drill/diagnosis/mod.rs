@@ -4,6 +4,7 @@
 mod faults;
 mod scene;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_operations::health::Problem;
@@ -80,7 +81,7 @@ pub(super) async fn run(
 }
 
 async fn diagnose(scene: &Scene<'_>, row: &Row) -> Result<String, String> {
-    let (began, victim) = (Instant::now(), &scene.spec().name);
+    let (began, victim, mut seen) = (Instant::now(), &scene.spec().name, BTreeSet::new());
     loop {
         scene.write_a_little().await;
         let problems = problems_at(scene.cluster, scene.observer).await.unwrap_or_default();
@@ -96,8 +97,9 @@ async fn diagnose(scene: &Scene<'_>, row: &Row) -> Result<String, String> {
                 row.name, row.code, problem.message
             ));
         }
+        seen.extend(problems.into_iter().map(|one| (one.code, one.member)));
         if began.elapsed() > scene.cluster.timeout(REPORTED_WITHIN) {
-            return Err(format!("expected {} for {victim}, but found {problems:?}", row.code));
+            return Err(format!("expected {} for {victim}, but found {seen:?}", row.code));
         }
         sleep(POLL).await;
     }

@@ -45,7 +45,7 @@ pub(super) async fn removed_voters_return(
     let names: Vec<_> =
         old.iter().map(|at| trial.testbed.cluster.nodes[*at].spec.name.clone()).collect();
     for name in &names {
-        operator.change(&["cluster", "remove", name]).await?;
+        operator.change(&["cluster", "remove", name, "--confirm", &operator.cluster_id]).await?;
     }
 
     if round.is_multiple_of(2) {

@@ -5,5 +5,5 @@
 pub mod protocol;
 pub(crate) mod socket;
 
-pub use conclave_admin::{client, refusal};
+pub use conclave_admin::{client, level_hold, refusal};
 pub use conclave_operations::{cluster_history, exposure, health, lost, sites};

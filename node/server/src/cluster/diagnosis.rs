@@ -76,8 +76,15 @@ impl Diagnoses {
     }
 }
 
+/// The leader may reach a member that cannot reach the leader.
+pub(super) fn link_to_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
+    let leader = raft.leader()?;
+    let failure = raft.link_failure(leader)?;
+    Some(of_link(name, &raft.members().members.get(&leader)?.info, failure)?.on_member(name))
+}
+
 /// The problem of the node `from` that cannot connect to a member.
-pub(crate) fn of_link(from: &str, to: &NodeInfo, failure: LinkFailure) -> Option<Problem> {
+fn of_link(from: &str, to: &NodeInfo, failure: LinkFailure) -> Option<Problem> {
     let name = &to.name;
     Some(match failure {
         LinkFailure::NoResponse => return None,

@@ -1,11 +1,10 @@
-//! The problems that a member finds in its own disk, limits and links.
+//! The problems that a member finds in its own disk and limits, and the copies of members that call it.
 
 use std::time::Duration;
 
 use conclave_api_core::http::descriptors;
 use conclave_raft::RaftHandle;
 
-use super::diagnosis::of_link;
 use crate::admin::health::Problem;
 use crate::process::log_queue;
 
@@ -16,7 +15,7 @@ pub(crate) const DISK_HANGS_AFTER: Duration = Duration::from_secs(5);
 const DISK_SLOW_FROM: Duration = Duration::from_millis(500);
 
 pub(crate) fn problems(raft: &RaftHandle, name: &str) -> Vec<Problem> {
-    let own = [disk(raft, name), log(name), open_files(name), link_to_leader(raft, name)];
+    let own = [disk(raft, name), log(name), open_files(name)];
     let mut problems: Vec<_> = own.into_iter().flatten().map(|one| one.on_member(name)).collect();
     problems.extend(duplicates(raft));
     problems
@@ -57,10 +56,7 @@ fn log(name: &str) -> Option<Problem> {
     log_queue::is_stalled().then(|| {
         Problem::warning(
             "log-stalled",
-            format!(
-                "The log of member {name} is not being read, and {} lines have been dropped.",
-                log_queue::dropped_lines()
-            ),
+            format!("The log of member {name} is not being read, so new lines are lost."),
             "Check the program that reads the node's standard error, such as journald or the \
              container's log driver. The audit trail is not affected.",
         )
@@ -89,13 +85,6 @@ fn open_files(name: &str) -> Option<Problem> {
         let message = format!("Member {name} can open only {limit} files.");
         Problem::warning("file-limit-low", message, &raise())
     })
-}
-
-/// The leader may reach a member that cannot reach the leader.
-fn link_to_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
-    let leader = raft.leader()?;
-    let failure = raft.link_failure(leader)?;
-    of_link(name, &raft.members().members.get(&leader)?.info, failure)
 }
 
 /// The text is the same on every member that sees the process, so that it is reported once.

@@ -28,7 +28,7 @@ use super::audit_groups::{AuditGroups, Urgency};
 use super::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
-use super::diagnosis::{Diagnoses, SERVICE_REACH};
+use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
 use super::join::JoinService;
 use super::monitor::Observations;
@@ -325,6 +325,7 @@ impl PeerService {
         problems.extend(self.raft.strays().into_iter().map(site_health::stray));
         problems.extend(self.retirement.problem());
         problems.extend(host_health::problems(&self.raft, name));
+        problems.extend(link_to_leader(&self.raft, name));
         problems.extend(
             self.lacks_inodes.load(Ordering::Relaxed).then(|| host_health::inodes_low(name)),
         );

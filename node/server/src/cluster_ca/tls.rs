@@ -15,8 +15,8 @@ use super::check::parse_chain;
 use super::template::{is_peer_name_of, peer_name, peer_name_in};
 
 /// Why a certificate of this node cannot be used, and what to do.
-const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another member, or empty the data directory and \
- join it again";
+const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another member, or move the data directory \
+ aside and replace the member with `conclave cluster seed --replace`";
 
 /// TLS between nodes, from the trusted roots and this node's certificate.
 ///

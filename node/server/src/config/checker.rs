@@ -135,9 +135,14 @@ impl<'a> Checker<'a> {
         self.sources.file.keys().any(|key| key.split('.').next() == Some(name))
     }
 
-    /// Whether the cluster has stored a backup store, or the file has settings that need one.
+    /// Whether a backup store is set, or the file describes one. Its key and schedule may be for a stored one.
     pub(super) fn needs_backup_store(&self) -> bool {
-        self.is_set("backup.to") || self.has_section("backup")
+        let is_of_store = |key: &str| {
+            key.strip_prefix("backup.").is_some_and(|name| {
+                !["key_file", "every_minutes", "keep", "keep_days"].contains(&name)
+            })
+        };
+        self.is_set("backup.to") || self.sources.file.keys().any(|key| is_of_store(key))
     }
 
     pub(super) fn has_error(&self, key: &str) -> bool {

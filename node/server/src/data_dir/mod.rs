@@ -233,10 +233,13 @@ impl NodeDir {
 
     /// The voters as this node last knew them, or else as they were when it joined.
     pub(crate) fn voters(&self, node: &NodeFile) -> Vec<KnownMemberRecord> {
-        let mut members =
-            self.read_members(VOTERS_FILE).unwrap_or_else(|| node.known_members.clone());
+        let mut members = self.saved_voters().unwrap_or_else(|| node.known_members.clone());
         members.retain(|member| member.role == SeedRole::Voter);
         members
+    }
+
+    pub(crate) fn saved_voters(&self) -> Option<Vec<KnownMemberRecord>> {
+        self.read_members(VOTERS_FILE)
     }
 
     pub(crate) fn write_voters(&self, voters: &[KnownMemberRecord]) -> Result<(), Failure> {
@@ -652,7 +655,7 @@ fn sync_dir(path: &Path) -> Result<(), Failure> {
 /// The failure for a file that cannot be read: what is wrong with it, and what to do.
 fn damaged(path: &Path, detail: &dyn std::fmt::Display) -> Failure {
     let what = path.display().to_string();
-    Failure::new(Exit::Fault, StorageError::corrupt(what, detail.to_string()))
+    Failure::new(Exit::Fault, StorageError::corrupt(what, detail.to_string()).with_remedy())
 }
 
 #[cfg(test)]
@@ -672,7 +675,7 @@ mod tests {
             let text = refusal.unwrap().to_string();
             let file = path.file_name().unwrap().to_str().unwrap();
             assert!(text.contains(file) && text.contains("is damaged"), "{text}");
-            assert!(text.contains("join it again"), "{text}");
+            assert!(text.contains("cluster seed --replace"), "{text}");
         }
     }
 }

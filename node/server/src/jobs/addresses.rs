@@ -28,7 +28,7 @@ impl Addresses {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
         let known = node.dir.voter_addresses();
         node.core.raft.add_known_addresses(known.clone());
-        let voters = node.dir.voters(&node.identity);
+        let voters = node.dir.saved_voters().unwrap_or_default();
         Self { changes: node.core.raft.watch_members(), known, voters, node }
     }
 }

@@ -49,7 +49,7 @@ fn period_and_store(config: &Config) -> Result<Option<(Duration, Option<StoreCon
     let store =
         config.backup.as_ref().filter(|_| config.audit.archive).map(|backup| backup.store.clone());
     if config.audit.archive && store.is_none() {
-        let text = "audit.archive is true, but the leader's file has no [backup] section; add one";
+        let text = "audit.archive is true, but the leader has no backup store; set backup.to";
         return Err(Failure::new(Exit::Configuration, text));
     }
     Ok(Some((period, store)))

@@ -17,6 +17,17 @@ const RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct LevelHold(pub(super) Arc<RunningNode>);
 
+impl LevelHold {
+    /// An earlier release would report the setting as a problem, and advise the operator to remove it.
+    fn is_setting_known_everywhere(&self, control: &Control) -> bool {
+        let is_earlier =
+            |version: String| ["0.1.", "0.2."].iter().any(|it| version.starts_with(it));
+        let members = control.raft().members();
+        let mut others = members.members.keys().filter(|id| **id != control.node_id());
+        !others.any(|id| self.0.cluster_monitor.version_of(*id).is_none_or(is_earlier))
+    }
+}
+
 impl Job for LevelHold {
     const SPEC: Spec = Spec::new(
         "level-hold",
@@ -30,7 +41,12 @@ impl Job for LevelHold {
         if !is_pending.load(Ordering::Acquire) {
             return Ok(Next::Done);
         }
-        if !control.barrier().await {
+        let path = self.0.config().node.data.join(HOLD_FILE);
+        if matches!(path.try_exists(), Ok(false)) {
+            is_pending.store(false, Ordering::Release);
+            return Ok(Next::Done);
+        }
+        if !self.is_setting_known_everywhere(control) || !control.barrier().await {
             return Ok(Next::After(RETRY));
         }
         let event = ClusterAuditEvent {
@@ -43,7 +59,6 @@ impl Job for LevelHold {
         let changes = [(HOLD_SETTING.to_owned(), Some("true".to_owned()))].into();
         let command = Command::Cluster(ClusterCommand::ChangeSettings { changes, by: None });
         events::commit(control, command, event).await?;
-        let path = self.0.config().node.data.join(HOLD_FILE);
         if path.exists() {
             std::fs::remove_file(&path).context(Exit::Failed, path.display())?;
         }

@@ -98,7 +98,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, audit_outputs::AuditOutputs::new),
         row(node, audit_shipping::AuditShipping::new),
         row(node, backups::Backups::new),
-        row(node, cipher::OpenCipher),
+        row(node, cipher::OpenCipher::new),
         row(node, |_| data_directory::DataDirectory),
         row(node, diagnosis::Diagnosis),
         row(node, disk_space::WatchDiskSpace),

@@ -37,7 +37,10 @@ impl Job for SetAside {
         let name = &self.0.identity.name;
         // A repair happens only before the node starts.
         Ok(control.blocking(read).await?.map_or(Next::Done, |finding| {
-            Next::Degraded(format!("Member {name} has repaired damaged data: {finding}."))
+            Next::Degraded(format!(
+                "Member {name} has repaired damaged data: {}.",
+                finding.trim_end_matches('.')
+            ))
         }))
     }
 }

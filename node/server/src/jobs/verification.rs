@@ -10,16 +10,24 @@ use conclave_storage::integrity::Verification;
 const STEP_PAUSE: Duration = Duration::from_millis(250);
 const PASS_PAUSE: Duration = Duration::from_hours(24);
 
-/// The position in the current pass.
 #[derive(Default)]
-pub(super) struct VerifyStorage(Verification);
+pub(super) struct VerifyStorage {
+    position: Verification,
+    /// The uptime at which the last pass ended. A reload wakes all jobs, but must not start another pass.
+    ended_at: Option<Duration>,
+}
 
 impl Job for VerifyStorage {
     const SPEC: Spec = Spec::new("verification", Scope::Member, "Check the member's disk and log.")
         .retry(Duration::from_secs(5), Duration::from_mins(5));
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let (state, position) = (control.state().clone(), self.0.clone());
+        if let Some(pause) =
+            self.ended_at.and_then(|at| (at + PASS_PAUSE).checked_sub(control.uptime()))
+        {
+            return Ok(Next::After(pause));
+        }
+        let (state, position) = (control.state().clone(), self.position.clone());
         let log = control.raft().log();
         let step =
             move || position.step(&log, &state).context(Exit::Fault, "cannot verify the data");
@@ -28,7 +36,8 @@ impl Job for VerifyStorage {
             tracing::info!("storage.verified");
         }
         let pause = if next.is_some() { STEP_PAUSE } else { PASS_PAUSE };
-        self.0 = next.unwrap_or_default();
+        self.ended_at = next.is_none().then(|| control.uptime());
+        self.position = next.unwrap_or_default();
         Ok(Next::After(pause))
     }
 }

@@ -1,5 +1,7 @@
 //! The advice of `cluster status`: what a cluster still lacks for production, and risks that its operator may have accepted.
 
+use std::sync::atomic::Ordering;
+
 use conclave_api::ldap_sync::has_held_ldap_records;
 use conclave_domain::rules::lease::DatabaseIssuer;
 use conclave_domain::state::State;
@@ -89,7 +91,8 @@ fn risks(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
             "Add a third voter.",
         ),
         (
-            node.config().cluster.holds_level,
+            node.config().cluster.holds_level
+                || node.core.peer_service.has_pending_hold.load(Ordering::Acquire),
             "feature-level-held",
             "The feature level is held, so the features of a newer version stay disabled.",
             "Run `conclave cluster feature-level release` once you no longer need to roll back.",

@@ -40,12 +40,12 @@ pub(super) fn problems(
         return vec![Problem::critical(
             "removed",
             "This node has been removed from the cluster.",
-            "Stop the node, or delete its data directory and join with a new seed.",
-        )];
+            "Stop the node. To use it again, move its data directory aside and join with a new seed.",
+        ).on_member(&node.identity.name)];
     }
     let mut problems = Vec::from_iter(site_health::conflict(&node.core.raft));
     if let Some(problem) = site_health::phase_problem(node.core.raft.timeline_phase()) {
-        problems.push(problem);
+        problems.push(problem.on_member(&node.identity.name));
         return problems;
     }
     problems.extend(status.sealed_reason.as_deref().map(Problem::sealed));

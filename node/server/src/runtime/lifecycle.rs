@@ -125,11 +125,18 @@ async fn unseal(config: &Config) -> Result<(MasterKey, Option<UnsealedBy>), Fail
     }
 }
 
-/// The disk may hang.
+/// Another thread may still be saving the finding, and the disk may hang.
 async fn find_pending_damage(config: &Config) -> Option<String> {
-    let config = config.clone();
-    let read = tokio::task::spawn_blocking(move || pending_damage(&config));
-    timeout(Duration::from_secs(2), read).await.ok()?.ok()?
+    let read = || {
+        let config = config.clone();
+        let read = tokio::task::spawn_blocking(move || pending_damage(&config));
+        async { timeout(Duration::from_secs(1), read).await.ok()?.ok()? }
+    };
+    if let Some(finding) = read().await {
+        return Some(finding);
+    }
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    read().await
 }
 
 /// Serves until a signal or a fault.

@@ -4,9 +4,11 @@
 use std::path::PathBuf;
 
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::model::cluster::SettingValues;
 use conclave_domain::model::cluster_ca::CLUSTER_CERT;
 use conclave_domain::model::command::Command;
 use conclave_domain::model::keys::KeyCommand;
+use conclave_operations::settings::Source;
 use conclave_raft::{NodeKey, reinitialize as refound_disk};
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
@@ -17,7 +19,7 @@ use crate::audit::events::ClusterAuditEvent;
 use crate::backup::{self, BackupInfo, OpenBackup};
 use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::{CertificateError, CertificateWithKey, issuer, plan};
-use crate::config::{Config, UnsealConfig};
+use crate::config::{Config, UnsealConfig, find_setting};
 use crate::data_dir::owner::become_node_user;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::members::voter_info;
@@ -44,6 +46,8 @@ pub struct Restored {
     pub trust: ClientTrust,
     /// The ID of the recovery shares that it has kept.
     pub recovery_set: Option<String>,
+    /// The stored settings that describe the surroundings of the old cluster, such as its load balancers.
+    pub inherited_settings: SettingValues,
     /// The backup it was created from.
     pub backup: BackupInfo,
 }
@@ -108,7 +112,7 @@ pub async fn restore(
     let cluster_id = marked_if(rehearsal, new_cluster_id()?);
     let described = backup.info.clone();
     // It reads and writes the whole state.
-    let node_id = tokio::task::block_in_place(|| {
+    let (node_id, inherited_settings) = tokio::task::block_in_place(|| {
         install_backup(config, &folder, &datadir, (&master, &sealing), backup, read)
     })?;
     let name = config.node.name.clone();
@@ -144,12 +148,13 @@ pub async fn restore(
         root_certificate,
         trust,
         recovery_set: kept_set,
+        inherited_settings,
         backup: described,
     })
 }
 
 /// Fills the data directory with the state, keys and certificates of a backup; returns the node's
-/// id.
+/// id and the [inherited settings](Restored::inherited_settings).
 fn install_backup(
     config: &Config,
     folder: &NodeDir,
@@ -157,7 +162,7 @@ fn install_backup(
     sealed: (&MasterKey, &SealConfig),
     backup: OpenBackup,
     mut read: impl FnMut(&BackupInfo, usize),
-) -> Result<u64, Failure> {
+) -> Result<(u64, SettingValues), Failure> {
     let OpenBackup { path, info: description, mut reader, .. } = backup;
     let state = StateStore::open(datadir).context(Exit::Fault, "storage")?;
     let installed = reader.install(&state, |bytes| read(&description, bytes));
@@ -168,8 +173,15 @@ fn install_backup(
     let (roots_pem, presented) = certificates_in_backup(&state, root_key)?;
     folder.write_keys(sealed, pkcs8, root_key, &roots_pem, &presented)?;
     let (log, _) = LogStore::open(datadir).context(Exit::Fault, "storage")?;
-    refound_disk(&log, &state, None, voter_info(config, node_key.public_key()))
-        .context(Exit::Fault, "storage")
+    let stored = state.read(|view| view.state.cluster_settings().map(|it| it.stored.clone()));
+    let mut inherited = stored.unwrap_or_default();
+    let effective = config.with_cluster(&inherited, &[]);
+    inherited.retain(|key, _| {
+        find_setting(key).is_some_and(|setting| !setting.must_agree())
+            && effective.as_ref().is_some_and(|it| it.source_of(key) == Source::Stored)
+    });
+    let node_id = refound_disk(&log, &state, None, voter_info(config, node_key.public_key()));
+    Ok((node_id.context(Exit::Fault, "storage")?, inherited))
 }
 
 /// The roots, and a certificate for the node until it has one of the new cluster. No other node

@@ -115,7 +115,12 @@ impl Core {
         raft_config.known_members =
             node.known_members.iter().filter_map(KnownMemberRecord::to_known).collect();
         let (fault_told, fault) = watch::channel(None);
-        let stop = move |text: &str| drop(fault_told.send_replace(Some(text.to_owned())));
+        // Later faults follow from the first.
+        let stop = move |text: &str| {
+            fault_told.send_modify(|fault| {
+                fault.get_or_insert_with(|| text.to_owned());
+            });
+        };
         datadir.alarm().on_damage(stop.clone());
         let parts = conclave_raft::NodeParts {
             config: raft_config,

@@ -7,7 +7,7 @@ use conclave_raft::{Quic, QuicSettings, Transport as _};
 use conclave_storage::datadir::damage::saved_finding;
 use conclave_storage::disk::RealDisk;
 use conclave_storage::seal::MasterKey;
-use conclave_storage::{Datadir, FailPoints};
+use conclave_storage::{Datadir, FailPoints, StorageError};
 
 use super::peer_credentials::peer_credentials;
 use super::sealed_server::SealedServer;
@@ -52,5 +52,12 @@ pub(crate) async fn repair_if_damaged(
     systemd::notify_repairing();
     let repaired = conclave_raft::repair(&datadir, &raft_config, &quic).await;
     tokio::join!(quic.close(), server.close());
+    // Without its list of voters, the node cannot tell that it has the only copy.
+    let repaired = match repaired {
+        Err(StorageError::OnlyCopyDamaged(damage)) if folder.saved_voters().is_none() => {
+            Err(StorageError::Unrepairable(damage))
+        }
+        other => other,
+    };
     Ok(if repaired.context(Exit::Fault, "storage")? { Repair::Done } else { Repair::NothingFound })
 }

@@ -1,4 +1,4 @@
-//! Tests that a node with damaged or deleted files stops, and that no other node does.
+//! Tests that a node repairs damaged or deleted files if that is safe, and otherwise stops and keeps them.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use reqwest::Method;
 
-use super::{SECRET, client, init, path, run, start};
-use crate::fixture::{Client, Daemon, LOOPBACK_NAMES, Machine};
+use super::{SECRET, client, init, join, path, run, start};
+use crate::fixture::{Client, Daemon, LOOPBACK_NAMES, Machine, wait_until};
 
 const EXIT_FAULT: Option<i32> = Some(70);
 const VERSIONS: usize = 10;
@@ -44,6 +44,14 @@ fn flip_bit(path: &Path) {
     file.write_all_at(&[byte[0] ^ 1], middle).unwrap();
 }
 
+/// A table is often a hard link, whose other name must stay intact.
+fn flip_bit_of_a_copy(table: &Path) {
+    let copy = table.with_extension("copy");
+    fs::copy(table, &copy).unwrap();
+    flip_bit(&copy);
+    fs::rename(copy, table).unwrap();
+}
+
 /// Makes new members need the snapshot of a stopped node.
 fn purge_log(machine: &Machine) {
     let datadir = Datadir::open(&machine.path("data"), FailPoints::new()).unwrap();
@@ -57,74 +65,109 @@ fn log(machine: &Machine) -> String {
     fs::read_to_string(machine.path("server.log")).unwrap()
 }
 
-#[tokio::test]
-async fn read_of_a_damaged_value_stops_the_node_for_as_long_as_the_damage_lasts() {
-    let machine = Machine::new(LOOPBACK_NAMES);
-    let (mut server, admin) = start_with_snapshot(&machine).await;
-    let table = largest_table(&machine, "data/state");
-    flip_bit(&table);
+async fn read_all_versions(admin: &Client) {
     for version in 1..=VERSIONS {
         let read = admin.get(&format!("/secrets/dev/variable/{SECRET}?version={version}"));
         drop(read.send_once().await);
     }
+}
+
+async fn has_problem(machine: &Machine, code: &str) -> bool {
+    let status = machine.cli(&["cluster", "status", "--output=json"]).await;
+    status.stdout.contains(&format!("\"{code}\""))
+}
+
+/// Waits for the report of a repair, and ends it as an operator does.
+async fn acknowledge_repair(machine: &Machine) {
+    wait_until("the repair is reported", async || has_problem(machine, "storage-repaired").await)
+        .await;
+    machine.wait_until_ready().await;
+    fs::remove_dir_all(machine.path("data/set-aside")).unwrap();
+    wait_until("the report ends", async || !has_problem(machine, "storage-repaired").await).await;
+}
+
+#[tokio::test]
+async fn damaged_only_copy_stops_the_node_for_as_long_as_the_damage_lasts() {
+    let machine = Machine::new(LOOPBACK_NAMES);
+    let (server, admin) = start_with_snapshot(&machine).await;
+    drop(server);
+    purge_log(&machine);
+    let mut server = start(&machine).await;
+    let table = largest_table(&machine, "data/state");
+    flip_bit(&table);
+    read_all_versions(&admin).await;
     assert_eq!(server.exit_code().await, EXIT_FAULT);
     assert_eq!(machine.start().exit_code().await, EXIT_FAULT);
+    assert!(log(&machine).contains("conclave restore"), "{}", log(&machine));
 
     flip_bit(&table);
     let _server = start(&machine).await;
-    assert!(!machine.path("data/damaged").exists());
+    assert!(!machine.path("data/damaged").exists() && !machine.path("data/set-aside").exists());
 }
 
 #[tokio::test]
-async fn node_with_a_damaged_table_writes_no_backup() {
+async fn node_with_a_damaged_table_writes_no_backup_and_repairs_itself_from_its_log() {
     let machine = Machine::new(LOOPBACK_NAMES);
-    let (mut server, _) = start_with_snapshot(&machine).await;
+    let (_server, admin) = start_with_snapshot(&machine).await;
     flip_bit(&largest_table(&machine, "data/state"));
     let created = machine.cli(&["backup", "create", "--out", "new.backup"]).await;
-    assert!(!machine.path("new.backup").exists(), "{}", created.stdout);
-    assert_eq!(server.exit_code().await, EXIT_FAULT);
+    // The verification job may have found the damage first.
+    let was_repaired = log(&machine).contains("storage.repaired");
+    assert!(was_repaired || !machine.path("new.backup").exists(), "{}", created.stdout);
+    acknowledge_repair(&machine).await;
+    assert!(admin.secret(SECRET).await.starts_with('9'));
 }
 
 #[tokio::test]
-async fn damaged_snapshot_stops_its_sender_and_not_its_receiver() {
+async fn follower_takes_a_new_copy_from_the_voter_without_its_key_file() {
+    let (voter, follower) = (Machine::new(LOOPBACK_NAMES), Machine::new(LOOPBACK_NAMES));
+    let (_voter, admin) = start_with_snapshot(&voter).await;
+    let _follower = join(&voter, &follower, &["--role=follower"]).await;
+    run(&follower, &["cluster", "snapshot"]).await;
+    // The restart for the repair must not need to be unsealed again.
+    fs::remove_file(follower.path("master.key")).unwrap();
+    for directory in ["data/state", "data/snapshots"] {
+        flip_bit_of_a_copy(&largest_table(&follower, directory));
+    }
+    drop(follower.cli(&["backup", "create", "--out", "new.backup"]).await);
+    acknowledge_repair(&follower).await;
+    admin.set_secret(SECRET, "new").await;
+    wait_until("both have the same state", async || {
+        run(&voter, &["cluster", "state-hash"]).await
+            == run(&follower, &["cluster", "state-hash"]).await
+    })
+    .await;
+    assert!(log(&voter).contains("sending a snapshot for a repair"), "{}", log(&voter));
+}
+
+#[tokio::test]
+async fn sender_of_a_damaged_snapshot_replaces_it() {
     let leader = Machine::new(LOOPBACK_NAMES);
     let (server, admin) = start_with_snapshot(&leader).await;
     drop(server);
     purge_log(&leader);
-    let mut sender = start(&leader).await;
+    let _sender = start(&leader).await;
     let new = Machine::new(LOOPBACK_NAMES);
     let (name, seed) = (new.name(), path(&new, "seed"));
     run(&leader, &["cluster", "seed", "--role=follower", "--name", &name, "--out", &seed]).await;
     run(&new, &["cluster", "join", "--seed", &seed]).await;
-    // The table is a hard link, and the database's own file must stay intact.
-    let (table, copy) = (largest_table(&leader, "data/snapshots"), leader.path("copy"));
-    fs::copy(&table, &copy).unwrap();
-    flip_bit(&copy);
-    fs::rename(copy, &table).unwrap();
+    flip_bit_of_a_copy(&largest_table(&leader, "data/snapshots"));
 
     let _receiver = new.start();
-    assert_eq!(sender.exit_code().await, EXIT_FAULT);
-    assert!(log(&leader).contains("Keep the data directory"), "{}", log(&leader));
-    assert!(!log(&new).contains("rebuild this node"), "{}", log(&new));
-    assert_eq!(leader.start().exit_code().await, EXIT_FAULT);
-    let snapshot = table.ancestors().nth(2).unwrap();
-    assert!(log(&leader).contains(snapshot.file_name().unwrap().to_str().unwrap()));
-
-    fs::remove_dir_all(snapshot).unwrap();
-    let _sender = start(&leader).await;
+    acknowledge_repair(&leader).await;
+    assert!(!log(&new).contains("storage.damaged"), "{}", log(&new));
     new.wait_until_ready().await;
     assert!(admin.secret(SECRET).await.starts_with('9'));
 }
 
 #[tokio::test]
-async fn deleted_directory_stops_the_node_and_a_deleted_log_acknowledges_no_write() {
+async fn deleted_state_is_created_again_and_a_deleted_log_acknowledges_no_write() {
     let machine = Machine::new(LOOPBACK_NAMES);
     let (mut server, admin) = start_with_snapshot(&machine).await;
     // The log still has every entry, so these two can be created again.
     for directory in ["data/snapshots", "data/state"] {
         fs::remove_dir_all(machine.path(directory)).unwrap();
-        assert_eq!(server.exit_code().await, EXIT_FAULT, "{directory}");
-        server = start(&machine).await;
+        acknowledge_repair(&machine).await;
         assert!(admin.secret(SECRET).await.starts_with('9'));
     }
     fs::remove_dir_all(machine.path("data/log")).unwrap();
@@ -132,4 +175,5 @@ async fn deleted_directory_stops_the_node_and_a_deleted_log_acknowledges_no_writ
     assert!(!write.is_ok_and(|response| response.status.is_success()));
     assert_eq!(server.exit_code().await, EXIT_FAULT);
     assert_eq!(machine.start().exit_code().await, EXIT_FAULT);
+    assert!(log(&machine).contains("cluster seed --replace"), "{}", log(&machine));
 }

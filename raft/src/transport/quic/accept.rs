@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use tokio::sync::{Semaphore, watch};
 
 use super::endpoint::{HANDSHAKES_MAX, QuicEndpoint, code, describe_error, is_tls_alert};
 use super::frames::{FrameReader, STREAM_CALL, STREAM_PIPE, pipe, send_last};
+use super::origin::Visitor;
 use super::settings::RECEIVE_WINDOW;
 use crate::transport::identity::{IdentityError, PROOF_BYTES_MAX, check_hello, encode_proof};
 use crate::transport::interface::{AdmissionError, Origin, PeerServer};
@@ -21,8 +21,14 @@ use crate::wire::{FRAME_BYTES_MAX, Versions};
 
 /// How long an accepted connection may take to authenticate, and how long a request may make no progress.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a member may take to respond at its address when a process elsewhere uses its identity.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The authenticated peer of an accepted connection.
+#[derive(Clone)]
+pub(super) struct Caller {
+    identity: PeerIdentity,
+    lane: Lane,
+    visitor: Option<Arc<Visitor>>,
+}
 
 /// Why an incoming connection was refused.
 pub(super) struct Rejection {
@@ -122,17 +128,14 @@ impl QuicEndpoint {
                     if connection.peer_identity().is_none() {
                         return inner.accept_inquiry(&connection).await.map(|()| None);
                     }
-                    inner
-                        .authenticate(&connection)
-                        .await
-                        .map(|identity| Some((identity, connection)))
+                    inner.authenticate(&connection).await.map(|caller| Some((caller, connection)))
                 };
                 let result = tokio::time::timeout(ACCEPT_TIMEOUT, introduction).await;
                 drop(permit);
                 match result {
                     Ok(Ok(None)) => {}
-                    Ok(Ok(Some(((identity, lane), connection)))) => {
-                        inner.serve_connection(connection, identity, lane).await;
+                    Ok(Ok(Some((caller, connection)))) => {
+                        inner.serve_connection(connection, caller).await;
                     }
                     Ok(Err(rejection)) => inner.report_rejection(from, rejection),
                     Err(_) => tracing::debug!(%from, "peer did not authenticate in time"),
@@ -171,12 +174,9 @@ impl QuicEndpoint {
     }
 
     /// Authenticates both ends of an incoming connection, and closes it on failure.
-    pub(super) async fn authenticate(
-        &self,
-        connection: &Connection,
-    ) -> Result<(PeerIdentity, Lane), Rejection> {
+    pub(super) async fn authenticate(&self, connection: &Connection) -> Result<Caller, Rejection> {
         match self.check_identity(connection).await {
-            Ok(identity) => Ok(identity),
+            Ok(caller) => Ok(caller),
             Err(rejection) => {
                 let is_unknown = rejection.member.is_some() && rejection.maybe_outdated;
                 let code = if is_unknown { code::REMOVED } else { code::REFUSED };
@@ -186,10 +186,7 @@ impl QuicEndpoint {
         }
     }
 
-    async fn check_identity(
-        &self,
-        connection: &Connection,
-    ) -> Result<(PeerIdentity, Lane), Rejection> {
+    async fn check_identity(&self, connection: &Connection) -> Result<Caller, Rejection> {
         let node = self.node.get().ok_or("not serving yet")?;
         let exporter = tls_exporter(connection)?;
         let (mut send, recv) = connection.accept_bi().await.map_err(|error| error.to_string())?;
@@ -211,6 +208,7 @@ impl QuicEndpoint {
                 return Err(Rejection::from(error));
             }
         };
+        let mut visitor = None;
         let who = if proven.lane == Lane::Join {
             // Members use this lane to find the voters, and to announce a recovery.
             let list = node.members.list();
@@ -232,8 +230,16 @@ impl QuicEndpoint {
         } else {
             let address = node.members.address_of(proven.from).unwrap_or_default();
             let member = Peer { id: proven.from, address };
-            let origin =
-                self.find_origin(&member, connection.remote_address(), &proven.disk_state).await?;
+            let origin = self.find_origin(&member, connection, &proven.disk_state).await;
+            let origin = origin.map_err(|reason| Rejection {
+                reason,
+                member: Some(proven.from),
+                maybe_outdated: false,
+                severity: Severity::Suspicious,
+            })?;
+            visitor = (origin == Origin::Elsewhere).then(|| {
+                Arc::new(self.visitor(proven.from, proven.disk_state.clone(), connection.clone()))
+            });
             let admitted = node.server.admit(proven.from, proven.disk_state.clone(), origin).await;
             admitted.map_err(|error| Rejection {
                 reason: error.to_string(),
@@ -250,53 +256,16 @@ impl QuicEndpoint {
         send_last(&mut send, encode_proof(&identity, &proven, &exporter)).await?;
         let follower_certificate = has_follower_certificate(connection);
         let address = Some(connection.remote_address());
-        Ok((PeerIdentity { who, follower_certificate, address }, proven.lane))
-    }
-
-    /// Refuses a process that uses the identity of a member while another one runs at that member's address.
-    async fn find_origin(
-        &self,
-        member: &Peer,
-        caller: SocketAddr,
-        disk_state: &Bytes,
-    ) -> Result<Origin, Rejection> {
-        if let Some(origin) = self.links.origin(member.id, disk_state) {
-            return Ok(origin);
-        }
-        let probe = async {
-            let addresses = self.resolve(&member.address).await.ok()?;
-            let caller = SocketAddr::new(caller.ip().to_canonical(), caller.port());
-            if addresses.contains(&caller) {
-                return Some(disk_state.clone());
-            }
-            // The caller may be behind a NAT, or have several interfaces.
-            self.probe_disk_state(member, addresses).await
-        };
-        let Ok(Some(found)) = tokio::time::timeout(PROBE_TIMEOUT, probe).await else {
-            self.links.record_visitor(member.id, disk_state.clone());
-            return Ok(Origin::Elsewhere);
-        };
-        self.links.record_process(member.id, found.clone());
-        if found == disk_state {
-            return Ok(Origin::MemberAddress);
-        }
-        self.links.record_duplicate(member.id, caller);
-        Err(Rejection {
-            reason: format!("another process is running as {member}; stop one of them"),
-            member: Some(member.id),
-            maybe_outdated: false,
-            severity: Severity::Suspicious,
+        Ok(Caller {
+            identity: PeerIdentity { who, follower_certificate, address },
+            lane: proven.lane,
+            visitor,
         })
     }
 
-    pub(super) async fn serve_connection(
-        self: Arc<Self>,
-        connection: Connection,
-        identity: PeerIdentity,
-        lane: Lane,
-    ) {
+    pub(super) async fn serve_connection(self: Arc<Self>, connection: Connection, caller: Caller) {
         let Some(node) = self.node.get() else { return };
-        let stable_id = connection.stable_id();
+        let (stable_id, identity) = (connection.stable_id(), caller.identity);
         if let PeerKind::Member(id) = identity.who {
             self.incoming().insert(stable_id, (id, connection.clone()));
             // It was removed after its authentication, before it was in `incoming`.
@@ -306,9 +275,10 @@ impl QuicEndpoint {
             }
         }
         while let Ok((send, recv)) = connection.accept_bi().await {
-            let server = Arc::clone(&node.server);
+            let (endpoint, server, caller) =
+                (Arc::clone(&self), Arc::clone(&node.server), caller.clone());
             drop(tokio::spawn(async move {
-                if let Err(reason) = serve_stream(&*server, identity, lane, send, recv).await {
+                if let Err(reason) = serve_stream(&endpoint, &*server, caller, send, recv).await {
                     tracing::debug!(?identity, %reason, "stream ended");
                 }
             }));
@@ -377,9 +347,9 @@ pub(super) async fn watch_removed_members(
 }
 
 async fn serve_stream(
+    endpoint: &QuicEndpoint,
     server: &dyn PeerServer,
-    identity: PeerIdentity,
-    lane: Lane,
+    Caller { identity, lane, visitor }: Caller,
     mut send: SendStream,
     mut recv: RecvStream,
 ) -> Result<(), String> {
@@ -391,9 +361,16 @@ async fn serve_stream(
             // A long request may take long on a slow link, as long as it makes progress.
             frames.idle_max = Some(ACCEPT_TIMEOUT);
             let request = frames.next().await?.ok_or("no request")?;
+            if let Some(visitor) = visitor.filter(|_| server.is_vote_request(&request)) {
+                endpoint.adopt(server, &visitor).await?;
+            }
             send_last(&mut send, server.call(identity, request).await).await
         }
         STREAM_PIPE if lane != Lane::Join => {
+            // A leader sends appends before any snapshot, and a repair only asks for one.
+            if let Some(visitor) = visitor.filter(|_| lane != Lane::Snapshot) {
+                endpoint.adopt(server, &visitor).await?;
+            }
             drop(send.set_priority(Priority::High.stream_priority()));
             server.pipe(identity, lane, pipe(send, recv, format!("{:?}", identity.who))).await;
             Ok(())

@@ -259,7 +259,7 @@ impl QuicEndpoint {
         let disk_state = check_proof(&identity, answer, lane, &exporter, (peer.id, key))
             .map_err(|error| error.to_string())
             .inspect_err(|reason| {
-                self.note_failure(peer, LinkFailure::Handshake(reason.clone()))
+                self.note_failure(peer, LinkFailure::Handshake(reason.clone()));
             })?;
         let Some(node) = self.node.get().filter(|_| lane != Lane::Join) else { return Ok(()) };
         let origin = self.origin_of(peer);

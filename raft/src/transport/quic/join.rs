@@ -173,8 +173,8 @@ mod tests {
         let peers = [acceptor.endpoint.local_addr().unwrap().to_string()];
         let served = tokio::spawn(async move {
             let connection = acceptor.endpoint.accept().await.unwrap().await.unwrap();
-            let (identity, lane) = acceptor.authenticate(&connection).await.ok().unwrap();
-            Arc::clone(&acceptor).serve_connection(connection.clone(), identity, lane).await;
+            let caller = acceptor.authenticate(&connection).await.ok().unwrap();
+            Arc::clone(&acceptor).serve_connection(connection.clone(), caller).await;
             connection.close_reason()
         });
         let answer = join_call(&tls, identity(0), &peers, Vec::new(), Duration::from_secs(5)).await;

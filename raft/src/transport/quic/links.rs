@@ -78,6 +78,10 @@ impl Links {
         (visitor == disk_state && at.elapsed() < PROBE_VALID_FOR).then_some(Origin::Elsewhere)
     }
 
+    pub(super) fn process(&self, member: u64) -> Option<Bytes> {
+        self.lock().get(&member)?.process.clone()
+    }
+
     pub(super) fn failure(&self, member: u64) -> Option<LinkFailure> {
         self.lock().get(&member)?.failure.clone()
     }

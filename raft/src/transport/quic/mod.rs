@@ -18,6 +18,7 @@ mod inquiry;
 mod join;
 mod links;
 mod notice;
+mod origin;
 mod presence;
 mod settings;
 mod slot;

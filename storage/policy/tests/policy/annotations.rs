@@ -37,6 +37,7 @@ fn each_mistake_is_stored_with_one_warning_that_has_a_remedy() {
         ("host", "authn-jwt-match/ci/ref: main", "JSON array"),
         ("host", "authn-jwt/ci/aud: x", "such as sub"),
         ("host", "authn-jwt-match/ci/iss: '[1]'", "such as sub"),
+        ("policy", "issuer/type: postgresql", "'issuer/allow-stored-code'"),
         ("layer", "authn-jwt/ci/sub: x", "to a host or user"),
         ("policy", "mfa/trusted: true", "to an authenticator's webservice"),
     ] {
@@ -56,6 +57,7 @@ fn own_imported_and_disabled_annotations_cause_no_warning() {
         ("host", "authn/api-key: true, authn-k8s/pod: x, authn-jwt/ci/kubernetes.io/namespace: x"),
         ("host", "authn-jwt-match/ci/aud: '[\"a\"]', authn-jwt-match/ci/iss: none"),
         ("variable", "vault/team: x, vault/token-period: x, conjur/editable: true"),
+        ("policy", "issuer/type: postgresql, issuer/allow-stored-code: true"),
         ("host", "ci/names: x, fault/domain: x"),
         ("user", "ldap-sync/mail: x, ldap-sync/uri: x, ldap-sync/source: x"),
         ("webservice", "ca/max-ttl: P1D, ca/ttl: '', ldap-authn/typo: '', ldap-sync/port: ' 389'"),
