@@ -71,8 +71,8 @@ pub enum BackupError {
     /// Another master key sealed it.
     #[error(
         "the backup was created on node {node} with master key {sealed_by}, but the given \
-         master key is {given_key}: use the master key or backup key that {node} had at that time, or \
-         the recovery shares with --share"
+         master key is {given_key}: use the master key that {node} had at that time. A scheduled backup \
+         needs the backup key of that time, or recovery shares"
     )]
     WrongMasterKey {
         /// The node that made it.

@@ -153,7 +153,7 @@ pub(super) fn create_key(
     output.show(&json!({ "file": out, "key_id": id }), || {
         Text::line(format_args!("Wrote backup key {id} to {}.", out.display()))
             .then("Copy it to every member that creates backups, and to a safe place outside the cluster.")
-            .then("The backups cannot be restored without it.")
+            .then("Unless the cluster has recovery shares, the backups cannot be restored without it.")
     })
 }
 

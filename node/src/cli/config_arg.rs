@@ -5,6 +5,7 @@ use conclave_commands::connection::config_arg::LOCAL_ONLY;
 use conclave_common::exit::{Exit, Failure};
 use conclave_server::config::{Config, LoadPurpose};
 use conclave_server::operations::reload;
+use conclave_server::runtime::is_restart;
 
 /// What the server's program can do with a [`ConfigArg`].
 pub trait LoadConfig {
@@ -33,7 +34,8 @@ impl LoadConfig for ConfigArg {
     }
 
     fn load_for_start(&self) -> Result<Config, Failure> {
-        let config = load_for(self, LoadPurpose::Start)?;
+        let config =
+            load_for(self, if is_restart() { LoadPurpose::Restart } else { LoadPurpose::Start })?;
         reload::check_settings(&config)?;
         Ok(config)
     }

@@ -80,12 +80,14 @@ directory. The new cluster has a new ID, so it does not accept nodes or seeds fr
 and the root certificate in the backup remain valid. All changes made after the backup, including
 revocations, are lost.
 
-Decrypting the backup requires the master key of the node that created it. Copy that node's key file to the
-path in node.master_key_file, or specify it with --backup-key-file. If that node used a passphrase or an
-HSM, use the same [unseal] section, or specify its configuration file with --backup-config. The new node's
-own configuration determines the master key that it uses afterward.
+Recovery shares (--share) decrypt any backup that was created after them. Without shares, a scheduled backup
+requires its backup key, and a backup file requires the master key of the node that created it. Copy that
+node's key file to the path in node.master_key_file, or specify it with --backup-key-file. If that node used
+a passphrase or an HSM, use the same [unseal] section, or specify its configuration file with --backup-config.
+The new node's own configuration determines the master key that it uses afterward.
 
 Examples:
+  conclave restore --host n1.example.com --from /var/backups/conclave --share
   conclave restore --config n1.toml conclave-2026-11-22.backup
   conclave server --config n1.toml
   conclave cluster seed --config n1.toml --name n2 --role voter --out n2.seed")]

@@ -96,7 +96,7 @@ async fn stored_backup_store_needs_no_key_file_and_its_backups_open_with_the_sha
     // A new root key changes the backup key. The earlier backup is replaced at once, and not left behind.
     let key_of_only_backup = async || {
         let list = run(&first, &["backup", "list"]).await;
-        let [only] = list["backups"].as_array().unwrap().as_slice() else { return Err(list) };
+        let [only] = list.as_array().unwrap().as_slice() else { return Err(list) };
         Ok(only["backup"]["master_key"].clone())
     };
     let old_key = wait_for("there is one backup", &key_of_only_backup).await;
@@ -110,12 +110,14 @@ async fn stored_backup_store_needs_no_key_file_and_its_backups_open_with_the_sha
     let shares: Vec<_> = shares
         .map(|file| format!("--share={}", first.path(file.as_str().unwrap()).display()))
         .collect();
-    set_up(&new, &["restore", "--from", to, "--rehearsal", &shares[0], &shares[1], &shares[2]])
-        .await;
+    let restore = ["restore", "--from", to, "--rehearsal", &shares[0], &shares[1], &shares[2]];
+    assert!(set_up(&new, &restore).await["inherited_settings"]["backup.to"].is_string());
     let _new = new.start();
     assert_eq!(log_in(&new, &created).await.secret("token").await, "changed");
-    let ready = new.client(&new.path("data/tls/root.pem")).get("/health/ready").send().await;
-    assert!(ready.headers.contains_key("x-conclave-rehearsal"));
+    for path in ["/health", "/health/ready"] {
+        let response = new.client(&new.path("data/tls/root.pem")).get(path).send().await;
+        assert!(response.headers.contains_key("x-conclave-rehearsal"), "{path}");
+    }
 }
 
 #[tokio::test]

@@ -246,6 +246,7 @@ async fn old_site_is_reported_although_each_site_has_removed_the_other() {
     let promote = async || serde_json::from_str::<Value>(&b.promote_site().await.stdout);
     wait_for("the site is promoted", promote).await;
     remove_with_confirmation(b, a).await;
+    b.kill().await;
     b.restart().await;
 
     a.enable();
@@ -260,7 +261,7 @@ async fn sweep_of_all_users_is_refused_while_the_passive_site_may_have_been_prom
     let ([a], [b]) = cluster.sites() else { panic!("each site has one voter") };
     let admin = a.client().login("admin", cluster.admin_key()).await;
     admin
-        .load_policy("- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql}}")
+        .load_policy("- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql, issuer/roles: r}}")
         .await;
     let is_refused = async |all: bool| {
         let path = format!("/lease-issuers/{}/shop/sweep?all={all}", fixture::ACCOUNT);

@@ -95,7 +95,7 @@ fn wrong_settings_are_refused_by_key_without_printing_credentials() {
             "{error}"
         );
     };
-    assert_refused("keep = 3", "to");
+    assert_refused("region = 'eu-west-1'", "to");
     assert_refused("to = 'backups'\nkey_file = ''", "key_file");
     assert_refused("to = 's3://bucket'", "credentials_file");
     for to in [
@@ -171,6 +171,5 @@ fn bucket_on_the_command_line_uses_the_configured_service() {
 
 #[test]
 fn key_and_schedule_can_be_configured_for_a_store_that_the_cluster_has_stored() {
-    assert_eq!(parse("[backup]\nkey_file = 'backup.key'\nkeep = 5\n").unwrap().backup, None);
-    assert!(parse("[backup]\nregion = 'eu-west-1'\n").is_err());
+    assert_eq!(parse("key_file = 'backup.key'\nkeep = 5\n").unwrap().backup, None);
 }

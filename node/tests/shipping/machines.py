@@ -82,7 +82,7 @@ def follow(name: str, block: str, typed: str = "") -> str:
         if remote := re.fullmatch(r"(?:(.*) \| )?ssh (\S+) (.*)", line):
             source, host, command = remote.groups()
             output += follow(host, " ".join(shlex.split(command)), follow(name, source) if source else "")
-        elif line == "apt-get install -y haproxy":
+        elif line.endswith(" install -y haproxy"):
             install_haproxy(machine)
         else:
             if line == "systemctl enable --now conclave":

@@ -12,7 +12,6 @@ use rustix::fs::{OFlags, statvfs};
 use rustix::process::Signal;
 
 use super::scene::{Done, Scene};
-use crate::drill::steps::write_secret;
 use crate::process::cluster::status;
 use crate::process::command::{HarnessError, run_command};
 use crate::process::node::{API_PORT, PEER_PORT};
@@ -157,7 +156,8 @@ fn cut_link(scene: &Scene<'_>) -> Done {
 async fn slow_down_link(scene: &mut Scene<'_>) -> Done {
     scene.limit_bandwidth(Some("500kbit"))?;
     for _ in 0..40 {
-        write_secret(scene.cluster, &scene.secret, &"x".repeat(100_000)).await?;
+        let write = || scene.cluster.admin.write_request(&scene.secret, "x".repeat(100_000));
+        scene.cluster.request_leader(&scene.secret, write).await?;
     }
     Ok(())
 }

@@ -28,7 +28,9 @@ pub enum ConfigCommand {
     /// disagree about a deletion, it is the file that keeps the most.
     #[command(after_help = CLUSTER_HELP)]
     Show(ShowArgs),
-    /// Store a setting in the cluster. It overrides the files of all members, without a reload.
+    /// Store a setting in the cluster. It takes effect without a reload.
+    ///
+    /// It overrides the files of all members, except for the backup store and the trusted proxies.
     ///
     /// If the value shortens a retention, the command shows what will be deleted and asks for confirmation.
     #[command(after_help = OPERATE_HELP)]

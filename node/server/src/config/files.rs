@@ -19,6 +19,8 @@ pub enum LoadPurpose {
     Reload,
     /// For the start of a node. It does not need the files of audit outputs or backups: these are tried again.
     Start,
+    /// For a node that starts again in place, and has kept its master key.
+    Restart,
 }
 
 impl LoadPurpose {

@@ -5,3 +5,5 @@ pub mod lifecycle;
 pub mod local_socket;
 mod restart;
 pub mod watchdog;
+
+pub use restart::is_restart;

@@ -30,6 +30,11 @@ pub(super) fn restart(master: &MasterKey) -> io::Result<std::convert::Infallible
     Err(command.env(DESCRIPTOR_VARIABLE, reader.as_raw_fd().to_string()).exec())
 }
 
+/// Whether this process has replaced an image that found damage.
+pub fn is_restart() -> bool {
+    environment::descriptor_number(DESCRIPTOR_VARIABLE).is_some()
+}
+
 /// The master key of this directory, if the previous image of this process has passed it on.
 pub(super) fn inherited_master_key(folder: &NodeDir) -> Option<MasterKey> {
     environment::descriptor_number(DESCRIPTOR_VARIABLE)?;
