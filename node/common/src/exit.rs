@@ -46,6 +46,8 @@ Exit codes:
   6    Not found
   7    Request rejected by the server
   8    Server unavailable
+  9    Health check found warnings
+  10   Health check found a critical problem
   70   The node stopped because of a fatal error
   141  Standard output was closed (broken pipe)";
 

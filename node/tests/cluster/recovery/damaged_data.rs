@@ -133,8 +133,8 @@ async fn follower_takes_a_new_copy_from_the_voter_without_its_key_file() {
     acknowledge_repair(&follower).await;
     admin.set_secret(SECRET, "new").await;
     wait_until("both have the same state", async || {
-        run(&voter, &["cluster", "state-hash"]).await
-            == run(&follower, &["cluster", "state-hash"]).await
+        run(&voter, &["cluster", "state-hash"]).await["state_hash"].as_str().unwrap()
+            == run(&follower, &["cluster", "state-hash"]).await["state_hash"]
     })
     .await;
     assert!(log(&voter).contains("sending a snapshot for a repair"), "{}", log(&voter));
