@@ -87,6 +87,10 @@ impl PeerServer for NodeServer {
         let (Some(node), PeerKind::Member(id)) = (self.0.upgrade(), by.who) else { return };
         // Only a voter may stop this node.
         if !by.follower_certificate && node.members.list().may_vote(id) {
+            // Before the failure, which ends the process.
+            if let Err(error) = node.log.record_refusal() {
+                tracing::error!(%error, "cannot record that this disk was refused");
+            }
             node.fail(&format!("node {id} has rejected this node: {reason}"));
         }
     }

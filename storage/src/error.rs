@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// What to do about a data directory that must not be used any more; the other members have all its data.
-const REBUILD: &str = "rebuild this node from the other members: move its data directory aside, run `conclave \
+const REBUILD: &str = "rebuild this node from the other members: stop it, move its data directory aside, run `conclave \
  cluster seed --replace NAME --name NAME --role ROLE --out FILE` on another voter, and run `conclave cluster \
  join --seed FILE` here. If there are no other members, run `conclave restore` with a backup";
 

@@ -128,6 +128,14 @@ impl LogStore {
         self.0.generation
     }
 
+    /// Records that a voter has refused this disk, so that a restart does not make it look newer.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn record_refusal(&self) -> Result<(), StorageError> {
+        self.marker().uncount_open(self.0.generation)
+    }
+
     /// The last saved vote.
     pub fn vote(&self) -> Option<Bytes> {
         self.0.vote.read().unwrap_or_else(PoisonError::into_inner).vote.clone()

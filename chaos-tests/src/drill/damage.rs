@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_server::admin::protocol::AdminStatus;
 use conclave_server::membership::seed::SeedRole;
 use tokio::time::{Instant, sleep};
 
@@ -104,12 +105,20 @@ async fn trial(
             report.add_violations([Violation { invariant: "a damaged state is repaired", detail }]);
         }
         cluster.nodes[victim].reap().await?;
+        let voters = cluster.nodes.iter().filter(|node| node.spec.role == SeedRole::Voter).count();
         cluster.rebuild(victim).await?;
+        let all_vote =
+            |status: &AdminStatus| status.members.iter().filter(|one| one.votes).count() == voters;
+        cluster
+            .wait_for("the new member to vote", |statuses| {
+                statuses.iter().all(|status| status.as_ref().is_some_and(all_vote))
+            })
+            .await?;
         "damaged logs that stopped their member"
     } else if log.contains("storage.repaired") {
         "repairs"
     } else {
-        "faults without effect"
+        "faults that needed no restart"
     };
     *report.work.entry(outcome).or_default() += 1;
     eprintln!("damage {}: {what}: {outcome}", report.trials + 1);

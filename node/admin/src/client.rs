@@ -63,7 +63,7 @@ fn no_answer(data: &Path, error: &std::io::Error) -> Failure {
     let fix = if error.kind() == std::io::ErrorKind::PermissionDenied {
         "run this command as the user that owns the data directory"
     } else {
-        "if the node is not running, start it with `conclave server`"
+        "if the node is not running, start it with `conclave server` or `systemctl start conclave`"
     };
     let text = format!("cannot connect to the admin socket in {data}: {error}; {fix}");
     Failure::new(Exit::Unavailable, text)

@@ -295,7 +295,8 @@ pub(super) async fn test_in(
     if exercise.run.is_empty() {
         output.show(&report, || report.to_text())?;
     } else {
-        print_note(report.to_text());
+        // The output of the command may lack a final line break.
+        print_note(Text::line("").then(report.to_text()));
     }
     checked.map(|()| code)
 }

@@ -75,13 +75,15 @@ def example(page: str, fragment: str) -> str:
 
 
 def follow(name: str, block: str, typed: str = "") -> str:
-    """Runs the commands of a page on a machine, in the default environment. It stands in for `ssh`, which the machines
+    """Runs the commands of a page on a machine, in the default environment. It stands in for SSH, which the machines
     lack, and for the package mirror. It adds the settings for tests before a node first starts."""
     machine, output = Container(name), ""
     for line in block.replace("\\\n", "").splitlines():
         if remote := re.fullmatch(r"(?:(.*) \| )?ssh (\S+) (.*)", line):
             source, host, command = remote.groups()
             output += follow(host, " ".join(shlex.split(command)), follow(name, source) if source else "")
+        elif copy := re.fullmatch(r"scp root@(\w+)\S*:(\S+) \.", line):
+            (PACKAGES / "1" / Path(copy[2]).name).write_text(follow(copy[1], f"cat {copy[2]}"))
         elif line.endswith(" install -y haproxy"):
             install_haproxy(machine)
         else:

@@ -84,7 +84,8 @@ def set_up(machines: list[Container]) -> None:
     machines[0].shell("mv /root/shares /mnt/shares")
     status = follow("n1", CHECK)
     assert re.search(r"^health +healthy\s*\Z", status, re.MULTILINE), status
-    assert follow("n1", USE, api_key).strip().endswith("s3cret")
+    follow("n1", USE, api_key)
+    secret_is_still_read(machines[0])
 
 
 def collector_receives_the_read() -> None:
@@ -101,7 +102,7 @@ def shares_restore_a_backup(first: Container, base: Path) -> None:
         follow("n4", f"conclave restore --host n4.example.com --from /var/backups/conclave {shares} "
                      "--recovery-shares keep\nsystemctl enable --now conclave")
         until("it is healthy", lambda: follow("n4", CHECK), 60)
-        log_in = "".join(USE.splitlines(keepends=True)[:2]).replace("secrets.", "n4.")
+        log_in = "".join(USE.splitlines(keepends=True)[1:3]).replace("secrets.", "n4.")
         follow("n4", log_in, (SCRATCH / "api-key").read_text())
         secret_is_still_read(machine)
 

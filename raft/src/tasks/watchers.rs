@@ -77,8 +77,17 @@ pub(crate) async fn watch_engine(node: Weak<RaftNode>, raft: Engine) {
             Err(fatal) => return node.fail(&fatal.to_string()),
         }
         if metrics.changed().await.is_err() {
-            return;
+            break;
         }
+    }
+    // An engine that panics publishes no last state.
+    if let Err(fatal @ Fatal::Panicked) = raft.with_raft_state(|_| ()).await
+        && let Some(node) = node.upgrade()
+    {
+        node.fail(&format!(
+            "the consensus engine has {fatal}. If this recurs, move the data directory aside for a bug report, \
+             and replace the member with `conclave cluster seed --replace`"
+        ));
     }
 }
 

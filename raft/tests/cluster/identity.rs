@@ -1,7 +1,10 @@
 //! Tests of authentication: only members with a valid node key and certificate can connect, and all
 //! others are refused without disturbing the cluster.
 
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,9 +12,12 @@ use conclave_raft::{
     CallError, Identity, KnownMember, NodeKey, NodeRole, PeerIdentity, PeerKind, SERVICE_JOIN,
     Service, ServiceError, Tls, join_call,
 };
+use conclave_storage::{Datadir, FailPoints, LogStore};
 use futures::future::BoxFuture;
 
-use crate::support::{CLUSTER, CLUSTER_DNS_NAME, TestAuthority, TestCluster, TestNode, next_tag};
+use crate::support::{
+    CLUSTER, CLUSTER_DNS_NAME, TestAuthority, TestCluster, TestNode, command, next_tag,
+};
 
 /// Starts a node that claims to be member `id`, and knows the addresses of the real members.
 pub(crate) async fn start_impostor(cluster: &TestCluster, id: u64, tls: Tls) -> TestNode {
@@ -234,9 +240,7 @@ async fn original_is_refused_after_its_copy_has_led_the_cluster() {
     cluster.node_mut(1).stop().await;
     let mut copy =
         TestNode { key: cluster.node(1).key.clone(), ..TestNode::new(1, NodeRole::Voter) };
-    let mut command = std::process::Command::new("cp");
-    command.arg("-aT").arg(cluster.node(1).folder.path()).arg(copy.folder.path());
-    assert!(command.status().unwrap().success());
+    copy_folder(cluster.node(1).folder.path(), copy.folder.path());
 
     copy.start(for_copy, &known).await;
     let mut original = std::mem::replace(cluster.node_mut(1), copy);
@@ -248,4 +252,57 @@ async fn original_is_refused_after_its_copy_has_led_the_cluster() {
     assert_refused_with(&original, 2, "old copy").await;
     original.running.take().unwrap().handle.shutdown().await;
     cluster.stop().await;
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-aT").arg(from).arg(to).status().unwrap().success());
+}
+
+/// Waits until a node has failed, and returns the reason.
+async fn stop_failed(node: &mut TestNode) -> String {
+    let failure = async {
+        loop {
+            if let Some(failure) = node.handle().status().failure {
+                return failure;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let failure = tokio::time::timeout(Duration::from_secs(30), failure).await.unwrap();
+    node.running.as_ref().unwrap().failed.store(false, Ordering::SeqCst);
+    node.stop().await;
+    failure
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_disk_stays_refused_however_often_it_is_restarted() {
+    let mut cluster = TestCluster::start(2).await;
+    let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
+    let old = tempfile::tempdir().unwrap();
+    cluster.restart(2, |node| copy_folder(node.folder.path(), old.path())).await;
+    cluster.node_mut(2).stop().await;
+    let current = std::mem::replace(&mut cluster.node_mut(2).folder, old);
+    for _ in 0..3 {
+        let tls = cluster.authority.tls();
+        cluster.node_mut(2).start(tls, &known).await;
+        assert!(stop_failed(cluster.node_mut(2)).await.contains("old copy"));
+    }
+    // A standby sees no acknowledgments, so it has only this count.
+    let datadir = Datadir::open(cluster.node(2).folder.path(), FailPoints::default()).unwrap();
+    assert_eq!(LogStore::open(&datadir).unwrap().1.open_count, 2);
+    drop(datadir);
+
+    cluster.node_mut(2).folder = current;
+    let tls = cluster.authority.tls();
+    cluster.node_mut(2).start(tls, &known).await;
+    drop(cluster.write(2, next_tag()).await);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn panic_of_the_engine_stops_the_node() {
+    let mut cluster = TestCluster::start(1).await;
+    cluster.node(1).fail_points.arm("log.append.before=panic").unwrap();
+    assert!(cluster.node(1).handle().propose(command(next_tag())).await.is_err());
+    assert!(stop_failed(cluster.node_mut(1)).await.contains("panicked"));
 }

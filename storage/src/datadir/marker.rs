@@ -23,7 +23,8 @@
 //!   otherwise                               → accept; save the later of both
 //! ```
 //!
-//! A state is saved only if it comes from the member's own address, so that a copy of its disk cannot displace it.
+//! A state is saved only if it comes from the member's own address, so that a copy of its disk cannot displace it. A run
+//! that a voter has refused is not counted, because a supervisor's restarts would otherwise overtake any saved count.
 //!
 //! [`LogProgress`] is ordered by vote term first, because a newer leader may truncate the log. The saved
 //! progress is what the node has *acknowledged* to this peer as durable. Of the received progress only
@@ -234,6 +235,12 @@ impl Marker {
 
     pub(crate) fn generation(&self) -> u64 {
         self.generation
+    }
+
+    /// Makes the next open repeat the count of this one; durable on return.
+    pub(crate) fn uncount_open(&mut self, generation: u64) -> Result<(), StorageError> {
+        self.generation = generation - (1 << 32);
+        self.write(self.durable, true)
     }
 
     /// Records the last durable entry; syncs every [`ENTRIES_PER_SYNC`] entries.

@@ -406,10 +406,11 @@ pub(crate) fn read_error(folder: &Path, error: &rocksdb::Error) -> StorageError 
 
 /// Without this file, RocksDB would create an empty database and delete the tables.
 fn ensure_current_exists(folder: &Path) -> Result<(), StorageError> {
-    let is_table =
-        |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|it| it == "sst");
+    let has_data = |entry: std::fs::DirEntry| {
+        entry.path().extension().is_some_and(|it| it == "sst" || it == "log")
+    };
     if matches!(folder.join("CURRENT").try_exists(), Ok(false))
-        && std::fs::read_dir(folder).is_ok_and(|entries| entries.flatten().any(is_table))
+        && std::fs::read_dir(folder).is_ok_and(|entries| entries.flatten().any(has_data))
     {
         let what = format!("database {}", folder.display());
         return Err(StorageError::corrupt(what, "its file CURRENT is missing"));

@@ -46,7 +46,7 @@ const DNS_NAME: &str = "member.conclave.test";
 const CLONE_NUMBER: u8 = 9;
 
 #[rustfmt::skip]
-pub(super) const FAULTS: [Row; 24] = [
+pub(super) const FAULTS: [Row; 25] = [
     // Processes
     row!("killed", "member-down", |it| it.node().kill().await, it.restart().await),
     row!("suspended", "member-unresponsive", |it| it.node().signal(Signal::STOP), it.node().signal(Signal::CONT)),
@@ -70,6 +70,7 @@ pub(super) const FAULTS: [Row; 24] = [
     row!("disk-full", "disk-low", |it| fill_disk(it), it.shell("rm -f filler")),
     row!("inodes-exhausted", "inodes-low", |it| use_up_inodes(it), it.shell("rm -rf inodes")),
     row!("hanging-disk", "disk-hanging", |it| it.shell("fsfreeze --freeze ."), it.shell("fsfreeze --unfreeze .")),
+    row!("hanging-disk-with-clients", "disk-hanging", |it| freeze_with_clients(it).await, it.shell("fsfreeze --unfreeze .")),
     Row { hits_leader: true, ..row!("slow-leader-disk", "disk-slow", |it| slow_down_disk(it).await, speed_up_disk(it).await) },
     row!("disk-errors", "member-stopped", |it| it.cluster.fail_disk(it.victim).await, remount(it).await),
     row!("rolled-back-disk", "member-old-disk", |it| roll_back(it).await, roll_forward(it).await),
@@ -151,6 +152,17 @@ fn cut_link(scene: &Scene<'_>) -> Done {
     scene.shell(&format!(
         "iptables -A INPUT -s {leader} -j DROP; iptables -A OUTPUT -d {leader} -j DROP"
     ))
+}
+
+/// The threads that serve requests then wait for the disk too.
+async fn freeze_with_clients(scene: &mut Scene<'_>) -> Done {
+    scene.shell("fsfreeze --freeze .")?;
+    for _ in 0..4 {
+        let client = scene.cluster.client(scene.victim)?;
+        let read = client.request(scene.cluster.admin.read_request(&scene.secret, None));
+        drop(tokio::time::timeout(Duration::from_millis(300), read).await);
+    }
+    Ok(())
 }
 
 async fn slow_down_link(scene: &mut Scene<'_>) -> Done {

@@ -154,7 +154,15 @@ fn text(plan: &SettingsPlan, requested: &SettingChanges, is_dry_run: bool) -> Te
     for ConfigChange { key, from, to } in &plan.changes {
         let done = if requested.set.contains_key(key) { "stored" } else { "unset" };
         let done = if is_dry_run { format!("would be {done}") } else { done.to_owned() };
-        rows.push(vec![key.clone(), from.clone(), to.clone(), done]);
+        rows.push(vec![key.clone(), abbreviate(from), abbreviate(to), done]);
     }
     Text::table(&rows)
+}
+
+/// A certificate would make the table unreadable.
+fn abbreviate(value: &str) -> String {
+    match value.split_once("-----BEGIN CERTIFICATE-----") {
+        Some((before, _)) => format!("{before}-----BEGIN CERTIFICATE-----…"),
+        None => value.to_owned(),
+    }
 }

@@ -10,7 +10,7 @@ use conclave_raft::{NodeInfo, RaftHandle};
 use tokio::time::Instant;
 
 use super::api_probe::ApiProbe;
-use super::host_health::{DISK_HANGS, disk_hanging};
+use super::host_health::{DISK_HANGS, DISK_HANGS_AFTER, disk_hanging};
 use crate::admin::health::Problem;
 
 /// Asks a member whether it can reach another. Body: that member's ID (u64, big-endian). Response: one byte, 1 if it can.
@@ -21,8 +21,8 @@ pub(crate) const SEALED: &str = "this node is sealed";
 pub(crate) const REPAIRING: &str = "this node is repairing its data";
 
 pub(crate) const NOTICE_CHARS_MAX: usize = 2000;
-/// A member still counts as reachable for a moment after its notice.
-const NOTICE_KEPT_MIN: Duration = Duration::from_secs(5);
+/// How long a notice holds even if its member responds, so that a node that keeps restarting never looks healthy.
+const NOTICE_KEPT_MIN: Duration = Duration::from_secs(10);
 
 /// What probing a member has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,8 @@ pub(crate) enum Finding {
 #[derive(Default)]
 pub(crate) struct Diagnoses {
     notices: Mutex<BTreeMap<u64, (String, Instant)>>,
-    findings: Mutex<BTreeMap<u64, Finding>>,
+    /// With the time since when there has been any.
+    findings: Mutex<BTreeMap<u64, (Finding, Instant)>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -55,23 +56,44 @@ impl Diagnoses {
     }
 
     pub(crate) fn set_findings(&self, findings: BTreeMap<u64, Finding>) {
-        *lock(&self.findings) = findings;
+        let mut known = lock(&self.findings);
+        let since = |id| known.get(&id).map_or_else(Instant::now, |(_, since)| *since);
+        *known = findings.into_iter().map(|(id, finding)| (id, (finding, since(id)))).collect();
+    }
+
+    /// The fault for which a member has just stopped, although it responds again.
+    pub(crate) fn recent_fault(&self, id: u64, name: &str) -> Option<Problem> {
+        let (reason, at) = lock(&self.notices).get(&id).cloned()?;
+        (reason != DISK_HANGS && at.elapsed() < NOTICE_KEPT_MIN)
+            .then(|| stopped(name, &reason).on_member(name))
     }
 
     /// `None` if nothing more is known than that the member does not respond.
     pub(crate) fn explain(&self, raft: &RaftHandle, id: u64) -> Option<Problem> {
         let list = raft.members();
         let (member, me) = (&list.members.get(&id)?.info, list.members.get(&raft.node_id())?);
-        let finding = lock(&self.findings).get(&id).cloned();
+        let (finding, mut notice) =
+            (lock(&self.findings).get(&id).cloned(), lock(&self.notices).get(&id).cloned());
+        if let Some((_, at)) = notice.take_if(|(reason, _)| reason == DISK_HANGS)
+            && at.elapsed() < NOTICE_KEPT_MIN
+        {
+            return Some(disk_hanging(&member.name).on_member(&member.name));
+        }
         // A process that responds has been started after its notice.
-        let is_running =
-            finding.as_ref().is_some_and(|one| *one != Finding::Api(ApiProbe::Refused));
-        let notice = lock(&self.notices).get(&id).filter(|_| !is_running).cloned();
+        notice.take_if(|_| {
+            finding.as_ref().is_some_and(|(one, _)| *one != Finding::Api(ApiProbe::Refused))
+        });
         let problem = raft
             .link_failure(id)
             .and_then(|failure| of_link(&me.info.name, member, failure))
             .or_else(|| notice.map(|(reason, _)| stopped(&member.name, &reason)))
-            .or_else(|| Some(of_finding(&me.info.name, member, finding?)))?;
+            .or_else(|| {
+                let (finding, since) = finding?;
+                let problem = of_finding(&me.info.name, member, finding);
+                // A disk that has just begun to hang has the same symptoms.
+                (problem.code != "peer-port-blocked" || since.elapsed() > DISK_HANGS_AFTER)
+                    .then_some(problem)
+            })?;
         Some(problem.on_member(&member.name))
     }
 }

@@ -64,7 +64,8 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             is_unset("cluster.feature_level_max"),
             format!(
                 "not set, so the feature level is raised to {} and older versions no longer \
-                 start; to allow a downgrade, set it to the level shown by `cluster status`",
+                 start; to allow a downgrade, run `conclave cluster feature-level hold`, or set it \
+                 to the level shown by `cluster status`",
                 feature_level::NEWEST
             ),
         ),

@@ -170,8 +170,8 @@ impl NodeDir {
                     )
                 } else {
                     format!(
-                        "{data} is not set up; run `conclave cluster init` or `conclave cluster \
-                         join`"
+                        "{data} is not set up; run `conclave cluster join` if its cluster exists, or \
+                         `conclave cluster init` to create a new one"
                     )
                 };
                 return Err(Failure::new(Exit::Configuration, text));

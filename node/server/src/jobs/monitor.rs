@@ -195,7 +195,10 @@ fn observe(node: &RunningNode) -> Option<Observations> {
                 .map(|(_, ahead)| ahead.saturating_sub(median)),
             ..from_response(reported)
         };
-        if !observation.is_reachable() {
+        if observation.is_reachable() {
+            observation.diagnosis =
+                node.core.peer_service.diagnoses.recent_fault(member.id, &member.info.name);
+        } else {
             // A member with a hanging disk may still report, although it acknowledges no heartbeat.
             let is_recent = observation.report_age_ms.is_some_and(|age| age < REPORT_MS_MAX);
             let mut reported = std::mem::take(&mut observation.problems).into_iter();

@@ -46,6 +46,9 @@ impl Job for RemovedVoters {
         if self.node.identity.role == SeedRole::Follower {
             return Ok(Next::Done);
         }
+        if self.voters.is_empty() && control.state().sites().is_none() {
+            return Ok(Next::Idle);
+        }
         let timeline = control.raft().timeline_report().timeline;
         if timeline.id == TimelineId::default() {
             return Ok(Next::Idle);

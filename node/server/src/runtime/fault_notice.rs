@@ -1,8 +1,9 @@
-//! Tells the voters why this node stops, so that the status of the cluster names the cause.
+//! Tells the voters why this node stops or hangs, so that the status of the cluster names the cause.
 
+use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
-use conclave_common::exit::Failure;
 use conclave_raft::transport::notice_call;
 use conclave_raft::transport::service::SERVICE_FAULT;
 use conclave_raft::{Identity, KnownMember, NodeRole, Peer, Tls};
@@ -44,8 +45,23 @@ impl FaultNotice {
         Some(Self { tls, me, voters })
     }
 
-    pub(super) async fn send(&self, config: &Config, failure: &Failure) {
-        let reason: String = failure.message.chars().take(NOTICE_CHARS_MAX).collect();
+    /// Sends it from a thread of its own, because all others may be waiting for the disk.
+    pub(super) fn send_in_background(
+        self,
+        config: Arc<Config>,
+        reason: &'static str,
+    ) -> Option<JoinHandle<()>> {
+        let send = move || {
+            if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
+            {
+                runtime.block_on(self.send(&config, reason));
+            }
+        };
+        std::thread::Builder::new().name("fault-notice".to_owned()).spawn(send).ok()
+    }
+
+    pub(super) async fn send(&self, config: &Config, reason: &str) {
+        let reason: String = reason.chars().take(NOTICE_CHARS_MAX).collect();
         let calls = self.voters.iter().filter(|one| one.id != self.me.node_id).map(|voter| async {
             let joiner =
                 Identity { node_id: 0, disk_state: bytes::Bytes::new(), ..self.me.clone() };

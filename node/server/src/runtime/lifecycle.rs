@@ -108,7 +108,7 @@ pub async fn serve(
     if failure.exit == Exit::Fault {
         tracing::error!(error = %failure, "node.fault");
         if let Some(notice) = notice {
-            notice.send(config, &failure).await;
+            notice.send(config, &failure.message).await;
         }
     }
     Err(failure)

@@ -7,11 +7,13 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak, mpsc};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use conclave_common::exit::Exit;
 use tokio::runtime::Handle;
 
+use super::fault_notice::FaultNotice;
 use crate::cluster::host_health::{DISK_HANGS, DISK_HANGS_AFTER};
 use crate::process::raft_runtime::raft_runtime;
 use crate::process::termination::terminate;
@@ -22,6 +24,8 @@ const STEP_ASIDE_CHECKS: u32 = 60;
 const EXIT_CHECKS: u32 = 240;
 /// Checks for which the disk must have been hanging before the node is not ready.
 const DISK_CHECKS: u32 = 20;
+/// Checks between two notices that the disk hangs.
+const NOTICE_EVERY_CHECKS: u32 = 12;
 /// A stall counts this many times slower while a large command or the disk may explain it.
 const BUSY_FACTOR: u32 = 10;
 /// Checks between two attempts to transfer leadership.
@@ -59,6 +63,7 @@ impl Watchdog {
             applied: 0,
             stalls: [Stall::default(); 3],
             disk: Stall::default(),
+            notice: None,
             stuck_checks: 0,
         };
         std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
@@ -126,6 +131,7 @@ struct Checker {
     applied: u64,
     stalls: [Stall; 3],
     disk: Stall,
+    notice: Option<JoinHandle<()>>,
     /// Checks since the node has stepped aside.
     stuck_checks: u32,
 }
@@ -139,17 +145,24 @@ impl Checker {
         let is_behind = std::mem::replace(&mut self.applied, applied) == applied
             && raft.committed_index() > applied;
         let is_busy = state.is_busy() || raft.is_waiting_for_disk();
+        let is_waiting = raft.disk_latency().stalled_for >= DISK_HANGS_AFTER;
         let [applying, serving, replicating] = &mut self.stalls;
         let findings = [
             (applying.record(is_behind, is_busy), NOT_APPLYING),
-            (serving.record(self.requests.is_stalled(), false), NOT_SERVING),
+            (serving.record(self.requests.is_stalled(), is_waiting), NOT_SERVING),
             // Raft's threads write to the log, so the disk may always be the cause.
             (replicating.record(self.raft.is_stalled(), true), NOT_REPLICATING),
         ];
         let (checks, reason) = findings.into_iter().max()?;
         let is_stuck = checks >= STEP_ASIDE_CHECKS;
-        let is_waiting = raft.disk_latency().stalled_for >= DISK_HANGS_AFTER;
-        let disk_hangs = self.disk.record(is_waiting, false) >= DISK_CHECKS;
+        let disk_checks = self.disk.record(is_waiting, false);
+        let disk_hangs = disk_checks >= DISK_CHECKS;
+        if disk_checks % NOTICE_EVERY_CHECKS == 1
+            && self.notice.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            let notice = FaultNotice::of_running(&node);
+            self.notice = notice.and_then(|it| it.send_in_background(node.config(), DISK_HANGS));
+        }
         node.app.set_stuck(if disk_hangs { Some(DISK_HANGS) } else { is_stuck.then_some(reason) });
         if is_stuck && self.stuck_checks.is_multiple_of(TRANSFER_EVERY_CHECKS) {
             let (raft, is_first) = (raft.clone(), self.stuck_checks == 0);
