@@ -111,7 +111,9 @@ impl Assessment {
         let is_repair = self.state_damage.is_some()
             || self.snapshot_damage.is_some()
             || fetched.is_some()
-            || self.finding.ends_with(DELETED);
+            || self.finding.ends_with(DELETED)
+            // The verification has noticed first that the whole snapshot is gone.
+            || self.snapshot_index == 0 && self.finding.starts_with("snapshot ");
         if is_repair {
             let aside = datadir.set_aside_dir();
             disk.remove(&aside)?;
