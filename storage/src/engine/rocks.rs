@@ -95,7 +95,7 @@ impl RocksEngine {
         start_background_threads().map_err(fault)?;
         ensure_current_exists(folder)?;
         // A damaged log is opened again without its end, which a passing I/O error must not cause.
-        let classify = if profile == Profile::State { read_error } else { storage_error };
+        let classify = if profile == Profile::State { read_error } else { open_error };
         let db = DB::open(&options, folder).map_err(|error| classify(folder, &error))?;
         Ok(Self::new(db, folder, profile, pacer))
     }
@@ -127,10 +127,7 @@ impl RocksEngine {
 
     fn stop(&self, error: &rocksdb::Error) -> StorageError {
         self.stopped.store(true, Ordering::Release);
-        if error.as_ref().ends_with(NO_SUCH_FILE) {
-            return corruption(&self.folder, error);
-        }
-        storage_error(&self.folder, error)
+        open_error(&self.folder, error)
     }
 }
 
@@ -299,7 +296,8 @@ pub(crate) fn scan_read_only(
 ) -> Result<(), StorageError> {
     let fault = |error| storage_error(folder, &error);
     let options = options(Profile::State).map_err(fault)?;
-    let db = DB::open_for_read_only(&options, folder, false).map_err(fault)?;
+    let db = DB::open_for_read_only(&options, folder, false)
+        .map_err(|error| open_error(folder, &error))?;
     scan(&db, ReadOptions::default(), keys, visit)?.map_err(fault)
 }
 
@@ -420,6 +418,14 @@ fn ensure_current_exists(folder: &Path) -> Result<(), StorageError> {
 
 fn corruption(folder: &Path, error: &rocksdb::Error) -> StorageError {
     StorageError::corrupt(format!("database {}", folder.display()), error.to_string())
+}
+
+/// A missing file is damage.
+fn open_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
+    if error.as_ref().ends_with(NO_SUCH_FILE) {
+        return corruption(folder, error);
+    }
+    storage_error(folder, error)
 }
 
 fn storage_error(folder: &Path, error: &rocksdb::Error) -> StorageError {

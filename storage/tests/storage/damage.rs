@@ -55,6 +55,29 @@ fn flipped_bit_in_write_ahead_log_is_detected() {
 }
 
 #[test]
+fn log_without_one_of_its_files_is_refused_with_the_remedy() {
+    for ending in ["CURRENT", "MANIFEST", ".sst", ".log"] {
+        let folder = tempfile::tempdir().unwrap();
+        write_log(folder.path(), 100);
+        // The second open turns the first entries into a table.
+        let (log, _) = LogStore::open(&real_datadir(folder.path())).unwrap();
+        log.append(&records(101..=110)).unwrap();
+        log.sync().unwrap();
+        drop(log);
+        for entry in fs::read_dir(folder.path().join("log")).unwrap().map(Result::unwrap) {
+            if entry.file_name().to_str().unwrap().contains(ending) {
+                fs::remove_file(entry.path()).unwrap();
+            }
+        }
+        let fault = LogStore::open(&real_datadir(folder.path())).err().expect(ending).with_remedy();
+        assert!(
+            matches!(fault, StorageError::Unrepairable(_) | StorageError::OldDisk { .. }),
+            "{ending}: {fault}"
+        );
+    }
+}
+
+#[test]
 fn truncated_unsynced_log_tail_is_dropped() {
     let folder = tempfile::tempdir().unwrap();
     {
