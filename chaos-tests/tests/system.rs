@@ -27,7 +27,7 @@ fn isolated_leader_serves_no_stale_reads() {
 fn status_names_the_cause_of_each_fault() {
     require_root();
     let report = drill("diagnosis", &[]);
-    assert_eq!(report["diagnoses"].as_array().map(Vec::len), Some(24), "{report:#}");
+    assert_eq!(report["diagnoses"].as_array().map(Vec::len), Some(25), "{report:#}");
 }
 
 #[test]

@@ -39,7 +39,7 @@ await inBrowser(async (browser) => {
     await sees(atFollower, new RegExp(`Leader: (?!${first.name}).*, elected`));
     await browser.check(atFollower, 'silent member');
     await visit(atFollower, 'overview');
-    await sees(atFollower, `Member ${first.name} is unreachable.`);
+    await sees(atFollower, `Member ${first.name} is not running`);
   });
   const policyLoaded = await test('a text typed at a standby is loaded by the next leader', async () => {
     assert.equal(await atStandby.getByLabel('Policy text').inputValue(), policy);

@@ -60,8 +60,13 @@ def short_token_is_kept_alive_and_its_end_is_announced(bao):
     until("the token has been renewed four times", has_outlived_its_period)
     node.wait_for_warning(False)
     transit.replace_token(ttl="1h", explicit_max_ttl="1h")
-    node.check_now()
-    until("the end of the token is announced", lambda: node.problems().get("unseal-failing") == "warning")
+
+    def is_announced():
+        # A renewal in the second of the token's creation is not capped yet.
+        node.check_now()
+        return node.problems().get("unseal-failing") == "warning"
+
+    until("the end of the token is announced", is_announced)
     node.kill()
 
 
