@@ -7,8 +7,6 @@ const REBUILD: &str = "rebuild this node from the other members: stop it, move i
  cluster seed --replace NAME --name NAME --role ROLE --out FILE` on another voter, and run `conclave cluster \
  join --seed FILE` here. If there are no other members, run `conclave restore` with a backup";
 
-pub(crate) const DELETED: &str = "its files were deleted while they were in use";
-
 /// A storage error. After an error the caller must stop using the store that returned it.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -169,7 +167,7 @@ impl StorageError {
     }
 
     pub(crate) fn deleted(folder: &Path) -> Self {
-        Self::corrupt(folder.display().to_string(), DELETED)
+        Self::corrupt(folder.display().to_string(), "its files were deleted while they were in use")
     }
 
     /// Adds the remedy to damage in a node's own files that it cannot repair.

@@ -16,7 +16,7 @@ use std::path::Path;
 use crate::datadir::Datadir;
 use crate::datadir::damage::is_damage;
 use crate::disk::Tables;
-use crate::error::{DELETED, StorageError};
+use crate::error::StorageError;
 use crate::keys::Table;
 use crate::log::{self, LogStore};
 use crate::snapshot::applied_mark::AppliedMark;
@@ -34,6 +34,8 @@ pub struct Assessment {
     /// What is wrong with the state.
     state_damage: Option<String>,
     snapshot_damage: Option<String>,
+    /// The state or the snapshot is gone as a whole, so there is nothing to verify.
+    has_lost_files: bool,
     /// The last entry of the state or the snapshot that is intact, whichever is later.
     intact_index: u64,
     /// The last entry of the snapshot, even if that is damaged.
@@ -59,8 +61,12 @@ impl Assessment {
             separate_damage(snapshot.as_ref().map_or(Ok(()), SnapshotFiles::verify))?;
         let snapshot_damage = unreadable.or(damage);
         let intact = snapshot.as_ref().filter(|_| snapshot_damage.is_none());
+        // A new node has no snapshot either.
+        let has_lost_snapshot =
+            snapshot_index == 0 && finding.contains(&*datadir.snapshots_dir().to_string_lossy());
         Ok(Some(Self {
             datadir: datadir.clone(),
+            has_lost_files: applied == 0 || has_lost_snapshot,
             intact_index: intact.map_or(0, |snapshot| snapshot.mark().index).max(applied),
             state_damage,
             snapshot_damage,
@@ -111,9 +117,7 @@ impl Assessment {
         let is_repair = self.state_damage.is_some()
             || self.snapshot_damage.is_some()
             || fetched.is_some()
-            || self.finding.ends_with(DELETED)
-            // The verification has noticed first that the whole snapshot is gone.
-            || self.snapshot_index == 0 && self.finding.starts_with("snapshot ");
+            || self.has_lost_files;
         if is_repair {
             let aside = datadir.set_aside_dir();
             disk.remove(&aside)?;

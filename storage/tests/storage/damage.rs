@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use conclave_domain::types::digest::sha256;
+use conclave_storage::repair::{Assessment, last_repair};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
 use crate::crash::copy_snapshot;
@@ -210,6 +211,28 @@ fn table_that_was_damaged_before_its_first_snapshot_gets_into_none() {
         flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);
         assert!(matches!(store.build_snapshot(), Err(StorageError::Corrupt { .. })));
         assert!(folder.path().join("damaged").exists());
+    }
+}
+
+#[test]
+fn deleted_directory_counts_as_repaired_whichever_access_has_noticed_it() {
+    for deleted in [None, Some("snapshots"), Some("state"), Some("state/00000000000000000001")] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = StateStore::open(&real_datadir(folder.path())).unwrap();
+        create_account_and_variable(&store);
+        store.build_snapshot().unwrap();
+        drop(store);
+        if let Some(directory) = deleted {
+            fs::remove_dir_all(folder.path().join(directory)).unwrap();
+        }
+        let target = folder.path().join("snapshots/building/data.tmp/000017.sst");
+        fs::write(folder.path().join("damaged"), format!("cannot link {}", target.display()))
+            .unwrap();
+
+        let datadir = real_datadir(folder.path());
+        let assessment = Assessment::after_alarm(&datadir).unwrap().unwrap();
+        assert_eq!(assessment.finish(None).unwrap(), deleted.is_some(), "{deleted:?}");
+        assert_eq!(last_repair(&datadir).unwrap().is_some(), deleted.is_some(), "{deleted:?}");
     }
 }
 

@@ -122,14 +122,16 @@ async fn node_with_a_damaged_table_writes_no_backup_and_repairs_itself_from_its_
 async fn follower_takes_a_new_copy_from_the_voter_without_its_key_file() {
     let (voter, follower) = (Machine::new(LOOPBACK_NAMES), Machine::new(LOOPBACK_NAMES));
     let (_voter, admin) = start_with_snapshot(&voter).await;
-    let _follower = join(&voter, &follower, &["--role=follower"]).await;
+    let server = join(&voter, &follower, &["--role=follower"]).await;
     run(&follower, &["cluster", "snapshot"]).await;
     // The restart for the repair must not need to be unsealed again.
     fs::remove_file(follower.path("master.key")).unwrap();
-    for directory in ["data/state", "data/snapshots"] {
-        flip_bit_of_a_copy(&largest_table(&follower, directory));
-    }
-    drop(follower.cli(&["backup", "create", "--out", "new.backup"]).await);
+    // A compaction could remove a damaged table of the state before the node notices it.
+    let damage = || {
+        fs::remove_dir_all(follower.path("data/state")).unwrap();
+        flip_bit(&largest_table(&follower, "data/snapshots"));
+    };
+    server.while_frozen(damage).await;
     acknowledge_repair(&follower).await;
     admin.set_secret(SECRET, "new").await;
     wait_until("both have the same state", async || {
@@ -163,10 +165,13 @@ async fn sender_of_a_damaged_snapshot_replaces_it() {
 #[tokio::test]
 async fn deleted_state_is_created_again_and_a_deleted_log_acknowledges_no_write() {
     let machine = Machine::new(LOOPBACK_NAMES);
-    let (mut server, admin) = start_with_snapshot(&machine).await;
+    let (server, admin) = start_with_snapshot(&machine).await;
+    // A second snapshot may be in progress, which would simply replace the deleted one.
+    drop(server);
+    let mut server = start(&machine).await;
     // The log still has every entry, so these two can be created again.
     for directory in ["data/snapshots", "data/state"] {
-        fs::remove_dir_all(machine.path(directory)).unwrap();
+        server.while_frozen(|| fs::remove_dir_all(machine.path(directory)).unwrap()).await;
         acknowledge_repair(&machine).await;
         assert!(admin.secret(SECRET).await.starts_with('9'));
     }
