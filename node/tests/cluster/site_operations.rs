@@ -256,6 +256,19 @@ async fn old_site_is_reported_although_each_site_has_removed_the_other() {
 }
 
 #[tokio::test]
+async fn rotation_of_all_keys_removes_the_last_voter_of_a_site_with_its_own_confirmation() {
+    let cluster = DevCluster::builder().sites(2).voters(1).start().await;
+    let ([a], [b]) = cluster.sites() else { panic!("each site has one voter") };
+    b.kill().await;
+    expect_refusal(a, &format!("cluster remove {}", b.name()), Exit::Usage, "--confirm").await;
+    let rotate = ["keys", "rotate-all", "--remove", b.name()];
+    a.operator_cli(&rotate).await.assert_exit_code(Exit::Usage as i32);
+    a.operator_cli(&[&rotate[..], &["--yes", "--no-wait"]].concat()).await.assert_success();
+    let members = succeed(a, "cluster members").await;
+    assert!(members.as_array().unwrap().iter().all(|one| one["name"] != b.name()), "{members}");
+}
+
+#[tokio::test]
 async fn sweep_of_all_users_is_refused_while_the_passive_site_may_have_been_promoted() {
     let cluster = DevCluster::builder().sites(2).voters(1).start().await;
     let ([a], [b]) = cluster.sites() else { panic!("each site has one voter") };
