@@ -92,8 +92,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
 
 impl RaftHandle {
     /// Asks a voter that has been removed whether it still runs in another timeline, and then reports it as a [`Stray`].
-    /// Returns whether it has responded.
-    pub async fn probe_removed_voter(&self, voter: &KnownMember) -> bool {
+    pub async fn probe_removed_voter(&self, voter: &KnownMember) {
         let (node, key) = (Arc::clone(&self.0), voter.info.node_key);
         let peer = Peer { id: voter.id, address: voter.info.peer_address.clone() };
         let question = move |binding: &[u8; 32]| {
@@ -102,18 +101,17 @@ impl RaftHandle {
             Bytes::from(codec::encode(&standing))
         };
         let call = self.0.transport.inquire(&peer, Box::new(question));
-        let Ok(Some((bytes, binding))) = timeout(ATTEMPT_MAX, call).await else { return false };
-        let Ok(Answer { standing, .. }) = codec::decode(&bytes) else { return false };
+        let Ok(Some((bytes, binding))) = timeout(ATTEMPT_MAX, call).await else { return };
+        let Ok(Answer { standing, .. }) = codec::decode(&bytes) else { return };
         let is_known =
             self.0.proof(RESPONDER, &binding, &key).is_some_and(|it| standing.proofs.contains(&it));
         if !is_known || standing.id != voter.id {
-            return false;
+            return;
         }
         // A fenced node reports itself.
         if !standing.is_fenced && Some(standing.timeline) != self.0.fence.current() {
             self.0.record_stray(&standing, None);
         }
-        true
     }
 
     /// The nodes of other timelines that this node has recently seen, and that need an operator.

@@ -1,7 +1,6 @@
 //! After a promotion, keeps probing the voters of the old site that have been removed since. If that site has removed
 //! this one's voters too, nothing can fence it, and this probe is all that reveals it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,14 +13,10 @@ use crate::membership::members::{KnownMemberRecord, known_members};
 use crate::membership::seed::SeedRole;
 use crate::running_node::RunningNode;
 
-/// Of this process's uptime.
-const FORGET_AFTER: Duration = Duration::from_hours(30 * 24);
-
 pub(super) struct RemovedVoters {
     node: Arc<RunningNode>,
     /// The voters from before the promotion, including those that are still members.
     voters: Vec<KnownMemberRecord>,
-    heard_at: BTreeMap<u64, Duration>,
     changes: tokio::sync::watch::Receiver<u64>,
 }
 
@@ -29,7 +24,7 @@ impl RemovedVoters {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
         let (voters, changes) =
             (node.dir.voters_before_promotion(), node.core.raft.watch_members());
-        Self { node, voters, heard_at: BTreeMap::new(), changes }
+        Self { node, voters, changes }
     }
 }
 
@@ -53,7 +48,7 @@ impl Job for RemovedVoters {
         if timeline.id == TimelineId::default() {
             return Ok(Next::Idle);
         }
-        let (members, now) = (known_members(control.raft()), control.uptime());
+        let members = known_members(control.raft());
         // A node's ID is the index of its admission.
         let is_old = |one: &&KnownMemberRecord| {
             one.role == SeedRole::Voter
@@ -62,10 +57,7 @@ impl Job for RemovedVoters {
         };
         let mut removed = self.voters.clone();
         removed.retain(|voter| {
-            let is_listed = members
-                .iter()
-                .any(|one| one.id == voter.id || one.peer_address == voter.peer_address);
-            !is_listed && now < *self.heard_at.entry(voter.id).or_insert(now) + FORGET_AFTER
+            !members.iter().any(|one| one.id == voter.id || one.peer_address == voter.peer_address)
         });
         let voters: Vec<_> = removed.iter().chain(members.iter().filter(is_old)).cloned().collect();
         if voters != self.voters {
@@ -74,9 +66,9 @@ impl Job for RemovedVoters {
         }
         let probes =
             removed.iter().filter_map(KnownMemberRecord::to_known).map(|voter| async move {
-                control.raft().probe_removed_voter(&voter).await.then_some((voter.id, now))
+                control.raft().probe_removed_voter(&voter).await;
             });
-        self.heard_at.extend(join_all(probes).await.into_iter().flatten());
+        join_all(probes).await;
         Ok(Next::Idle)
     }
 
