@@ -151,7 +151,7 @@ impl MasterKey {
             return Err(StorageError::Key(format!(
                 "the {label} was encrypted with master key {sealed_by}, but the node has master \
                  key {own_id}: configure the master key file, passphrase or HSM that the node was \
-                 set up with. If you have, the file is damaged"
+                 set up with. If that is already the case, the encrypted file is damaged"
             )));
         }
         self.key.open(reader.into_rest(), &label_aad(VERSION, label), &|| format!("the {label}"))
