@@ -261,7 +261,12 @@ impl RaftNode {
     async fn pre_vote(&self, from: PeerIdentity, raft: &Engine, ballot: VoteRequest) -> Response {
         match self.check_voter(from, &ballot.vote, RefusedOperation::Vote) {
             Ok(()) => {
-                to_vote_response(raft.pre_vote(convert::engine_vote_request(ballot, None)).await)
+                let request = convert::engine_vote_request(ballot, None);
+                let is_admitted = self.election_floor.admits(request.last_log_id);
+                to_vote_response(raft.pre_vote(request).await.map(|mut response| {
+                    response.vote_granted &= is_admitted;
+                    response
+                }))
             }
             Err(refusal) => refusal,
         }

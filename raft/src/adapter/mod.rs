@@ -8,6 +8,7 @@ mod conformance;
 pub(crate) mod convert;
 pub(crate) mod disk_state;
 pub(crate) mod disk_timer;
+pub(crate) mod election_floor;
 mod fatal;
 mod flusher;
 mod log;

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::catch_up::CatchUps;
 use super::common_prefix::CommonPrefix;
 use super::convert;
+use super::election_floor::ElectionFloor;
 use super::quorum::QuorumTracker;
 use super::snapshot::{SnapshotHandle, send_snapshot};
 use crate::engine::clock::to_real_time;
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     pub(crate) members: Arc<Members>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) quorum: Arc<QuorumTracker>,
+    pub(crate) election_floor: Arc<ElectionFloor>,
     pub(crate) catch_ups: Arc<CatchUps>,
     pub(crate) snapshot_stall: Duration,
     /// Called with what a peer has acknowledged as durable: its id, the vote's term, and the log id.
@@ -77,6 +79,7 @@ pub(crate) struct PeerClient {
     transport: Arc<dyn Transport>,
     fence: Arc<Fence>,
     quorum: Arc<QuorumTracker>,
+    election_floor: Arc<ElectionFloor>,
     catch_ups: Arc<CatchUps>,
     snapshot_stall: Duration,
     acknowledged: Arc<dyn Fn(u64, u64, EngineLogId) + Send + Sync>,
@@ -100,6 +103,7 @@ impl Network {
             transport: Arc::clone(&self.transport),
             fence: Arc::clone(&self.fence),
             quorum: Arc::clone(&self.quorum),
+            election_floor: Arc::clone(&self.election_floor),
             catch_ups: Arc::clone(&self.catch_ups),
             snapshot_stall: self.snapshot_stall,
             acknowledged: Arc::clone(&self.acknowledged),
@@ -516,7 +520,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = wire::Request::PreVote(convert::vote_request(&rpc));
         let response = self.send_request(request, to_real_time(option.hard_ttl())).await;
-        self.vote_response(response, &rpc)
+        let response = self.vote_response(response, &rpc)?;
+        if response.vote_granted && !self.election_floor.admits(rpc.last_log_id) {
+            return Err(RPCError::Network(NetworkError::from_string(
+                "another voter may have a longer log",
+            )));
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(

@@ -35,6 +35,7 @@ use self::site_state::SiteState;
 use self::staleness::Staleness;
 use self::waiting::{PendingProposal, PendingRead, WaitingList};
 use crate::adapter::catch_up::CatchUps;
+use crate::adapter::election_floor::ElectionFloor;
 use crate::adapter::quorum::QuorumTracker;
 use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
 use crate::config::{Config, SiteBug, Tweaks};
@@ -95,6 +96,7 @@ pub(crate) struct RaftNode {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) flusher: Flusher,
     pub(crate) quorum: Arc<QuorumTracker>,
+    pub(crate) election_floor: Arc<ElectionFloor>,
     /// Limits the bytes of proposals in flight.
     pub(crate) budget: Arc<Semaphore>,
     pub(crate) backpressure: Backpressure,

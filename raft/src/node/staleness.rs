@@ -141,6 +141,11 @@ impl Staleness {
         inner.up_to_date_at.map(time_since).or_else(|| inner.inherited_at.map(|at| at.elapsed()))
     }
 
+    /// Whether the state has been up to date since this node started.
+    pub(crate) fn has_been_up_to_date(&self) -> bool {
+        self.lock_state().up_to_date_at.is_some()
+    }
+
     /// Time since the last contact with a leader that had a majority; `None` until the state was up to date,
     /// and after the contact has expired.
     pub(crate) fn contact_age(&self) -> Option<Duration> {

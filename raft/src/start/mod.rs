@@ -31,7 +31,8 @@ use crate::server::NodeServer;
 use crate::sites;
 use crate::tasks::cadence::Cadence;
 use crate::tasks::{
-    crash_detection, discovery, heartbeats, retention, round_trips, slow_disk, sync_check, watchers,
+    crash_detection, discovery, election_floor, heartbeats, retention, round_trips, slow_disk,
+    sync_check, watchers,
 };
 use crate::timeline::evidence::Evidence;
 use crate::timeline::fence::Fence;
@@ -133,7 +134,7 @@ impl RaftHandle {
         let site_state = SiteState::default();
         site_state.evidence.store(Arc::new(Evidence::load(&log)?));
         let members = Members::new(config.node_id, MemberList::from_known(&config.known_members));
-        let catch_ups = Arc::default();
+        let (catch_ups, election_floor) = (Arc::default(), Arc::default());
         let network = Network {
             catch_ups: Arc::clone(&catch_ups),
             members: Arc::clone(&members),
@@ -141,6 +142,7 @@ impl RaftHandle {
             node_id: config.node_id,
             transport: Arc::clone(&transport),
             quorum: Arc::clone(&quorum),
+            election_floor: Arc::clone(&election_floor),
             snapshot_stall: config.snapshot_stall,
             acknowledged: record_acknowledged(Arc::clone(&log), Arc::clone(&on_fatal_error)),
             #[cfg(feature = "simulation")]
@@ -186,6 +188,7 @@ impl RaftHandle {
             transport: Arc::clone(&transport),
             flusher,
             quorum,
+            election_floor,
             backpressure: Backpressure::default(),
             catch_ups,
             proposals: Arc::default(),
@@ -215,6 +218,7 @@ impl RaftHandle {
         node.spawn(slow_disk::watch_syncs(weak(), cadence));
         node.spawn(round_trips::run(weak(), cadence));
         node.spawn(heartbeats::run(engine.clone(), node.config.heartbeat, cadence));
+        node.spawn(election_floor::run(weak()));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(sites::exchange_reports(weak(), cadence));
         node.spawn(sites::send_inquiries(weak(), cadence));

@@ -3,6 +3,7 @@
 pub(crate) mod cadence;
 pub(crate) mod crash_detection;
 pub(crate) mod discovery;
+pub(crate) mod election_floor;
 pub(crate) mod heartbeats;
 pub(crate) mod retention;
 pub(crate) mod round_trips;

@@ -300,6 +300,36 @@ async fn old_disk_stays_refused_however_often_it_is_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_disk_of_a_leader_and_a_lagging_standby_do_not_outvote_the_voter_with_the_write() {
+    let mut cluster = TestCluster::start(3).await;
+    let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
+    let leader = cluster.leader().await;
+    let (current, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let stand_last = |node: &mut TestNode| {
+        node.settings = |config| {
+            config.election_min = Duration::from_secs(2);
+            config.election_max = Duration::from_secs(3);
+        };
+    };
+    cluster.restart(current, stand_last).await;
+    cluster.wait_converged().await;
+    cluster.node_mut(lagging).stop().await;
+    let (old, tag) = (tempfile::tempdir().unwrap(), next_tag());
+    // A snapshot of the running machine, which its count of starts does not reveal.
+    copy_folder(cluster.node(leader).folder.path(), old.path());
+    drop(cluster.write(leader, tag).await);
+    cluster.node_mut(leader).stop().await;
+    cluster.node_mut(leader).folder = old;
+    for id in [leader, lagging] {
+        let tls = cluster.authority.tls();
+        cluster.node_mut(id).start(tls, &known).await;
+    }
+    cluster.wait_converged().await;
+    assert!(cluster.running().all(|node| cluster.has_write(node.id, tag)));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn panic_of_the_engine_stops_the_node() {
     let mut cluster = TestCluster::start(1).await;
     cluster.node(1).fail_points.arm("log.append.before=panic").unwrap();
