@@ -217,7 +217,9 @@ const IDLE_BEFORE_CHECK: Duration = Duration::from_millis(1100);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ldap_connections_are_reused_and_replaced_when_lost() {
-    let fixture = LdapFixture::new().await;
+    // A first login also looks the user up at any other service, whose binds would be counted too.
+    let slapd = tokio::task::spawn_blocking(Slapd::start).await.unwrap();
+    let fixture = LdapFixture::with_directory(slapd, |_| {}).await;
     let relay = TcpRelay::start(fixture.slapd.plain_port).await;
     let uri = format!("ldap://localhost:{}", relay.port);
     fixture.add_service("kept", &[("uri", &uri)], SEARCHER_PASSWORD).await;
