@@ -148,94 +148,109 @@ async fn reissue(call: &mut Call<'_>, key: &CertificateKey) -> Result<u32, Failu
     }
 }
 
+/// Commits the certificates that `issue` creates, and returns the keys. It is called again if the leader has renewed or
+/// retired one of these names in the meantime.
+async fn install(
+    call: &mut Call<'_>,
+    now: Timestamp,
+    mut issue: impl FnMut(&mut Call<'_>, &ClusterIssuer<'_>) -> Result<Vec<NewCertificate>, Failure>,
+) -> Result<Vec<CertificateKey>, Failure> {
+    let node = call.node;
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+    let (cluster_id, deadline) = (&node.identity.cluster_id, Instant::now() + CHANGE_DEADLINE);
+    loop {
+        let issued = node.core.state.read(|view| {
+            issue(call, &ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now })
+        })?;
+        let keys: Vec<_> = issued.iter().map(|one| one.key().clone()).collect();
+        let Err(failure) = call.commit(installation(&cipher, &issued)?).await else {
+            return Ok(keys);
+        };
+        let is_outdated = |key: &CertificateKey| {
+            let newest = node.core.state.read(|view| {
+                view.state.newest_certificate(&key.name).map_or(0, |(key, _)| key.generation)
+            });
+            key.generation != newest + 1
+        };
+        if failure.exit != Exit::Refused
+            || Instant::now() >= deadline
+            || node.core.raft.read_barrier().await.is_err()
+            || !keys.iter().any(is_outdated)
+        {
+            return Err(failure);
+        }
+    }
+}
+
+fn first_key(keys: Vec<CertificateKey>) -> Result<CertificateKey, Failure> {
+    keys.into_iter().next().ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))
+}
+
 impl Perform for ImportCertificate {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
         let Self { name, chain_pem, key_pem, roots_pem } = &self;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let now = node.core.control.now();
-        let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
-            .context(Exit::Refused, "certificate")?;
-        let (names, root) = (imported.names.clone(), imported.root.clone());
-        let certificate = node.core.state.read(|view| {
-            let cluster_id = &node.identity.cluster_id;
-            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
-                .imported(name, imported)
+        let (mut names, mut root) = Default::default();
+        let keys = install(call, call.node.core.control.now(), |_, issuer| {
+            let imported = import::check(chain_pem, key_pem.expose(), roots_pem, issuer.now)
+                .context(Exit::Refused, "certificate")?;
+            (names, root) = (imported.names.clone(), imported.root.clone());
+            Ok(vec![issuer.imported(name, imported).context(Exit::Refused, "certificate")?])
         });
-        let certificate = certificate.context(Exit::Refused, "certificate")?;
-        call.commit(installation(&cipher, std::slice::from_ref(&certificate))?).await?;
-        let CertificateKey { name, generation } = certificate.key().clone();
+        let CertificateKey { name, generation } = first_key(keys.await?)?;
         Ok(Imported { name, revision: generation, names, root })
     }
 }
 
 impl Perform for IssueBalancerCertificate {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let (cluster_id, now) =
-            (&node.identity.cluster_id, node.core.control.clock().confirm().await?);
-        let issued = node.core.state.read(|view| {
-            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+        let now = call.node.core.control.clock().confirm().await?;
+        let mut result = None;
+        install(call, now, |call, issuer| {
+            let (certificate, key_pem) = issuer
                 .for_balancer(&self.group, self.days)
-        });
-        let (certificate, key_pem) =
-            issued.context(Exit::Refused, "cannot issue the certificate")?;
-        let names = certificate.names().to_vec();
-        let not_after = whole_seconds(certificate.validity().not_after);
-        call.note("names", names.join(" "));
-        call.note("not-after", not_after.clone());
-        call.commit(installation(&cipher, std::slice::from_ref(&certificate))?).await?;
-        let pem =
-            PrivateText::new([certificate.issued().certificate_pem.as_str(), &key_pem].concat());
-        Ok(BalancerCertificate { pem, names, not_after })
+                .context(Exit::Refused, "cannot issue the certificate")?;
+            let names = certificate.names().to_vec();
+            let not_after = whole_seconds(certificate.validity().not_after);
+            if result.is_none() {
+                call.note("names", names.join(" "));
+                call.note("not-after", not_after.clone());
+            }
+            let pem = [certificate.issued().certificate_pem.as_str(), &key_pem].concat();
+            result = Some(BalancerCertificate { pem: PrivateText::new(pem), names, not_after });
+            Ok(vec![certificate])
+        })
+        .await?;
+        result.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))
     }
 }
 
 impl Perform for RequestAuthority {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let request = node.core.state.read(|view| {
-            let cluster_id = &node.identity.cluster_id;
-            ClusterIssuer {
-                cluster_id,
-                state: view.state,
-                cipher: &cipher,
-                now: node.core.control.now(),
-            }
-            .request()
-        });
-        let request = request.context(Exit::Failed, "request")?;
-        call.commit(installation(&cipher, std::slice::from_ref(&request))?).await?;
-        Ok(Pem { pem: request.issued().certificate_pem.clone() })
+        let mut pem = String::new();
+        install(call, call.node.core.control.now(), |_, issuer| {
+            let request = issuer.request().context(Exit::Failed, "request")?;
+            pem.clone_from(&request.issued().certificate_pem);
+            Ok(vec![request])
+        })
+        .await?;
+        Ok(Pem { pem })
     }
 }
 
 impl Perform for ImportAuthority {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
-        let Self { chain_pem, roots_pem } = &self;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let certificates = node.core.state.read(|view| {
-            let cluster_id = &node.identity.cluster_id;
-            ClusterIssuer {
-                cluster_id,
-                state: view.state,
-                cipher: &cipher,
-                now: node.core.control.now(),
+        let keys = install(call, call.node.core.control.now(), |call, issuer| {
+            let certificates = issuer
+                .import_signed_authority(&self.chain_pem, &self.roots_pem)
+                .context(Exit::Refused, "certificate")?;
+            // Nodes accept each other by this root, so its owner could pose as a voter.
+            if call.remote().is_some() && certificates.iter().any(|one| one.key().name == ROOT_CA) {
+                let text = "the certificate has a root that the cluster does not trust yet, which cannot be added over HTTPS; run the command on a voter with --config";
+                return Err(Failure::new(Exit::Forbidden, text));
             }
-            .import_signed_authority(chain_pem, roots_pem)
+            Ok(certificates)
         });
-        let certificates = certificates.context(Exit::Refused, "certificate")?;
-        // Nodes accept each other by this root, so its owner could pose as a voter.
-        if call.remote().is_some() && certificates.iter().any(|one| one.key().name == ROOT_CA) {
-            let text = "the certificate has a root that the cluster does not trust yet, which cannot be added over HTTPS; run the command on a voter with --config";
-            return Err(Failure::new(Exit::Forbidden, text));
-        }
-        call.commit(installation(&cipher, &certificates)?).await?;
-        let first = certificates.first().map(NewCertificate::key).cloned();
-        let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
+        let key = first_key(keys.await?)?;
         let root =
             if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
         let revision = key.generation;
@@ -245,15 +260,11 @@ impl Perform for ImportAuthority {
 
 impl Perform for PrepareAuthority {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let (cluster_id, now) = (&node.identity.cluster_id, node.core.control.now());
-        let prepared = node.core.state.read(|view| {
-            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
-                .prepare_signed_authority(&self.chain_pem, &self.roots_pem)
-        });
-        let prepared = prepared.context(Exit::Refused, "certificate")?;
-        call.commit(installation(&cipher, &[prepared])?).await?;
+        install(call, call.node.core.control.now(), |_, issuer| {
+            let prepared = issuer.prepare_signed_authority(&self.chain_pem, &self.roots_pem);
+            Ok(vec![prepared.context(Exit::Refused, "certificate")?])
+        })
+        .await?;
         Ok(Done {})
     }
 }
@@ -278,21 +289,13 @@ impl Perform for RemoveCertificate {
 /// Issues a node certificate again without one of its names.
 impl Perform for RemoveCertificateName {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        let node = call.node;
-        let Self { certificate, name } = &self;
-        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-        let now = node.core.control.clock().confirm().await?;
-        let issued = node.core.state.read(|view| {
-            let cluster_id = &node.identity.cluster_id;
-            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }.without_name(
-                certificate,
-                name,
-                &node.config().tls.names,
-            )
+        let now = call.node.core.control.clock().confirm().await?;
+        let keys = install(call, now, |call, issuer| {
+            let configured = &call.node.config().tls.names;
+            let issued = issuer.without_name(&self.certificate, &self.name, configured);
+            Ok(vec![issued.context(Exit::Refused, "cannot remove the name")?])
         });
-        let issued = issued.context(Exit::Refused, "cannot remove the name")?;
-        call.commit(installation(&cipher, std::slice::from_ref(&issued))?).await?;
-        Ok(Renewal { revision: issued.key().generation, prepared: false })
+        Ok(Renewal { revision: first_key(keys.await?)?.generation, prepared: false })
     }
 }
 
@@ -365,17 +368,11 @@ async fn activate_import(
         );
         return Err(Failure::new(Exit::Refused, text));
     }
-    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let cluster_id = &node.identity.cluster_id;
-    let certificates = node.core.state.read(|view| {
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
-            .import_signed_authority(chain_pem, root_pem)
+    let keys = install(call, now, |_, issuer| {
+        let what = format!("cannot activate the prepared CA (discard it with {remove})");
+        issuer.import_signed_authority(chain_pem, root_pem).context(Exit::Refused, what)
     });
-    let what = format!("cannot activate the prepared CA (discard it with {remove})");
-    let certificates = certificates.context(Exit::Refused, what)?;
-    call.commit(installation(&cipher, &certificates)?).await?;
-    let new_root = certificates.iter().map(NewCertificate::key).find(|key| key.name == ROOT_CA);
-    if let Some(root) = new_root {
+    if let Some(root) = keys.await?.iter().find(|key| key.name == ROOT_CA) {
         wait_until_active(node, root).await?;
         return Ok(root.generation);
     }
