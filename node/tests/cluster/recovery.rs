@@ -161,6 +161,8 @@ async fn old_cluster_is_fenced_only_by_a_member_that_has_left_it() {
 
     let copy = copy_of(&survivor);
     tokio::join!(recover(&removed), recover(&copy));
+    // The notices have no time limit.
+    shift_recovery(&removed, -400 * DAY_MS, false);
     let originals = tokio::join!(start(&voter), start(&survivor));
     let impostors = [removed.start(), copy.start()];
     wait_for_fencing(&removed, "not a member").await;

@@ -14,6 +14,7 @@ use conclave_raft::node::resume::Host as _;
 use conclave_raft::transport::{is_listening, retire_call};
 use conclave_raft::{CallError, Identity, Peer, Tls};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::retirement::{Notice, Objection, Verdict};
@@ -24,8 +25,8 @@ use crate::membership::former_cluster::{Boot, FormerCertificate, FormerCluster, 
 use crate::process::host::SystemHost;
 use crate::running_node::RunningNode;
 
-/// Most of the members never return. A certificate is valid for this long, so one is enough.
-const GIVE_UP_AFTER: Duration = Duration::from_hours(30 * 24);
+/// A member may return after any length of time, so the sender's certificate is replaced this often.
+const RENEW_EVERY: Duration = Duration::from_hours(24);
 const PAUSE: Duration = Duration::from_millis(500);
 const PROBE_PAUSE: Duration = Duration::from_secs(5);
 /// An earlier release, or a node of another cluster, logs each attempt that it refuses.
@@ -99,14 +100,13 @@ impl Job for Fencing {
         }
         let outcome = self.next_outcome();
         let Some((former, sender)) = &mut self.former else { return Ok(Next::Done) };
+        if sender.created_at.elapsed() >= RENEW_EVERY {
+            *sender = Arc::new(Sender::new(&node, former)?);
+        }
         let before = former.members.len();
-        let until = control
-            .state()
-            .read(|view| view.state.end_of_period(former.recovered_at, GIVE_UP_AFTER));
-        let is_over = control.clock().known_retention_time().is_some_and(|now| now >= until);
         former.members.retain(|member| {
             let is_fenced = matches!(&outcome, Some((decided, Ok(()))) if decided == member);
-            !is_fenced && !is_over && !is_reused(&node, member)
+            !is_fenced && !is_reused(&node, member)
         });
         // A copy must not try again: the original might be restarting at that moment.
         let objection = outcome.as_ref().and_then(|(_, outcome)| outcome.err());
@@ -164,6 +164,7 @@ struct Sender {
     notice: Notice,
     former: FormerCluster,
     control: Control,
+    created_at: Instant,
 }
 
 impl Sender {
@@ -204,6 +205,7 @@ impl Sender {
             notice,
             former: former.clone(),
             control: node.core.control.clone(),
+            created_at: Instant::now(),
         })
     }
 

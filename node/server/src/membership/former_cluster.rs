@@ -21,6 +21,7 @@ pub(crate) struct FormerCluster {
     pub(crate) cluster_id: String,
     /// The name that its members expect in a peer's certificate.
     pub(crate) peer_name: String,
+    /// Only earlier releases read it.
     pub(crate) recovered_at: Timestamp,
     /// The same moment by a clock that nobody can set. Earlier releases did not save it.
     #[serde(default)]
