@@ -34,10 +34,11 @@ use crate::error::ReadError;
 use crate::node::RaftNode;
 use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
+use crate::timeline::lineage::Position;
 use crate::transport::members::MemberList;
 use crate::transport::service::{
-    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FAULT, SERVICE_FORWARD_IF, SERVICE_PREPARE,
-    SERVICE_PREPARE_ALL, SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
+    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FAULT, SERVICE_FORWARD_IF, SERVICE_HISTORY,
+    SERVICE_PREPARE, SERVICE_PREPARE_ALL, SERVICE_READ_INDEX, SERVICE_RETIRE, SERVICE_TIMELINE,
 };
 use crate::transport::{
     AdmissionError, Lane, Origin, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation,
@@ -87,11 +88,7 @@ impl PeerServer for NodeServer {
         let (Some(node), PeerKind::Member(id)) = (self.0.upgrade(), by.who) else { return };
         // Only a voter may stop this node.
         if !by.follower_certificate && node.members.list().may_vote(id) {
-            // Before the failure, which ends the process.
-            if let Err(error) = node.log.record_refusal() {
-                tracing::error!(%error, "cannot record that this disk was refused");
-            }
-            node.fail(&format!("node {id} has rejected this node: {reason}"));
+            node.on_disk_refused(id, reason);
         }
     }
 
@@ -244,6 +241,9 @@ impl RaftNode {
             Request::Service { kind: SERVICE_CONFIRM_TERM, body } => {
                 self.handle_confirm_term(&body)
             }
+            Request::Service { kind: SERVICE_HISTORY, body } => {
+                self.handle_history_call(&body).await
+            }
             Request::Service { kind: SERVICE_ENDORSEMENTS, .. } => {
                 self.handle_endorsements_call().await
             }
@@ -262,9 +262,10 @@ impl RaftNode {
         match self.check_voter(from, &ballot.vote, RefusedOperation::Vote) {
             Ok(()) => {
                 let request = convert::engine_vote_request(ballot, None);
-                let is_admitted = self.election_floor.admits(request.last_log_id);
+                let last = request.last_log_id;
                 to_vote_response(raft.pre_vote(request).await.map(|mut response| {
-                    response.vote_granted &= is_admitted;
+                    response.vote_granted =
+                        response.vote_granted && self.election_floor.admits(last);
                     response
                 }))
             }
@@ -402,7 +403,9 @@ impl RaftNode {
                         return None;
                     }
                 };
-                if node.check_voter(from, &append.vote, RefusedOperation::Append).is_err() {
+                if node.check_voter(from, &append.vote, RefusedOperation::Append).is_err()
+                    || !node.admits_append(&append).await
+                {
                     return None;
                 }
                 node.record_append();
@@ -469,19 +472,25 @@ impl RaftNode {
         let last = match receive_snapshot(datadir, own, header, &mut pipe, stall, may_send).await {
             Ok((vote, snapshot)) => {
                 let files = Arc::clone(&snapshot.snapshot.0);
-                match raft.install_full_snapshot(vote, snapshot).await {
-                    Ok(response) => {
-                        // The snapshot may have been ignored: from an outdated leader, or not newer
-                        // than the state.
-                        let state = self.state.clone();
-                        drop(run_blocking(move || state.discard_snapshot(&files)).await);
-                        SnapshotFrame::Installed(convert::vote(&response.vote))
+                let end = Position::of(snapshot.meta.last_log_id);
+                let last = if self.admits_snapshot(convert::vote(&vote), end).await {
+                    match raft.install_full_snapshot(vote, snapshot).await {
+                        Ok(response) => Ok(SnapshotFrame::Installed(convert::vote(&response.vote))),
+                        Err(error) => Err(error.to_string()),
                     }
-                    Err(error) => {
-                        let text = error.to_string();
-                        SnapshotFrame::Refused { refusal: Refusal::Stopped, text }
-                    }
+                } else {
+                    let text = "it conflicts with the committed entries of this node".to_owned();
+                    Ok(SnapshotFrame::Refused { refusal: Refusal::Failed, text })
+                };
+                if last.is_ok() {
+                    // The snapshot may have been ignored: from an outdated leader, or not newer than the state.
+                    let state = self.state.clone();
+                    drop(run_blocking(move || state.discard_snapshot(&files)).await);
                 }
+                last.unwrap_or_else(|text| SnapshotFrame::Refused {
+                    refusal: Refusal::Stopped,
+                    text,
+                })
             }
             Err(last) => last,
         };

@@ -44,7 +44,7 @@ mod util;
 pub use datadir::Datadir;
 pub use error::{MissingStatus, StorageError};
 pub use failpoint::{FailPoints, SeededBug};
-pub use log::{LogRecord, LogRecovery, LogStore};
+pub use log::{LogMetadata, LogRecord, LogRecovery, LogStore};
 pub use snapshot::applied_mark::AppliedMark;
 pub use snapshot::import::SnapshotImport;
 pub use snapshot::{Manifest, SnapshotFiles};

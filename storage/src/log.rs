@@ -25,12 +25,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 
-pub use self::format::LogRecord;
 use self::format::{
-    COMMITTED, FENCING, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SIZE_MARK,
-    SIZE_MARKS_END, SavedVote, TIMELINE, VOTE, decode_opaque, decode_record, digest_of,
-    encode_opaque, encode_record, index_of, key_of,
+    COMMITTED, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SIZE_MARK,
+    SIZE_MARKS_END, SavedVote, VOTE, decode_opaque, decode_record, digest_of, encode_opaque,
+    encode_record, index_of, key_of,
 };
+pub use self::format::{LogMetadata, LogRecord};
 use self::peers::KnownPeers;
 use self::recovery::{RecoveredLog, open_engine, recover, verify_records};
 use self::synced_mark::SyncedMark;
@@ -475,42 +475,23 @@ impl LogStore {
         bytes.map(|bytes| decode_opaque(&bytes, "the committed mark")).transpose()
     }
 
-    /// Saves which timeline this node belongs to; durable on return.
+    /// Replaces a record of Raft's own; durable on return.
     ///
     /// # Errors
     /// [`StorageError::Database`].
-    pub fn save_timeline(&self, record: &[u8]) -> Result<(), StorageError> {
+    pub fn save_metadata(&self, kind: LogMetadata, record: &[u8]) -> Result<(), StorageError> {
         let mut batch = Batch::new();
-        batch.put(TIMELINE, &encode_opaque(record));
+        batch.put(kind.key(), &encode_opaque(record));
         self.write(&batch, Durability::Synced)
     }
 
-    /// The record saved by [`LogStore::save_timeline`].
+    /// The record saved by [`LogStore::save_metadata`].
     ///
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn read_timeline(&self) -> Result<Option<Bytes>, StorageError> {
-        let bytes = self.0.engine.get(TIMELINE)?;
-        bytes.map(|bytes| decode_opaque(&bytes, "the timeline record")).transpose()
-    }
-
-    /// Saves what this node knows about the fencing of timelines and clusters; durable on return.
-    ///
-    /// # Errors
-    /// [`StorageError::Database`].
-    pub fn save_fencing(&self, record: &[u8]) -> Result<(), StorageError> {
-        let mut batch = Batch::new();
-        batch.put(FENCING, &encode_opaque(record));
-        self.write(&batch, Durability::Synced)
-    }
-
-    /// The record saved by [`LogStore::save_fencing`].
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn read_fencing(&self) -> Result<Option<Bytes>, StorageError> {
-        let bytes = self.0.engine.get(FENCING)?;
-        bytes.map(|bytes| decode_opaque(&bytes, "the fencing record")).transpose()
+    pub fn read_metadata(&self, kind: LogMetadata) -> Result<Option<Bytes>, StorageError> {
+        let bytes = self.0.engine.get(kind.key())?;
+        bytes.map(|bytes| decode_opaque(&bytes, kind.name())).transpose()
     }
 
     /// Checks the disk state that a peer reports, and saves it if it is valid (durable on return). See

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_raft::SKIPPED_TERMS;
 use conclave_server::admin::protocol::AdminStatus;
 use futures::future::join_all;
 use http::StatusCode;
@@ -156,12 +157,17 @@ impl TermMonitor {
         self.task.await.ok();
         let mut terms = self.terms.lock().unwrap_or_else(PoisonError::into_inner);
         let terms = std::mem::take(&mut *terms);
-        let new_terms = self.first_term + 1..=terms.last_term();
-        report.elections += terms.last_term().saturating_sub(self.first_term);
         report.add_violations(terms.into_violations());
         let seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
-        // A term can end between two samples.
-        new_terms.filter_map(|term| seen.range(term..).next().map(|(_, at)| *at)).collect()
+        let (mut elections, mut previous) = (Vec::new(), self.first_term);
+        for (term, at) in seen.range(previous + 1..) {
+            // A term can end between two samples.
+            let count = Some(term - previous).filter(|count| *count < SKIPPED_TERMS.start);
+            elections.extend((0..count.unwrap_or(1)).map(|_| *at));
+            previous = *term;
+        }
+        report.elections += elections.len() as u64;
+        elections
     }
 }
 

@@ -15,9 +15,11 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use super::convert::{self, damaged};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
+use super::history;
 use super::replay::known_committed;
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::{EngineEntry, EngineLogId, EngineVote, TypeConfig, to_log_index};
+use crate::timeline::lineage::Position;
 use crate::wire::{APPEND_BYTES_TARGET, latest as wire};
 
 /// A handle to the log. Clones share it.
@@ -177,9 +179,11 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn purge(&mut self, upto: EngineLogId) -> Result<(), io::Error> {
         let (store, id) = (Arc::clone(&self.store), convert::encode_log_id(&upto));
-        let index = self.to_log_index(upto.index);
-        run_blocking(move || store.purge_upto(index, &id))
-            .await?
-            .map_err(|fault| report_fatal(&self.hook, fault))
+        let last = Position { term: upto.leader_id.term, index: self.to_log_index(upto.index) };
+        let purge = move || {
+            history::record_purged_terms(&store, last)?;
+            store.purge_upto(last.index, &id)
+        };
+        run_blocking(purge).await?.map_err(|fault| report_fatal(&self.hook, fault))
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod disk_timer;
 pub(crate) mod election_floor;
 mod fatal;
 mod flusher;
+pub(crate) mod history;
 mod log;
 mod network;
 pub(crate) mod quorum;

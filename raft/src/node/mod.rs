@@ -1,6 +1,7 @@
 //! The state of a running member. Its handle, its background tasks and the server for its peers share it.
 
 pub(crate) mod backpressure;
+pub(crate) mod conflict;
 mod isolation;
 pub mod metrics;
 pub(crate) mod removal;
@@ -28,6 +29,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use self::backpressure::Backpressure;
+use self::conflict::Conflicts;
 use self::removal::Removal;
 use self::reservation::Reservations;
 use self::resume::{MarkFile, Suspensions};
@@ -76,6 +78,7 @@ pub(crate) struct RaftNode {
     pub(crate) suspensions: Suspensions,
     pub(crate) mark_file: Option<MarkFile>,
     pub(crate) removal: Removal,
+    pub(crate) conflicts: Conflicts,
     /// When the last append or heartbeat arrived.
     pub(crate) last_append: Mutex<Instant>,
     /// Notified whenever one arrives.
@@ -218,6 +221,12 @@ impl RaftNode {
         if list.log_index.is_some() {
             self.members.set_from_log(list);
         }
+    }
+
+    /// The current and future voters, apart from this node.
+    pub(crate) fn other_voters(&self) -> Vec<u64> {
+        let (list, me) = (self.members.list(), self.config.node_id);
+        list.members.keys().copied().filter(|id| *id != me && list.may_vote(*id)).collect()
     }
 
     pub(crate) fn peer(&self, id: u64) -> Result<Peer, CallError> {

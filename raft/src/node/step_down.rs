@@ -1,6 +1,7 @@
 //! Ends this node's leadership or candidacy. The engine has no call for that, so it is made to vote for nobody.
 
 use openraft::errors::{Fatal, RaftError};
+use openraft::raft::VoteResponse;
 
 use super::RaftNode;
 use crate::adapter::convert;
@@ -12,14 +13,22 @@ impl RaftNode {
     /// Returns the end of the log.
     pub(crate) async fn step_down(&self) -> Result<Option<EngineLogId>, RaftError<TypeConfig>> {
         loop {
-            let vote = Vote { committed: false, ..self.next_vote(0).await? };
-            let last = Some(LogId { term: u64::MAX, index: 0 });
-            let ballot = VoteRequest { vote, last, transfer: true };
-            let response = self.vote(ballot).await?;
+            let response = self.vote_for_nobody(0, true).await?;
             if response.vote_granted {
                 return Ok(response.last_log_id);
             }
         }
+    }
+
+    /// Moves to a later term. Unless it is a `transfer` to the next one, this is refused while a leader has its lease.
+    pub(crate) async fn vote_for_nobody(
+        &self,
+        term_min: u64,
+        transfer: bool,
+    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+        let vote = Vote { committed: false, ..self.next_vote(term_min).await? };
+        let last = Some(LogId { term: u64::MAX, index: 0 });
+        self.vote(VoteRequest { vote, last, transfer }).await
     }
 
     /// The vote of an imaginary leader that outranks every earlier one.

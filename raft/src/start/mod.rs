@@ -14,13 +14,14 @@ use tokio::time::Instant;
 use crate::adapter::quorum::QuorumTracker;
 use crate::adapter::{
     AppliedIndex, CommitSync, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine,
-    convert, disk_state,
+    convert, disk_state, history,
 };
 use crate::config::{Config, ConfigError, SiteBug, Tweaks};
 use crate::engine::types::EngineLogId;
 use crate::error::StorageError;
 use crate::handle::RaftHandle;
 use crate::node::backpressure::Backpressure;
+use crate::node::conflict::{Conflicts, conflict_failure};
 use crate::node::removal::Removal;
 use crate::node::resume::{Host, MarkFile, Suspensions};
 use crate::node::site_state::SiteState;
@@ -31,8 +32,8 @@ use crate::server::NodeServer;
 use crate::sites;
 use crate::tasks::cadence::Cadence;
 use crate::tasks::{
-    crash_detection, discovery, election_floor, heartbeats, retention, round_trips, slow_disk,
-    sync_check, watchers,
+    conflict_check, crash_detection, discovery, election_floor, heartbeats, retention, round_trips,
+    slow_disk, sync_check, watchers,
 };
 use crate::timeline::evidence::Evidence;
 use crate::timeline::fence::Fence;
@@ -100,6 +101,9 @@ impl RaftHandle {
             check_command,
         } = parts;
         let mut engine_config = config.to_engine_config()?;
+        if history::has_conflict(&log)? {
+            return Err(StartError::Engine(conflict_failure()));
+        }
         let log = Arc::new(log);
         align_log_with_state(&log, &state)?;
 
@@ -174,6 +178,7 @@ impl RaftHandle {
             suspensions: Suspensions::default(),
             mark_file,
             removal: Removal::default(),
+            conflicts: Conflicts::default(),
             last_append: Mutex::new(Instant::now()),
             appends: Arc::default(),
             service: ArcSwapOption::empty(),
@@ -219,6 +224,7 @@ impl RaftHandle {
         node.spawn(round_trips::run(weak(), cadence));
         node.spawn(heartbeats::run(engine.clone(), node.config.heartbeat, cadence));
         node.spawn(election_floor::run(weak()));
+        node.spawn(conflict_check::run(weak(), cadence));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(sites::exchange_reports(weak(), cadence));
         node.spawn(sites::send_inquiries(weak(), cadence));

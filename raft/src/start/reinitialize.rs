@@ -12,10 +12,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_storage::{AppliedMark, LogStore, StateStore};
+use conclave_storage::{AppliedMark, LogMetadata, LogStore, StateStore};
 
-use crate::adapter::convert;
 use crate::adapter::replay::{apply_through, damaged, engine_id, last_id};
+use crate::adapter::{convert, history};
 use crate::engine::types::EngineMembership;
 use crate::error::StorageError;
 use crate::timeline::INDEX_GAP;
@@ -63,16 +63,19 @@ pub fn reinitialize(
         log.remove_peer(other)?;
     }
     // The new cluster starts in its first timeline.
-    if log.read_timeline()?.is_some() {
+    if log.read_metadata(LogMetadata::Timeline)?.is_some() {
         Record::default().save(log)?;
     }
-    if log.read_fencing()?.is_some() {
+    if log.read_metadata(LogMetadata::Fencing)?.is_some() {
         Evidence::default().save(log)?;
     }
     state.advance_applied_mark(first)?;
     drop(state.build_snapshot()?);
     log.save_committed(&log_id)?;
     log.purge_upto(new_index, &log_id)?;
+    if history::has_conflict(log)? {
+        history::set_conflict(log, false)?;
+    }
     log.sync()?;
     Ok(id)
 }

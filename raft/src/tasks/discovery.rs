@@ -62,9 +62,7 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
 impl RaftNode {
     /// Asks the known voters for their list, in case this node's own is outdated.
     async fn ask_known_voters(&self) {
-        let list = self.members.list();
-        let me = self.config.node_id;
-        for id in list.members.keys().copied().filter(|id| *id != me && list.may_vote(*id)) {
+        for id in self.other_voters() {
             let Ok(peer) = self.peer(id) else { continue };
             let answer = self.call_peer(&peer, Priority::Low, &Request::Members, ASK_EVERY).await;
             if let Ok(Response::Members { log_index, members }) = answer {

@@ -2,20 +2,27 @@
 //!
 //! Its disk may be an older copy. Only a leader sees acknowledgments, so nobody can tell if the disk was the leader's
 //! own. Together with a standby that lags, such a voter would elect a log that lacks acknowledged writes.
+//!
+//! While a voter is down, that cannot be ruled out. The node then skips a random number of terms before it helps to
+//! elect anyone. So it reuses no term that it has forgotten, and [`crate::adapter::history`] can tell the logs apart.
 
-use std::sync::Weak;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::async_runtime::WatchReceiver;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::adapter::convert;
+use crate::adapter::election_floor::{ElectionFloor, Floor};
 use crate::engine::clock::to_real_time;
 use crate::engine::types::{EngineLogId, EngineVote};
 use crate::node::RaftNode;
 use crate::transport::Priority;
 use crate::wire::latest::{Request, Response, VoteRequest};
+
+/// How many terms a voter may skip: more than usually pass after a disk is copied, and far fewer than a timeline has.
+pub const SKIPPED_TERMS: Range<u64> = 1000..10_000;
 
 /// A voter that has not responded by then counts as down.
 const RESPONSE_MAX: Duration = Duration::from_secs(1);
@@ -24,25 +31,27 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Follows the logs of the other voters until this node has caught up with a leader.
 pub(crate) async fn run(node: Weak<RaftNode>) {
+    let Some((floor, election_max)) =
+        node.upgrade().map(|node| (Arc::clone(&node.election_floor), node.config.election_max))
+    else {
+        return;
+    };
+    let follow = async {
+        timeout(PATIENCE + to_real_time(election_max * 2), raise_floor(&node)).await.ok();
+        floor.set(Floor { last: None, is_complete: false });
+    };
+    let guard = async {
+        tokio::join!(biased; follow, skip_terms(&node, &floor));
+    };
     tokio::select! {
         biased;
-        () = wait_for_end(&node) => {}
-        () = raise_floor(&node) => {}
-    }
-    if let Some(node) = node.upgrade() {
-        node.election_floor.set(None);
+        () = wait_until_caught_up(&node) => floor.set(Floor { last: None, is_complete: true }),
+        () = guard => {}
     }
 }
 
-async fn wait_for_end(node: &Weak<RaftNode>) {
+async fn wait_until_caught_up(node: &Weak<RaftNode>) {
     while let Some(node) = node.upgrade().filter(|node| !node.staleness.has_been_up_to_date()) {
-        if node.started_at.elapsed() > PATIENCE + to_real_time(node.config.election_max * 2) {
-            let own = node.log.last().and_then(|(_, id)| convert::decode_log_id(&id).ok());
-            if node.leader().is_none() && !node.election_floor.admits(own) {
-                tracing::warn!("the voter with the longest log was not elected in time");
-            }
-            return;
-        }
         let pause = node.config.heartbeat;
         drop(node);
         sleep(pause).await;
@@ -51,10 +60,12 @@ async fn wait_for_end(node: &Weak<RaftNode>) {
 
 /// A voter that stalls for a moment still has its log, so the floor never falls.
 async fn raise_floor(node: &Weak<RaftNode>) {
-    let mut floor = None;
+    let mut floor = Floor { last: None, is_complete: false };
     while let Some(node) = node.upgrade() {
-        let logs = join_all(node.other_voters().into_iter().map(|id| node.last_entry_of(id))).await;
-        floor = floor.max(logs.into_iter().flatten().max());
+        let logs =
+            join_all(node.fellow_voters().into_iter().map(|id| node.last_entry_of(id))).await;
+        floor.is_complete |= logs.iter().all(Option::is_some);
+        floor.last = floor.last.max(logs.into_iter().flatten().max());
         node.election_floor.set(floor);
         let pause = node.config.election_min;
         drop(node);
@@ -62,14 +73,28 @@ async fn raise_floor(node: &Weak<RaftNode>) {
     }
 }
 
+/// Waits until an election needs it, because a higher term would depose a running leader.
+async fn skip_terms(node: &Weak<RaftNode>, floor: &ElectionFloor) {
+    loop {
+        floor.skip_wanted.notified().await;
+        let Some(node) = node.upgrade() else { return };
+        // Its lower bits are random, and differ between copies of a disk.
+        let random = node.log.generation() % (SKIPPED_TERMS.end - SKIPPED_TERMS.start);
+        let term = node.leadership().term + SKIPPED_TERMS.start + random;
+        if node.vote_for_nobody(term, false).await.is_ok_and(|response| response.vote_granted) {
+            tracing::info!(term, "skipped terms, because another voter may have a longer log");
+            return floor.record_skipped_terms();
+        }
+    }
+}
+
 impl RaftNode {
-    /// Empty unless this node is a voter too.
-    fn other_voters(&self) -> Vec<u64> {
-        let metrics = self.engine.server_metrics();
-        let voters: Vec<_> =
-            metrics.borrow_watched().membership_config.membership().voter_ids().collect();
-        let own = self.config.node_id;
-        voters.iter().copied().filter(|id| *id != own && voters.contains(&own)).collect()
+    /// Empty unless this node votes too.
+    fn fellow_voters(&self) -> Vec<u64> {
+        let list = self.members.list();
+        let votes = |id: &u64| list.members.get(id).is_some_and(|member| member.voter);
+        let others = self.other_voters().into_iter();
+        others.filter(|id| votes(id) && votes(&self.config.node_id)).collect()
     }
 
     /// The response to a pre-vote has the last entry, and changes nothing.

@@ -1,6 +1,7 @@
 //! The background tasks of a member, which react to time and to changes of its engine.
 
 pub(crate) mod cadence;
+pub(crate) mod conflict_check;
 pub(crate) mod crash_detection;
 pub(crate) mod discovery;
 pub(crate) mod election_floor;

@@ -2,6 +2,7 @@
 //! new version.
 
 use bincode::config::{Config, standard};
+use conclave_storage::{LogMetadata, LogStore, StorageError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -29,4 +30,13 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
         [found, ..] => Err(DecodeError::Version { what: WHAT, found: *found, known: VERSION }),
         [] => Err(DecodeError::Truncated { missing: 1 }),
     }
+}
+
+/// The default if the record was never saved.
+pub(crate) fn load<T: DeserializeOwned + Default>(
+    log: &LogStore,
+    kind: LogMetadata,
+) -> Result<T, StorageError> {
+    let Some(bytes) = log.read_metadata(kind)? else { return Ok(T::default()) };
+    decode(&bytes).map_err(|error| StorageError::corrupt(kind.name(), error.to_string()))
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use conclave_storage::{LogStore, StorageError};
+use conclave_storage::{LogMetadata, LogStore, StorageError};
 use serde::{Deserialize, Serialize};
 
 use super::codec;
@@ -56,13 +56,11 @@ pub(crate) struct Evidence {
 
 impl Evidence {
     pub(crate) fn load(log: &LogStore) -> Result<Self, StorageError> {
-        let Some(bytes) = log.read_fencing()? else { return Ok(Self::default()) };
-        codec::decode(&bytes)
-            .map_err(|error| StorageError::corrupt("the fencing record", error.to_string()))
+        codec::load(log, LogMetadata::Fencing)
     }
 
     pub(crate) fn save(&self, log: &LogStore) -> Result<(), StorageError> {
-        log.save_fencing(&codec::encode(self))
+        log.save_metadata(LogMetadata::Fencing, &codec::encode(self))
     }
 
     pub(crate) fn has(&self, timeline: TimelineId, signer: u64) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conclave_storage::{LogStore, StorageError};
+use conclave_storage::{LogMetadata, LogStore, StorageError};
 use serde::{Deserialize, Serialize};
 
 use super::codec;
@@ -63,13 +63,11 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn load(log: &LogStore) -> Result<Self, StorageError> {
-        let Some(bytes) = log.read_timeline()? else { return Ok(Self::default()) };
-        codec::decode(&bytes)
-            .map_err(|error| StorageError::corrupt("the timeline record", error.to_string()))
+        codec::load(log, LogMetadata::Timeline)
     }
 
     pub(crate) fn save(&self, log: &LogStore) -> Result<(), StorageError> {
-        log.save_timeline(&codec::encode(self))
+        log.save_metadata(LogMetadata::Timeline, &codec::encode(self))
     }
 
     pub(crate) fn phase(&self, applied: u64) -> Phase {

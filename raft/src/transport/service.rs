@@ -23,6 +23,8 @@ pub(crate) const SERVICE_READ_INDEX: u8 = 22;
 pub(crate) const SERVICE_FORWARD_IF: u8 = 24;
 /// Says why a member has stopped. It may come from a process that only has the member's node key.
 pub const SERVICE_FAULT: u8 = 25;
+/// Asks a voter which entries the majority has committed.
+pub(crate) const SERVICE_HISTORY: u8 = 27;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -254,12 +254,12 @@ async fn original_is_refused_after_its_copy_has_led_the_cluster() {
     cluster.stop().await;
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").arg(from).arg(to).status().unwrap().success());
 }
 
 /// Waits until a node has failed, and returns the reason.
-async fn stop_failed(node: &mut TestNode) -> String {
+pub(crate) async fn stop_failed(node: &mut TestNode) -> String {
     let failure = async {
         loop {
             if let Some(failure) = node.handle().status().failure {

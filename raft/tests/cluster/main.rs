@@ -6,6 +6,7 @@
     reason = "tests: a failure is a panic, and ids are small"
 )]
 
+mod forks;
 mod identity;
 mod leadership;
 mod lifecycle;

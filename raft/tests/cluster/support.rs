@@ -162,6 +162,14 @@ impl TestNode {
     }
 
     pub(crate) async fn start(&mut self, tls: Tls, known: &[KnownMember]) {
+        self.try_start(tls, known).await.unwrap();
+    }
+
+    pub(crate) async fn try_start(
+        &mut self,
+        tls: Tls,
+        known: &[KnownMember],
+    ) -> Result<(), conclave_raft::StartError> {
         let (root, points) = (self.folder.path(), self.fail_points.clone());
         let datadir = match self.disk.clone() {
             Some(disk) => Datadir::on_disk(Arc::new(disk), root, points).unwrap(),
@@ -190,8 +198,9 @@ impl TestNode {
                 if reads_first { command::codec::validate(bytes) } else { Ok(()) }
             }),
         };
-        let handle = RaftHandle::start(parts).await.unwrap();
+        let handle = RaftHandle::start(parts).await?;
         self.running = Some(RunningNode { handle, state, tls, quic, failed });
+        Ok(())
     }
 
     /// Binds the endpoint. The one from before a restart is closed asynchronously, so this retries.

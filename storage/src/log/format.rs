@@ -23,16 +23,54 @@ pub(super) const PEERS_END: &[u8] = &[0x05];
 // b"\x06"                   synced:    see crate::log::synced_mark; read from the write-ahead log only
 pub(super) const SYNCED: &[u8] = &[0x06];
 // b"\x07"                   timeline:  version | Raft's record of timelines
-pub(super) const TIMELINE: &[u8] = &[0x07];
+const TIMELINE: &[u8] = &[0x07];
 // b"\x08"                   fencing:   version | Raft's evidence for and against fences
-pub(super) const FENCING: &[u8] = &[0x08];
+const FENCING: &[u8] = &[0x08];
 // b"\x09" | index (u64)     size mark: version | bytes of the entries since the previous mark (u64)
 pub(super) const SIZE_MARK: u8 = 0x09;
 pub(super) const SIZE_MARKS_END: &[u8] = &[0x0a];
+// b"\x0b"                   terms:     version | Raft's record of the terms of purged entries
+const PURGED_TERMS: &[u8] = &[0x0b];
+// b"\x0c"                   conflict:  version | Raft's record of a conflict with the log of the majority
+const CONFLICT: &[u8] = &[0x0c];
 // b"\x10" | index (u64)     record:    version | crc32c of index and what follows | digest of the
 //                                      previous record (16) | log id (u32 length) | payload
 pub(super) const RECORD: u8 = 0x10;
 pub(super) const RECORDS_END: &[u8] = &[0x11];
+
+/// The records that Raft keeps beside the entries. Their content is opaque here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogMetadata {
+    /// Which timeline this node belongs to.
+    Timeline,
+    /// What this node knows about the fencing of timelines and clusters.
+    Fencing,
+    /// Where the terms of the purged entries began.
+    PurgedTerms,
+    /// Whether this node has committed entries that the majority lacks.
+    Conflict,
+}
+
+impl LogMetadata {
+    pub(super) const fn key(self) -> &'static [u8] {
+        match self {
+            Self::Timeline => TIMELINE,
+            Self::Fencing => FENCING,
+            Self::PurgedTerms => PURGED_TERMS,
+            Self::Conflict => CONFLICT,
+        }
+    }
+
+    /// How an error names the record.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Timeline => "the timeline record",
+            Self::Fencing => "the fencing record",
+            Self::PurgedTerms => "the record of purged terms",
+            Self::Conflict => "the conflict record",
+        }
+    }
+}
 
 /// First bytes of the SHA-256 of a stored record.
 pub(super) type RecordDigest = [u8; 16];

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use conclave_storage::datadir::marker::{DiskCheck, DiskState, LogProgress};
 use conclave_storage::disk::sim::SimDisk;
 use conclave_storage::engine::{Batch, Durability, Profile};
-use conclave_storage::{Datadir, LogRecord, LogStore, StorageError};
+use conclave_storage::{Datadir, LogMetadata, LogRecord, LogStore, StorageError};
 
 use crate::fixtures::{real_datadir, record, records, simulated_datadir};
 
@@ -45,14 +45,14 @@ fn appended_entries_and_vote_are_read_after_reopen() {
 fn timeline_record_outlives_a_truncation_and_a_reopen() {
     on_both_disks(|datadir| {
         let (log, _) = LogStore::open(&datadir()).unwrap();
-        assert_eq!(log.read_timeline().unwrap(), None);
+        assert_eq!(log.read_metadata(LogMetadata::Timeline).unwrap(), None);
         log.append(&records(1..=4)).unwrap();
-        log.save_timeline(b"first").unwrap();
-        log.save_timeline(b"second").unwrap();
+        log.save_metadata(LogMetadata::Timeline, b"first").unwrap();
+        log.save_metadata(LogMetadata::Timeline, b"second").unwrap();
         log.truncate_after(None).unwrap();
         drop(log);
         let (log, _) = LogStore::open(&datadir()).unwrap();
-        assert_eq!(log.read_timeline().unwrap(), Some(Bytes::from("second")));
+        assert_eq!(log.read_metadata(LogMetadata::Timeline).unwrap(), Some(Bytes::from("second")));
     });
 }
 

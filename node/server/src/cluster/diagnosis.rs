@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_raft::transport::LinkFailure;
-use conclave_raft::{NodeInfo, RaftHandle};
+use conclave_raft::{LOG_CONFLICT, NodeInfo, RaftHandle};
 use tokio::time::Instant;
 
 use super::api_probe::ApiProbe;
@@ -137,6 +137,18 @@ fn of_link(from: &str, to: &NodeInfo, failure: LinkFailure) -> Option<Problem> {
 }
 
 fn stopped(name: &str, reason: &str) -> Problem {
+    if reason.contains(LOG_CONFLICT) {
+        return Problem::critical(
+            "log-conflict",
+            format!(
+                "Member {name} has stopped because it has acknowledged changes that the cluster \
+                 lacks. Another voter was probably started from an old copy of its disk."
+            ),
+            "Keep the member's data directory. Run `conclave cluster recover --rehearsal` on a copy \
+             of it, and repeat the missing changes in this cluster, revocations first. Then replace \
+             the member.",
+        );
+    }
     Problem::warning(
         "member-stopped",
         format!("Member {name} has stopped because of a fault: {}.", reason.trim_end_matches('.')),

@@ -5,7 +5,7 @@ use std::fs;
 use conclave_raft::apply_committed;
 use conclave_storage::{Datadir, FailPoints, LogStore, SeededBug, StateStore};
 
-use super::{SECRET, client, init, join, node_json, path, run, start};
+use super::{SECRET, client, copy_of, init, join, node_json, path, run, start};
 use crate::fixture::{Daemon, LOOPBACK_NAMES, Machine, wait_for};
 
 const EXIT_FAULT: i32 = 70;
@@ -104,6 +104,41 @@ async fn diverged_leader_stops_once_it_is_outvoted_and_is_reported_until_it_is_r
         expect(machine, &[]).await;
     }
     assert_eq!(client(faulty).login("admin", &key).await.secret(SECRET).await, "new");
+}
+
+#[tokio::test]
+async fn write_that_an_old_disk_and_a_lagging_voter_lack_is_kept_and_reported() {
+    let [absent, restored, lagging] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+    let (absent_server, key) = init(absent).await;
+    let restored_server = join(absent, restored, &["--role=voter"]).await;
+    let lagging_server = join(absent, lagging, &["--role=voter"]).await;
+    wait_for_voters(absent, 3).await;
+    drop((lagging_server, restored_server));
+    let old_disk = copy_of(restored);
+    let restored_server = start(restored).await;
+    let admin = client(absent).login("admin", &key).await;
+    admin.set_secret(SECRET, "new").await;
+    assert_eq!(admin.secret(SECRET).await, "new");
+    drop((absent_server, restored_server));
+    fs::remove_dir_all(restored.path("data")).unwrap();
+    fs::rename(old_disk.path("data"), restored.path("data")).unwrap();
+    let _servers = tokio::join!(start(restored), start(lagging));
+
+    for _ in 0..2 {
+        assert_eq!(absent.start().exit_code().await, Some(EXIT_FAULT));
+        expect(lagging, &[("log-conflict", absent)]).await;
+    }
+    lagging.cli(&["cluster", "status", "--check"]).await.assert_exit_code(EXIT_CRITICAL);
+    let rehearsal = copy_of(absent);
+    let node = node_json(&rehearsal);
+    let cluster_id = node["cluster_id"].as_str().unwrap();
+    run(&rehearsal, &["cluster", "recover", "--rehearsal", "--confirm", cluster_id]).await;
+    let _rehearsal = start(&rehearsal).await;
+    assert_eq!(client(&rehearsal).login("admin", &key).await.secret(SECRET).await, "new");
+
+    run(lagging, &["cluster", "remove", &absent.name()]).await;
+    let _server = rejoin(lagging, absent, "--role=voter").await;
+    expect(restored, &[]).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,152 @@
+//! What a node knows about the committed entries, to compare it with what another node has committed.
+//!
+//! Raft never lets two nodes commit different entries at one index, provided that no disk forgets. If a voter on an old
+//! copy of its disk forms a majority with voters that lag, the log forks. Along one log, terms never fall as indexes rise,
+//! so two positions can prove a fork. The two branches use different terms because of [`crate::tasks::election_floor`].
+
+use conclave_storage::{LogMetadata, LogStore, StateStore, StorageError};
+
+use super::convert;
+use super::replay::engine_id;
+use crate::timeline::codec;
+use crate::timeline::lineage::Position;
+
+/// Older terms are forgotten.
+const PURGED_TERMS_MAX: usize = 4096;
+
+/// Whether no log can contain both positions.
+pub(crate) fn contradicts(one: Position, other: Position) -> bool {
+    let (earlier, later) = (one.min(other), one.max(other));
+    earlier.term < later.term && earlier.index >= later.index
+}
+
+/// The last applied entry, which is committed.
+pub(crate) fn applied(state: &StateStore) -> Position {
+    Position::of(state.applied().and_then(|mark| convert::decode_log_id(&mark.log_id).ok()))
+}
+
+/// The last entry up to `index` that is known to be committed. Blocks on the disk.
+pub(crate) fn committed_up_to(
+    log: &LogStore,
+    applied: Position,
+    index: u64,
+) -> Result<Option<Position>, StorageError> {
+    if index >= applied.index {
+        return Ok(Some(applied));
+    }
+    // Just after a snapshot was installed, the log may still have entries that were never committed.
+    if entry(log, applied.index)? == Some(applied)
+        && let Some(found) = entry(log, index)?
+    {
+        return Ok(Some(found));
+    }
+    let terms: Vec<Position> = codec::load(log, LogMetadata::PurgedTerms)?;
+    Ok(terms.into_iter().rfind(|first| first.index <= index))
+}
+
+/// Saves the first known entry of each term up to the committed entry `last`, before these entries are purged.
+pub(super) fn record_purged_terms(log: &LogStore, last: Position) -> Result<(), StorageError> {
+    let mut terms: Vec<Position> = codec::load(log, LogMetadata::PurgedTerms)?;
+    let known = terms.last().map(|first| first.term);
+    if known >= Some(last.term) {
+        return Ok(());
+    }
+    let found =
+        if entry(log, last.index)? == Some(last) { first_entries(log, last)? } else { vec![last] };
+    terms.extend(found.into_iter().filter(|first| Some(first.term) > known));
+    let kept = &terms[terms.len().saturating_sub(PURGED_TERMS_MAX)..];
+    log.save_metadata(LogMetadata::PurgedTerms, &codec::encode(&kept))
+}
+
+/// The first entry of each term in the log, up to `last`.
+fn first_entries(log: &LogStore, last: Position) -> Result<Vec<Position>, StorageError> {
+    let mut found = Vec::new();
+    let mut from = log.last_purged().map_or(1, |(index, _)| index + 1);
+    while from <= last.index
+        && let Some(first) = entry(log, from)?
+    {
+        found.push(first);
+        let mut end = last.index + 1;
+        while from < end {
+            let middle = from.midpoint(end);
+            if entry(log, middle)?.is_some_and(|one| one.term == first.term) {
+                from = middle + 1;
+            } else {
+                end = middle;
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn entry(log: &LogStore, index: u64) -> Result<Option<Position>, StorageError> {
+    let record = log.read(index..index.saturating_add(1), 0)?.pop();
+    record.map(|record| Ok(Position::of(Some(engine_id(&record.log_id)?)))).transpose()
+}
+
+/// Whether this node has found that the majority lacks entries that it has committed.
+pub(crate) fn has_conflict(log: &LogStore) -> Result<bool, StorageError> {
+    codec::load(log, LogMetadata::Conflict)
+}
+
+pub(crate) fn set_conflict(log: &LogStore, has_conflict: bool) -> Result<(), StorageError> {
+    log.save_metadata(LogMetadata::Conflict, &codec::encode(&has_conflict))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use conclave_storage::{Datadir, FailPoints, LogRecord};
+
+    use super::*;
+
+    const fn at(term: u64, index: u64) -> Position {
+        Position { term, index }
+    }
+
+    #[test]
+    fn positions_contradict_if_the_later_term_is_not_at_a_later_index() {
+        for (other, expected) in [
+            (at(3, 9), false),
+            (at(3, 11), false),
+            (at(4, 11), false),
+            (at(2, 9), false),
+            (at(4, 10), true),
+            (at(4, 9), true),
+            (at(2, 10), true),
+            (at(2, 11), true),
+        ] {
+            assert_eq!(contradicts(at(3, 10), other), expected, "{other:?}");
+            assert_eq!(contradicts(other, at(3, 10)), expected, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn only_terms_of_committed_entries_are_recorded() {
+        let folder = tempfile::tempdir().unwrap();
+        let datadir = Datadir::open(folder.path(), FailPoints::default()).unwrap();
+        let (log, _) = LogStore::open(&datadir).unwrap();
+        let records: Vec<_> = (1..)
+            .zip([1, 1, 1, 2, 4, 4, 4, 4, 5, 6])
+            .map(|(index, term)| {
+                let id = convert::engine_log_id(at(term, index).log_id());
+                LogRecord {
+                    index,
+                    log_id: convert::encode_log_id(&id).into(),
+                    payload: Bytes::new(),
+                }
+            })
+            .collect();
+        log.append(&records).unwrap();
+        let recorded = |last| {
+            record_purged_terms(&log, last).unwrap();
+            codec::load::<Vec<Position>>(&log, LogMetadata::PurgedTerms).unwrap()
+        };
+        assert_eq!(recorded(at(1, 2)), [at(1, 1)]);
+        assert_eq!(recorded(at(4, 7)), [at(1, 1), at(2, 4), at(4, 5)]);
+        assert_eq!(committed_up_to(&log, at(4, 8), 6).unwrap(), Some(at(4, 6)));
+        // A snapshot replaces the entries of terms 5 and 6.
+        assert_eq!(recorded(at(7, 20)), [at(1, 1), at(2, 4), at(4, 5), at(7, 20)]);
+        assert_eq!(committed_up_to(&log, at(7, 20), 10).unwrap(), Some(at(4, 5)));
+    }
+}
