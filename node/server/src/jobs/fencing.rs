@@ -100,8 +100,11 @@ impl Job for Fencing {
         }
         let outcome = self.next_outcome();
         let Some((former, sender)) = &mut self.former else { return Ok(Next::Done) };
-        if sender.created_at.elapsed() >= RENEW_EVERY {
-            *sender = Arc::new(Sender::new(&node, former)?);
+        // If that fails, the old certificate may still work, and the next round tries again.
+        if sender.created_at.elapsed() >= RENEW_EVERY
+            && let Ok(renewed) = Sender::new(&node, former)
+        {
+            *sender = Arc::new(renewed);
         }
         let before = former.members.len();
         former.members.retain(|member| {
