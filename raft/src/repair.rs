@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::adapter::snapshot::{
     INSTALL_MAX, SnapshotSender, next_frame, offer_snapshot, receive_snapshot, refused_frame,
 };
-use crate::adapter::{convert, disk_state, replay};
+use crate::adapter::{convert, disk_state, history, replay};
 use crate::config::Config;
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::EngineVote;
@@ -57,7 +57,8 @@ pub async fn repair(
         list.members.values().filter(|one| one.id != config.node_id && list.may_vote(one.id));
     let voters: Vec<_> =
         voters.map(|one| Peer { id: one.id, address: one.info.peer_address.clone() }).collect();
-    let Some(index) = assessment.required_index(&log, !voters.is_empty())? else {
+    let has_other_copy = !voters.is_empty() && !history::has_conflict(&log)?;
+    let Some(index) = assessment.required_index(&log, has_other_copy)? else {
         return blocking(move || assessment.finish(None)).await;
     };
     let disk_state =

@@ -27,14 +27,13 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 
-use crate::adapter::{Engine, convert, disk_state, receive_snapshot};
+use crate::adapter::{Engine, convert, disk_state, receive_snapshot, refused_frame};
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::{EngineVote, TypeConfig};
 use crate::error::ReadError;
 use crate::node::RaftNode;
 use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
-use crate::timeline::lineage::Position;
 use crate::transport::members::MemberList;
 use crate::transport::service::{
     SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_FAULT, SERVICE_FORWARD_IF, SERVICE_HISTORY,
@@ -403,9 +402,13 @@ impl RaftNode {
                         return None;
                     }
                 };
-                if node.check_voter(from, &append.vote, RefusedOperation::Append).is_err()
-                    || !node.admits_append(&append).await
-                {
+                node.check_voter(from, &append.vote, RefusedOperation::Append).ok()?;
+                let append = convert::engine_append(append)
+                    .inspect_err(
+                        |error| tracing::warn!(?from, %error, "invalid append from a peer"),
+                    )
+                    .ok()?;
+                if !node.admits_append(&append).await {
                     return None;
                 }
                 node.record_append();
@@ -417,12 +420,7 @@ impl RaftNode {
                 if !append.entries.is_empty() {
                     node.throttle(bytes).await;
                 }
-                let appended = convert::engine_append(append)
-                    .inspect_err(
-                        |error| tracing::warn!(?from, %error, "invalid append from a peer"),
-                    )
-                    .ok()?;
-                node.fence.accepts(timeline).then_some((appended, (None, incoming)))
+                node.fence.accepts(timeline).then_some((append, (None, incoming)))
             }
         });
         let mut replies = Box::pin(raft.stream_append(input.boxed()));
@@ -460,37 +458,40 @@ impl RaftNode {
                     .is_ok()
         };
         let stall = self.config.snapshot_stall;
-        if self.is_disk_full() {
-            let last = SnapshotFrame::Refused {
-                refusal: Refusal::Failed,
-                text: "the disk is full".to_owned(),
-            };
-            drop(pipe.outgoing.send(last.encode()).await);
+        let leader = match SnapshotFrame::decode(header.clone()) {
+            Ok(SnapshotFrame::Header { vote, .. } | SnapshotFrame::Offer { vote, .. }) => {
+                Some(vote)
+            }
+            _ => None,
+        };
+        let obstacle = match leader {
+            _ if self.is_disk_full() => Some("the disk is full"),
+            Some(leader) if from.who == PeerKind::Member(leader.node) => {
+                self.check_snapshot_sender(leader).await.err()
+            }
+            _ => None,
+        };
+        if let Some(text) = obstacle {
+            drop(pipe.outgoing.send(refused_frame(text).encode()).await);
             return;
         }
         let (datadir, own) = (self.state.datadir(), self.state.current_snapshot());
         let last = match receive_snapshot(datadir, own, header, &mut pipe, stall, may_send).await {
             Ok((vote, snapshot)) => {
                 let files = Arc::clone(&snapshot.snapshot.0);
-                let end = Position::of(snapshot.meta.last_log_id);
-                let last = if self.admits_snapshot(convert::vote(&vote), end).await {
-                    match raft.install_full_snapshot(vote, snapshot).await {
-                        Ok(response) => Ok(SnapshotFrame::Installed(convert::vote(&response.vote))),
-                        Err(error) => Err(error.to_string()),
+                match raft.install_full_snapshot(vote, snapshot).await {
+                    Ok(response) => {
+                        // The snapshot may have been ignored: from an outdated leader, or not newer
+                        // than the state.
+                        let state = self.state.clone();
+                        drop(run_blocking(move || state.discard_snapshot(&files)).await);
+                        SnapshotFrame::Installed(convert::vote(&response.vote))
                     }
-                } else {
-                    let text = "it conflicts with the committed entries of this node".to_owned();
-                    Ok(SnapshotFrame::Refused { refusal: Refusal::Failed, text })
-                };
-                if last.is_ok() {
-                    // The snapshot may have been ignored: from an outdated leader, or not newer than the state.
-                    let state = self.state.clone();
-                    drop(run_blocking(move || state.discard_snapshot(&files)).await);
+                    Err(error) => {
+                        let text = error.to_string();
+                        SnapshotFrame::Refused { refusal: Refusal::Stopped, text }
+                    }
                 }
-                last.unwrap_or_else(|text| SnapshotFrame::Refused {
-                    refusal: Refusal::Stopped,
-                    text,
-                })
             }
             Err(last) => last,
         };

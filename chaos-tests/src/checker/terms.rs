@@ -63,11 +63,6 @@ impl TermChecker {
         }
     }
 
-    /// The largest term seen.
-    pub fn last_term(&self) -> u64 {
-        self.latest.values().map(|sample| sample.term).max().unwrap_or(0)
-    }
-
     /// All violations.
     pub fn into_violations(self) -> Vec<Violation> {
         self.violations

@@ -38,6 +38,10 @@ impl ElectionFloor {
         self.lock().has_skipped_terms = true;
     }
 
+    pub(crate) fn has_skipped_terms(&self) -> bool {
+        self.lock().has_skipped_terms
+    }
+
     /// Whether this node may support a candidate, or itself, whose log ends at `last`. Call it only for a pre-vote that
     /// is otherwise granted.
     pub(crate) fn admits(&self, last: Option<EngineLogId>) -> bool {

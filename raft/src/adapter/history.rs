@@ -2,7 +2,8 @@
 //!
 //! Raft never lets two nodes commit different entries at one index, provided that no disk forgets. If a voter on an old
 //! copy of its disk forms a majority with voters that lag, the log forks. Along one log, terms never fall as indexes rise,
-//! so two positions can prove a fork. The two branches use different terms because of [`crate::tasks::election_floor`].
+//! so two positions can prove a fork. [`crate::tasks::election_floor`] makes it unlikely that both
+//! branches use the same term. If they do, only the comparison of state digests may reveal the fork.
 
 use conclave_storage::{LogMetadata, LogStore, StateStore, StorageError};
 

@@ -24,5 +24,5 @@ pub use fatal::FatalErrorHook;
 pub(crate) use flusher::Flusher;
 pub(crate) use log::LogAdapter;
 pub(crate) use network::Network;
-pub(crate) use snapshot::{receive_snapshot, to_engine_snapshot};
+pub(crate) use snapshot::{receive_snapshot, refused_frame, to_engine_snapshot};
 pub(crate) use state_machine::{AppliedIndex, Engine, StateMachine};

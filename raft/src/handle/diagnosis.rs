@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use super::RaftHandle;
 use crate::adapter::disk_timer::DiskLatency;
+use crate::adapter::history;
 use crate::transport::{Identity, LinkFailure};
 
 impl RaftHandle {
@@ -26,6 +27,16 @@ impl RaftHandle {
     /// See [`crate::Transport::link_failure`].
     pub fn link_failure(&self, member: u64) -> Option<LinkFailure> {
         self.0.transport.link_failure(member)
+    }
+
+    /// The term of the last applied entry.
+    pub fn applied_term(&self) -> u64 {
+        history::applied(&self.0.state).term
+    }
+
+    /// The leader that this node refuses to follow, because each has committed entries that the other lacks.
+    pub fn refused_leader(&self) -> Option<u64> {
+        self.0.refused_leader()
     }
 
     /// See [`crate::Transport::duplicates`].

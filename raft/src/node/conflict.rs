@@ -4,21 +4,26 @@
 //! yield, so it stops only if it has no majority itself, and a voter that has one confirms the conflict. It then never
 //! starts again, because its files may be the only copy of acknowledged changes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_storage::{LogStore, StorageError};
+use openraft::entry::RaftEntry;
+use openraft::raft::AppendEntriesRequest;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::RaftNode;
+use super::conflict_state::DiskRefusal;
 use crate::adapter::{convert, history};
 use crate::engine::clock::to_real_time;
 use crate::engine::runtime::run_blocking;
+use crate::engine::types::TypeConfig;
 use crate::timeline::codec;
 use crate::timeline::lineage::Position;
 use crate::transport::Priority;
 use crate::transport::service::SERVICE_HISTORY;
-use crate::wire::latest::{Append, Refusal, Request, Response, Vote};
+use crate::wire::latest::{Refusal, Request, Response, Vote};
 
 /// Part of the reason of a node that has stopped because the log has forked.
 pub const LOG_CONFLICT: &str = "this node has acknowledged changes that the cluster lacks";
@@ -35,26 +40,13 @@ pub(crate) fn conflict_failure() -> String {
     )
 }
 
-#[derive(Default)]
-struct Known {
-    refused_leader: Option<Vote>,
-    /// By a voter, while this node was part of a majority.
-    disk_refusal: Option<DiskRefusal>,
-}
-
-struct DiskRefusal {
-    voter: u64,
-    reason: String,
-    at: Instant,
-}
-
-#[derive(Default)]
-pub(crate) struct Conflicts(Mutex<Known>);
-
-impl Conflicts {
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// The response to [`SERVICE_HISTORY`].
+#[derive(Serialize, Deserialize)]
+struct History {
+    /// The last known entry up to the caller's index, and the last applied one.
+    committed: Vec<Position>,
+    /// The term of the last applied entry, if the node has a majority.
+    majority_term: Option<u64>,
 }
 
 impl RaftNode {
@@ -67,52 +59,72 @@ impl RaftNode {
     }
 
     /// Whether the engine may see an append.
-    pub(crate) async fn admits_append(&self, append: &Append) -> bool {
-        let position = |id| Position::of(Some(convert::engine_log_id(id)));
-        let entries = append.entries.iter().map(|entry| entry.id);
-        let ids = append.previous.into_iter().chain(entries).chain(append.commit).map(position);
-        self.admits(append.vote, ids, append.commit.map_or(0, |id| position(id).index)).await
-    }
-
-    /// Whether a snapshot that ends at `end` may replace the state.
-    pub(crate) async fn admits_snapshot(&self, leader: Vote, end: Position) -> bool {
-        // The end of a long branch does not show where it began.
-        if history::applied(&self.state).term < end.term {
-            self.compare_with(leader.node).await;
-        }
-        self.admits(leader, [end].into_iter(), end.index).await
-    }
-
-    /// `ids` are from the leader's log, which is committed up to the index `committed`.
-    async fn admits(
-        &self,
-        leader: Vote,
-        ids: impl Iterator<Item = Position>,
-        committed: u64,
-    ) -> bool {
+    pub(crate) async fn admits_append(&self, append: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let leader = convert::vote(&append.vote);
         if self.failure.get().is_some() || self.conflicts.lock().refused_leader == Some(leader) {
             return false;
         }
         let applied = history::applied(&self.state);
-        let mut suspects: Vec<_> =
-            ids.filter(|id| id.term < applied.term || history::contradicts(*id, applied)).collect();
+        let mut suspects: Vec<_> = [append.prev_log_id, append.leader_commit]
+            .into_iter()
+            .flatten()
+            .chain(append.entries.iter().map(RaftEntry::log_id))
+            .map(|id| Position::of(Some(id)))
+            .filter(|id| id.term < applied.term || history::contradicts(*id, applied))
+            .collect();
         if suspects.is_empty() {
             return true;
         }
-        // Only a deposed leader may lack committed entries, and the engine rejects it.
+        // A deposed leader may lack committed entries, and the engine rejects it.
         if leader.term < self.saved_vote().map_or(u64::MAX, |vote| convert::term(&vote)) {
-            suspects.retain(|id| id.index <= committed);
+            suspects.retain(|id| id.index <= Position::of(append.leader_commit).index);
         }
-        if !self.is_contradicted(applied, suspects).await {
-            return true;
+        let is_contradicted = self.is_contradicted(applied, suspects).await;
+        if is_contradicted {
+            self.refuse(leader);
         }
-        tracing::error!(
-            leader = leader.node,
-            term = leader.term,
-            "refusing a leader whose log conflicts with the committed entries of this node"
-        );
-        self.conflicts.lock().refused_leader = Some(leader);
-        false
+        !is_contradicted
+    }
+
+    /// Checks that a snapshot of this leader has what this node has committed, which the snapshot itself does not show.
+    pub(crate) async fn check_snapshot_sender(&self, leader: Vote) -> Result<(), &'static str> {
+        let applied = history::applied(&self.state);
+        if applied.index == 0 || applied.term == leader.term || self.fence.current().is_none() {
+            return Ok(());
+        }
+        let within = self.config.snapshot_stall / 2;
+        let theirs = match self.history_of(leader.node, applied, within).await {
+            Some(Response::Service { body }) => codec::decode::<History>(&body).ok(),
+            // Earlier releases do not know the call.
+            Some(Response::Refused { refusal: Refusal::Failed, .. }) => return Ok(()),
+            _ => None,
+        };
+        let theirs = theirs.ok_or("the receiver cannot reach the sender to compare their logs")?;
+        if self.is_contradicted(applied, theirs.committed).await {
+            self.refuse(leader);
+            return Err("the receiver has committed entries that the sender lacks");
+        }
+        Ok(())
+    }
+
+    fn refuse(&self, leader: Vote) {
+        if self.conflicts.lock().refused_leader.replace(leader) != Some(leader) {
+            tracing::error!(
+                leader = leader.node,
+                term = leader.term,
+                "refusing a leader whose log conflicts with the committed entries of this node"
+            );
+        }
+    }
+
+    /// The leader that this node refuses, unless it has a majority without it.
+    pub(crate) fn refused_leader(&self) -> Option<u64> {
+        let leader = self.conflicts.lock().refused_leader?;
+        if self.has_majority() {
+            self.conflicts.lock().refused_leader = None;
+            return None;
+        }
+        Some(leader.node)
     }
 
     async fn is_contradicted(&self, applied: Position, mut others: Vec<Position>) -> bool {
@@ -141,35 +153,43 @@ impl RaftNode {
     /// Stops this node if the voter's majority lacks entries that this node has committed.
     pub(crate) async fn compare_with(&self, voter: u64) {
         let applied = history::applied(&self.state);
-        let Some(peer) = self.peer(voter).ok().filter(|_| applied.index > 0) else { return };
-        let body = codec::encode(&applied.index).into();
-        let request = Request::Service { kind: SERVICE_HISTORY, body };
-        let response = self.call_peer(&peer, Priority::Normal, &request, RESPONSE_MAX).await;
-        let Ok(Response::Service { body }) = response else { return };
-        let theirs = codec::decode(&body).unwrap_or_default();
-        if self.is_contradicted(applied, theirs).await && !self.has_majority() {
+        let response = self.history_of(voter, applied, RESPONSE_MAX).await;
+        let Some(Response::Service { body }) = response else { return };
+        let Ok(History { committed, majority_term: Some(term) }) = codec::decode(&body) else {
+            return;
+        };
+        let is_refused = self.conflicts.lock().refused_leader.is_some_and(|one| one.term == term);
+        if (is_refused || self.is_contradicted(applied, committed).await) && !self.has_majority() {
             self.with_log(|log| history::set_conflict(log, true)).await;
             self.fail(&conflict_failure());
         }
     }
 
-    /// Responds to [`SERVICE_HISTORY`] with committed entries: the last one, and the last known one up to the index in
-    /// the request.
-    pub(crate) async fn handle_history_call(&self, body: &[u8]) -> Response {
-        let Some(index) = codec::decode(body).ok().filter(|_| self.has_majority()) else {
-            return Response::refused(Refusal::NoLeader, "this node is not part of a majority");
-        };
-        let applied = history::applied(&self.state);
-        let earlier = self.with_log(move |log| history::committed_up_to(log, applied, index)).await;
-        let known: Vec<_> = earlier.flatten().into_iter().chain([applied]).collect();
-        Response::Service { body: codec::encode(&known).into() }
+    async fn history_of(&self, id: u64, applied: Position, within: Duration) -> Option<Response> {
+        let peer = self.peer(id).ok().filter(|_| applied.index > 0)?;
+        let body = codec::encode(&applied.index).into();
+        let request = Request::Service { kind: SERVICE_HISTORY, body };
+        self.call_peer(&peer, Priority::High, &request, within).await.ok()
     }
 
-    /// Stops this node, because a voter has refused its disk. If this node is part of a majority already, that voter
+    /// Responds to [`SERVICE_HISTORY`], whose body is the caller's applied index.
+    pub(crate) async fn handle_history_call(&self, body: &[u8]) -> Response {
+        let index = match codec::decode(body) {
+            Ok(index) => index,
+            Err(error) => return Response::refused(Refusal::Failed, &error.to_string()),
+        };
+        let applied = history::applied(&self.state);
+        let majority_term = self.has_majority().then_some(applied.term);
+        let earlier = self.with_log(move |log| history::committed_up_to(log, applied, index)).await;
+        let committed = earlier.flatten().into_iter().chain([applied]).collect();
+        Response::Service { body: codec::encode(&History { committed, majority_term }).into() }
+    }
+
+    /// Stops this node, because a voter has refused its disk. If a majority has accepted this node already, that voter
     /// first gets time to stop: it may be on the other branch of a fork, and the cluster would not survive losing both.
     pub(crate) fn on_disk_refused(&self, voter: u64, reason: &str) {
         let refusal = DiskRefusal { voter, reason: reason.to_owned(), at: Instant::now() };
-        if self.has_majority() {
+        if self.state.applied_index() > self.conflicts.applied_at_start {
             self.conflicts.lock().disk_refusal.get_or_insert(refusal);
         } else {
             self.stop_as_refused(&refusal);

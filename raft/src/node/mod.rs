@@ -2,6 +2,7 @@
 
 pub(crate) mod backpressure;
 pub(crate) mod conflict;
+pub(crate) mod conflict_state;
 mod isolation;
 pub mod metrics;
 pub(crate) mod removal;
@@ -29,7 +30,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use self::backpressure::Backpressure;
-use self::conflict::Conflicts;
+use self::conflict_state::ConflictState;
 use self::removal::Removal;
 use self::reservation::Reservations;
 use self::resume::{MarkFile, Suspensions};
@@ -78,7 +79,7 @@ pub(crate) struct RaftNode {
     pub(crate) suspensions: Suspensions,
     pub(crate) mark_file: Option<MarkFile>,
     pub(crate) removal: Removal,
-    pub(crate) conflicts: Conflicts,
+    pub(crate) conflicts: ConflictState,
     /// When the last append or heartbeat arrived.
     pub(crate) last_append: Mutex<Instant>,
     /// Notified whenever one arrives.

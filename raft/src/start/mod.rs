@@ -21,7 +21,8 @@ use crate::engine::types::EngineLogId;
 use crate::error::StorageError;
 use crate::handle::RaftHandle;
 use crate::node::backpressure::Backpressure;
-use crate::node::conflict::{Conflicts, conflict_failure};
+use crate::node::conflict::conflict_failure;
+use crate::node::conflict_state::ConflictState;
 use crate::node::removal::Removal;
 use crate::node::resume::{Host, MarkFile, Suspensions};
 use crate::node::site_state::SiteState;
@@ -170,6 +171,7 @@ impl RaftHandle {
         let node = Arc::new(RaftNode {
             members,
             budget: Arc::new(Semaphore::new(config.bytes_in_flight)),
+            conflicts: ConflictState::new(state.applied_index()),
             config,
             log,
             state,
@@ -178,7 +180,6 @@ impl RaftHandle {
             suspensions: Suspensions::default(),
             mark_file,
             removal: Removal::default(),
-            conflicts: Conflicts::default(),
             last_append: Mutex::new(Instant::now()),
             appends: Arc::default(),
             service: ArcSwapOption::empty(),

@@ -6,12 +6,13 @@
 //! While a voter is down, that cannot be ruled out. The node then skips a random number of terms before it helps to
 //! elect anyone. So it reuses no term that it has forgotten, and [`crate::adapter::history`] can tell the logs apart.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::adapter::convert;
 use crate::adapter::election_floor::{ElectionFloor, Floor};
@@ -29,45 +30,30 @@ const RESPONSE_MAX: Duration = Duration::from_secs(1);
 /// Added to two election timeouts. The voter with the longest log may be unable to win, and must not block the others.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Follows the logs of the other voters until this node has caught up with a leader.
 pub(crate) async fn run(node: Weak<RaftNode>) {
-    let Some((floor, election_max)) =
-        node.upgrade().map(|node| (Arc::clone(&node.election_floor), node.config.election_max))
-    else {
-        return;
-    };
-    let follow = async {
-        timeout(PATIENCE + to_real_time(election_max * 2), raise_floor(&node)).await.ok();
-        floor.set(Floor { last: None, is_complete: false });
-    };
-    let guard = async {
-        tokio::join!(biased; follow, skip_terms(&node, &floor));
-    };
-    tokio::select! {
-        biased;
-        () = wait_until_caught_up(&node) => floor.set(Floor { last: None, is_complete: true }),
-        () = guard => {}
-    }
+    let Some(floor) = node.upgrade().map(|node| Arc::clone(&node.election_floor)) else { return };
+    tokio::join!(biased; follow_logs(&node), skip_terms(&node, &floor));
 }
 
-async fn wait_until_caught_up(node: &Weak<RaftNode>) {
-    while let Some(node) = node.upgrade().filter(|node| !node.staleness.has_been_up_to_date()) {
-        let pause = node.config.heartbeat;
-        drop(node);
-        sleep(pause).await;
-    }
-}
-
-/// A voter that stalls for a moment still has its log, so the floor never falls.
-async fn raise_floor(node: &Weak<RaftNode>) {
-    let mut floor = Floor { last: None, is_complete: false };
+/// A voter that stalls for a moment still has its log, so the floor does not fall while this node waits.
+async fn follow_logs(node: &Weak<RaftNode>) {
+    let (mut longest, mut responded, mut has_given_up) = (None, BTreeSet::new(), false);
     while let Some(node) = node.upgrade() {
-        let logs =
-            join_all(node.fellow_voters().into_iter().map(|id| node.last_entry_of(id))).await;
-        floor.is_complete |= logs.iter().all(Option::is_some);
-        floor.last = floor.last.max(logs.into_iter().flatten().max());
-        node.election_floor.set(floor);
-        let pause = node.config.election_min;
+        let voters = node.fellow_voters();
+        let logs = join_all(voters.iter().map(|id| node.last_entry_of(*id))).await;
+        responded.extend(voters.iter().zip(&logs).filter_map(|(id, last)| last.and(Some(*id))));
+        longest = longest.max(logs.into_iter().flatten().max());
+        // A leader may itself be deposed, so catching up with it says nothing about a voter that has not responded.
+        let is_behind = !voters.is_empty() && !node.staleness.has_been_up_to_date();
+        let patience = PATIENCE + to_real_time(node.config.election_max * 2);
+        has_given_up |= is_behind && node.started_at.elapsed() > patience;
+        let is_waiting = is_behind && !has_given_up;
+        let is_complete = !has_given_up && voters.iter().all(|id| responded.contains(id));
+        node.election_floor.set(Floor { last: longest.filter(|_| is_waiting), is_complete });
+        if !is_waiting && (is_complete || has_given_up || node.election_floor.has_skipped_terms()) {
+            return;
+        }
+        let pause = if is_waiting { node.config.election_min } else { RESPONSE_MAX };
         drop(node);
         sleep(pause).await;
     }

@@ -98,3 +98,31 @@ async fn snapshot_does_not_replace_committed_entries_that_the_majority_lacks() {
 async fn fork_is_found_although_the_old_disk_has_forgotten_an_election() {
     Fork::create(1, 5).await.assert_only_the_absent_voter_stops().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_needs_the_absent_voter_for_its_majority_cannot_replace_its_state() {
+    let mut fork = Fork::create(0, 2).await;
+    for _ in 0..250 {
+        drop(fork.cluster.write(fork.restored, next_tag()).await);
+    }
+    let lagging = 6 - fork.absent - fork.restored;
+    fork.cluster.wait_converged().await;
+    wait_until(|| fork.cluster.node(lagging).handle().status().purged > Some(fork.applied)).await;
+    fork.cluster.node_mut(fork.restored).stop().await;
+    fork.cluster.node_mut(lagging).stop().await;
+    fork.start(lagging).await;
+    fork.start(fork.absent).await;
+    let absent = fork.cluster.node(fork.absent);
+    wait_until(|| absent.handle().refused_leader() == Some(lagging)).await;
+    assert_eq!(absent.state().applied_index(), fork.applied);
+    fork.cluster.stop().await;
+}
+
+async fn wait_until(holds: impl Fn() -> bool) {
+    let held = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_mins(1), held).await.unwrap();
+}

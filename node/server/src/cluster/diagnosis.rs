@@ -6,10 +6,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_raft::transport::LinkFailure;
-use conclave_raft::{LOG_CONFLICT, NodeInfo, RaftHandle};
+use conclave_raft::{NodeInfo, RaftHandle};
 use tokio::time::Instant;
 
 use super::api_probe::ApiProbe;
+use super::divergence::LOG_CONFLICT;
 use super::host_health::{DISK_HANGS, DISK_HANGS_AFTER, disk_hanging};
 use crate::admin::health::Problem;
 
@@ -105,6 +106,22 @@ pub(super) fn link_to_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
     Some(of_link(name, &raft.members().members.get(&leader)?.info, failure)?.on_member(name))
 }
 
+/// No member can confirm the conflict, so this one neither stops nor follows.
+pub(super) fn refused_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
+    let leader = raft.members().members.get(&raft.refused_leader()?)?.info.name.clone();
+    let problem = Problem::critical(
+        LOG_CONFLICT,
+        format!(
+            "Member {name} refuses to follow member {leader}, which lacks changes that {name} has \
+             acknowledged. A voter was probably started from an old copy of its disk."
+        ),
+        "Keep all data directories. Start the voters that are down, including the one with the old \
+         disk. If that is not possible, run `conclave cluster recover` on the member whose data you \
+         want to keep.",
+    );
+    Some(problem.on_member(name))
+}
+
 /// The problem of the node `from` that cannot connect to a member.
 fn of_link(from: &str, to: &NodeInfo, failure: LinkFailure) -> Option<Problem> {
     let name = &to.name;
@@ -137,18 +154,6 @@ fn of_link(from: &str, to: &NodeInfo, failure: LinkFailure) -> Option<Problem> {
 }
 
 fn stopped(name: &str, reason: &str) -> Problem {
-    if reason.contains(LOG_CONFLICT) {
-        return Problem::critical(
-            "log-conflict",
-            format!(
-                "Member {name} has stopped because it has acknowledged changes that the cluster \
-                 lacks. Another voter was probably started from an old copy of its disk."
-            ),
-            "Keep the member's data directory. Run `conclave cluster recover --rehearsal` on a copy \
-             of it, and repeat the missing changes in this cluster, revocations first. Then replace \
-             the member.",
-        );
-    }
     Problem::warning(
         "member-stopped",
         format!("Member {name} has stopped because of a fault: {}.", reason.trim_end_matches('.')),

@@ -28,7 +28,7 @@ use super::audit_groups::{AuditGroups, Urgency};
 use super::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
-use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader};
+use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader, refused_leader};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
 use super::join::JoinService;
 use super::monitor::Observations;
@@ -326,6 +326,7 @@ impl PeerService {
         problems.extend(self.retirement.problem());
         problems.extend(host_health::problems(&self.raft, name));
         problems.extend(link_to_leader(&self.raft, name));
+        problems.extend(refused_leader(&self.raft, name));
         problems.extend(
             self.lacks_inodes.load(Ordering::Relaxed).then(|| host_health::inodes_low(name)),
         );
@@ -355,10 +356,14 @@ impl PeerService {
         matches!(response, Ok(_) | Err(CallError::Refused { .. }))
     }
 
-    fn record_fault(&self, node_key: [u8; 32], body: &[u8]) {
+    async fn record_fault(&self, node_key: [u8; 32], body: &[u8]) {
         let list = self.raft.members();
         if let Some(member) = list.members.values().find(|one| one.info.node_key == node_key) {
-            self.diagnoses.record_notice(member.id, body);
+            if String::from_utf8_lossy(body).contains(conclave_raft::LOG_CONFLICT) {
+                self.divergence.record_fork(member.id).await;
+            } else {
+                self.diagnoses.record_notice(member.id, body);
+            }
         }
     }
 
@@ -401,7 +406,7 @@ impl Service for PeerService {
                         .map_err(|error| ServiceError(error.to_string()))
                 }
                 (SERVICE_FAULT, PeerKind::Joiner(node_key)) => {
-                    self.record_fault(node_key, &body);
+                    self.record_fault(node_key, &body).await;
                     Ok(Vec::new())
                 }
                 (SERVICE_REACH, PeerKind::Member(_)) => {

@@ -246,6 +246,10 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
     }
     let Some(config) = retention_config(node, control, "cluster")? else { return Ok(()) };
     let Some(dead) = member_to_remove(&members, &config.cluster) else { return Ok(()) };
+    // Its removal would end the report of the changes that the cluster has lost.
+    if node.divergence().has_forked(dead.id) {
+        return Ok(());
+    }
     let checked = audit_segments::check_removal(control, dead.id).await;
     checked.map_err(|refusal| {
         Failure::new(refusal.exit, format!("cannot remove {}: {refusal}", dead.name))

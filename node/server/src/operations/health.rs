@@ -14,7 +14,7 @@ use crate::admin::health::Problem;
 use crate::admin::protocol::{
     AdminStatus, BackupStatus, ClusterCertificates, MemberReport, MemberStatus,
 };
-use crate::cluster::divergence::MEMBER_DIVERGED;
+use crate::cluster::divergence::{LOG_CONFLICT, MEMBER_DIVERGED};
 use crate::cluster::host_health::DISK_HANGS;
 use crate::cluster::monitor::{Observations, stale_member};
 use crate::cluster::site_health;
@@ -54,9 +54,10 @@ pub(super) fn problems(
     let divergence = node.core.peer_service.divergence.problems();
     // A diverged member is also unreachable, but starting it would not help.
     let others = status.members.iter().filter(|one| {
-        !divergence
-            .iter()
-            .any(|it| it.code == MEMBER_DIVERGED && it.member.as_ref() == Some(&one.name))
+        !divergence.iter().any(|it| {
+            [MEMBER_DIVERGED, LOG_CONFLICT].contains(&&*it.code)
+                && it.member.as_ref() == Some(&one.name)
+        })
     });
     problems.extend(others.filter_map(|one| {
         let diagnosis = observations.get(&one.id).and_then(|observed| observed.diagnosis.clone());

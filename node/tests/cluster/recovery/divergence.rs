@@ -122,12 +122,22 @@ async fn write_that_an_old_disk_and_a_lagging_voter_lack_is_kept_and_reported() 
     drop((absent_server, restored_server));
     fs::remove_dir_all(restored.path("data")).unwrap();
     fs::rename(old_disk.path("data"), restored.path("data")).unwrap();
-    let _servers = tokio::join!(start(restored), start(lagging));
+    drop(tokio::join!(start(restored), start(lagging)));
 
-    for _ in 0..2 {
-        assert_eq!(absent.start().exit_code().await, Some(EXIT_FAULT));
-        expect(lagging, &[("log-conflict", absent)]).await;
-    }
+    // Neither of these two has a majority without the other.
+    let (mut absent_server, lagging_server) = (absent.start(), lagging.start());
+    wait_for("the conflict is reported", async || {
+        let status = absent.cli(&["cluster", "status", "--output=json"]).await.stdout;
+        status.contains("log-conflict").then_some(()).ok_or(status)
+    })
+    .await;
+    let restored_server = start(restored).await;
+    assert_eq!(absent_server.exit_code().await, Some(EXIT_FAULT));
+    expect(lagging, &[("log-conflict", absent)]).await;
+    drop((restored_server, lagging_server));
+    let _servers = tokio::join!(start(restored), start(lagging));
+    expect(restored, &[("log-conflict", absent)]).await;
+    assert_eq!(absent.start().exit_code().await, Some(EXIT_FAULT));
     lagging.cli(&["cluster", "status", "--check"]).await.assert_exit_code(EXIT_CRITICAL);
     let rehearsal = copy_of(absent);
     let node = node_json(&rehearsal);

@@ -30,6 +30,8 @@ pub(super) struct Roster {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Finding {
+    /// It has stopped, because it has committed entries that the majority lacks. Only its removal ends the finding.
+    Forked,
     /// At this index, it differs from the majority. Only its removal ends the finding.
     Outvoted(u64),
     /// At this index, it differs from another member, and no majority shows which one is right.
@@ -62,7 +64,7 @@ impl Verdict {
         let indexes: BTreeSet<u64> =
             samples.values().flat_map(|one| one.by_index.keys().copied()).collect();
         for index in indexes {
-            let in_service = samples.iter().filter(|(id, _)| self.outvoted_at(**id).is_none());
+            let in_service = samples.iter().filter(|(id, _)| !self.is_stopped(**id));
             let votes = in_service.filter_map(|(member, DigestSamples { since, by_index })| {
                 Some(Vote { member: *member, digest: *by_index.get(&index)?, since: *since })
             });
@@ -71,8 +73,12 @@ impl Verdict {
         }
         // The operator has settled the dispute by keeping one voter, which nobody may be left to confirm.
         if roster.voters.len() == 1 && self.findings.keys().eq(&roster.voters) {
-            self.findings.retain(|_, finding| matches!(finding, Finding::Outvoted(_)));
+            self.findings.retain(|_, finding| !matches!(finding, Finding::Disputed(_)));
         }
+    }
+
+    pub(super) fn is_stopped(&self, member: u64) -> bool {
+        matches!(self.findings.get(&member), Some(Finding::Forked | Finding::Outvoted(_)))
     }
 
     pub(super) fn outvoted_at(&self, member: u64) -> Option<u64> {
@@ -104,7 +110,7 @@ impl Verdict {
     fn are_all_present(&self, roster: &Roster, votes: &[Vote]) -> bool {
         let needed = if roster.voters.len() == 1 { &roster.members } else { &roster.voters };
         needed.iter().chain(self.findings.keys()).all(|member| {
-            self.outvoted_at(*member).is_some() || votes.iter().any(|vote| vote.member == *member)
+            self.is_stopped(*member) || votes.iter().any(|vote| vote.member == *member)
         })
     }
 

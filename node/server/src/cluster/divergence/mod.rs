@@ -29,6 +29,8 @@ pub const SERVICE_DIVERGENCE: u8 = 21;
 
 /// The code of the problem of a member that is outvoted.
 pub(crate) const MEMBER_DIVERGED: &str = "member-diverged";
+/// The code of the problem of a member that has changes that the others lack.
+pub(crate) const LOG_CONFLICT: &str = "log-conflict";
 
 const FILE: &str = "divergence.json";
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -38,6 +40,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestReport {
     samples: DigestSamples,
+    /// The term of an entry that the member had applied before it took the samples.
+    #[serde(default)]
+    term: u64,
     verdict: Verdict,
 }
 
@@ -60,8 +65,9 @@ impl Divergence {
 
     /// `None` below the feature level.
     pub fn report(&self) -> Option<DigestReport> {
+        let term = self.control.raft().applied_term();
         let samples = self.control.state().digests()?;
-        Some(DigestReport { samples, verdict: Verdict::clone(&self.verdict.load()) })
+        Some(DigestReport { samples, term, verdict: Verdict::clone(&self.verdict.load()) })
     }
 
     /// One problem for each affected member.
@@ -73,6 +79,17 @@ impl Divergence {
             .iter()
             .filter_map(|(id, finding)| Some(problem(name(id)?, *finding)))
             .collect()
+    }
+
+    /// Remembers that a member has stopped with changes that the majority lacks, until it is removed.
+    pub(crate) async fn record_fork(&self, member: u64) {
+        let mut verdict = Verdict::clone(&self.verdict.load());
+        verdict.findings.insert(member, Finding::Forked);
+        self.record(&verdict).await;
+    }
+
+    pub(crate) fn has_forked(&self, member: u64) -> bool {
+        self.verdict.load().findings.get(&member) == Some(&Finding::Forked)
     }
 
     /// Compares the members' reports, including that of this node, which leads.
@@ -121,6 +138,10 @@ impl Divergence {
             if roster.voters.contains(id) {
                 verdict.merge(&report.verdict);
             }
+            // Until it has applied an entry of this leader, it may be on another branch of a forked log.
+            if report.term != self.control.raft().applied_term() {
+                continue;
+            }
             let mut current = report.samples.clone();
             current.by_index.retain(|index, _| *index >= first_index);
             samples.insert(*id, current);
@@ -132,6 +153,10 @@ impl Divergence {
     async fn record(&self, verdict: &Verdict) {
         let _one_at_a_time = self.file_lock.lock().await;
         let mut verdict = verdict.clone();
+        // A notice may have arrived since this verdict was reached.
+        let members = self.control.raft().members();
+        let forked = members.members.keys().filter(|id| self.has_forked(**id));
+        verdict.findings.extend(forked.map(|id| (*id, Finding::Forked)));
         // The damage alarm keeps this one.
         if verdict.outvoted_at(self.control.node_id()).is_some() {
             verdict.findings.remove(&self.control.node_id());
@@ -162,6 +187,16 @@ impl Divergence {
 
 fn problem(name: &str, finding: Finding) -> Problem {
     let problem = match finding {
+        Finding::Forked => Problem::critical(
+            LOG_CONFLICT,
+            format!(
+                "Member {name} has stopped because it has acknowledged changes that the cluster \
+                 lacks. Another voter was probably started from an old copy of its disk."
+            ),
+            "Keep the member's data directory. Run `conclave cluster recover --rehearsal` on a copy \
+             of it, and repeat the missing changes in this cluster, revocations first. Then replace \
+             the member.",
+        ),
         Finding::Outvoted(index) => Problem::critical(
             MEMBER_DIVERGED,
             format!(
