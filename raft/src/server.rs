@@ -73,6 +73,10 @@ impl PeerServer for NodeServer {
             let log = Arc::clone(&node.log);
             match run_blocking(move || disk_state::check_peer_disk(&log, id, &shown, origin)).await
             {
+                // The peer may be needed for a majority on the other branch, so it must not be made to stop.
+                Ok(Ok(Err(AdmissionError::Disk(text)))) if node.conflicting_member().is_some() => {
+                    not_checked(text)
+                }
                 Ok(Ok(checked)) => checked,
                 Ok(Err(fault)) => {
                     node.fail(&fault.to_string());

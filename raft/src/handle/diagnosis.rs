@@ -34,9 +34,9 @@ impl RaftHandle {
         history::applied(&self.0.state).term
     }
 
-    /// The leader that this node refuses to follow, because each has committed entries that the other lacks.
-    pub fn refused_leader(&self) -> Option<u64> {
-        self.0.refused_leader()
+    /// A member whose committed entries contradict those of this node, while this node has no majority.
+    pub fn conflicting_member(&self) -> Option<u64> {
+        self.0.conflicting_member()
     }
 
     /// See [`crate::Transport::duplicates`].

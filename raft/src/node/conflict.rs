@@ -108,7 +108,9 @@ impl RaftNode {
     }
 
     fn refuse(&self, leader: Vote) {
-        if self.conflicts.lock().refused_leader.replace(leader) != Some(leader) {
+        let mut signs = self.conflicts.lock();
+        signs.member = Some(leader.node);
+        if signs.refused_leader.replace(leader) != Some(leader) {
             tracing::error!(
                 leader = leader.node,
                 term = leader.term,
@@ -117,14 +119,15 @@ impl RaftNode {
         }
     }
 
-    /// The leader that this node refuses, unless it has a majority without it.
-    pub(crate) fn refused_leader(&self) -> Option<u64> {
-        let leader = self.conflicts.lock().refused_leader?;
+    /// A member on the other branch of a fork. It is forgotten once this node has a majority.
+    pub(crate) fn conflicting_member(&self) -> Option<u64> {
+        let member = self.conflicts.lock().member?;
         if self.has_majority() {
-            self.conflicts.lock().refused_leader = None;
+            let mut signs = self.conflicts.lock();
+            (signs.member, signs.refused_leader) = (None, None);
             return None;
         }
-        Some(leader.node)
+        Some(member)
     }
 
     async fn is_contradicted(&self, applied: Position, mut others: Vec<Position>) -> bool {
@@ -155,11 +158,14 @@ impl RaftNode {
         let applied = history::applied(&self.state);
         let response = self.history_of(voter, applied, RESPONSE_MAX).await;
         let Some(Response::Service { body }) = response else { return };
-        let Ok(History { committed, majority_term: Some(term) }) = codec::decode(&body) else {
+        let Ok(History { committed, majority_term }) = codec::decode(&body) else { return };
+        let refused_term = self.conflicts.lock().refused_leader.map(|leader| leader.term);
+        let follows_refused = majority_term.is_some() && majority_term == refused_term;
+        if !follows_refused && !self.is_contradicted(applied, committed).await {
             return;
-        };
-        let is_refused = self.conflicts.lock().refused_leader.is_some_and(|one| one.term == term);
-        if (is_refused || self.is_contradicted(applied, committed).await) && !self.has_majority() {
+        }
+        self.conflicts.lock().member = Some(voter);
+        if majority_term.is_some() && !self.has_majority() {
             self.with_log(|log| history::set_conflict(log, true)).await;
             self.fail(&conflict_failure());
         }

@@ -14,23 +14,25 @@ pub(super) struct DiskRefusal {
 }
 
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(super) struct Signs {
     pub(super) refused_leader: Option<Vote>,
+    /// The last member whose committed entries have contradicted those of this node.
+    pub(super) member: Option<u64>,
     /// One on which this node has not acted yet.
     pub(super) disk_refusal: Option<DiskRefusal>,
 }
 
 pub(crate) struct ConflictState {
     pub(super) applied_at_start: u64,
-    refusals: Mutex<Refusals>,
+    signs: Mutex<Signs>,
 }
 
 impl ConflictState {
     pub(crate) fn new(applied_at_start: u64) -> Self {
-        Self { applied_at_start, refusals: Mutex::default() }
+        Self { applied_at_start, signs: Mutex::default() }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Refusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn lock(&self) -> MutexGuard<'_, Signs> {
+        self.signs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

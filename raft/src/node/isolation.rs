@@ -65,7 +65,7 @@ impl RaftNode {
             tracing::error!(
                 node = self.config.node_id,
                 "this node has been removed from the cluster and no longer serves requests; stop it, \
-                 or delete its data directory and join with a new seed"
+                 or move its data directory aside and join with a new seed"
             );
         }
     }

@@ -13,7 +13,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
     while let Some(node) = node.upgrade() {
-        if node.refused_leader().is_some() || !node.has_majority() {
+        if node.conflicting_member().is_some() || !node.has_majority() {
             join_all(node.other_voters().into_iter().map(|voter| node.compare_with(voter))).await;
         }
         node.review_disk_refusal().await;

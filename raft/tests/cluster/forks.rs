@@ -113,7 +113,7 @@ async fn leader_that_needs_the_absent_voter_for_its_majority_cannot_replace_its_
     fork.start(lagging).await;
     fork.start(fork.absent).await;
     let absent = fork.cluster.node(fork.absent);
-    wait_until(|| absent.handle().refused_leader() == Some(lagging)).await;
+    wait_until(|| absent.handle().conflicting_member() == Some(lagging)).await;
     assert_eq!(absent.state().applied_index(), fork.applied);
     fork.cluster.stop().await;
 }

@@ -135,7 +135,7 @@ fn status_text(status: &AdminStatus) -> Text {
     let condition = if status.sealed {
         sealed_text(status)
     } else if status.part == "removed" {
-        " (stop this node, or delete its data directory and join with a new seed)".to_owned()
+        " (stop this node, or move its data directory aside and join with a new seed)".to_owned()
     } else if status.draining {
         " (out of service: conclave cluster drain --undo)".to_owned()
     } else {

@@ -106,14 +106,14 @@ pub(super) fn link_to_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
     Some(of_link(name, &raft.members().members.get(&leader)?.info, failure)?.on_member(name))
 }
 
-/// No member can confirm the conflict, so this one neither stops nor follows.
-pub(super) fn refused_leader(raft: &RaftHandle, name: &str) -> Option<Problem> {
-    let leader = raft.members().members.get(&raft.refused_leader()?)?.info.name.clone();
+/// The log has forked, and no majority shows which branch continues.
+pub(super) fn open_conflict(raft: &RaftHandle, name: &str) -> Option<Problem> {
+    let other = raft.members().members.get(&raft.conflicting_member()?)?.info.name.clone();
     let problem = Problem::critical(
         LOG_CONFLICT,
         format!(
-            "Member {name} refuses to follow member {leader}, which lacks changes that {name} has \
-             acknowledged. A voter was probably started from an old copy of its disk."
+            "Members {name} and {other} have each acknowledged changes that the other lacks, and \
+             {name} has no majority. A voter was probably started from an old copy of its disk."
         ),
         "Keep all data directories. Start the voters that are down, including the one with the old \
          disk. If that is not possible, run `conclave cluster recover` on the member whose data you \

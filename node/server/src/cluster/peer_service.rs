@@ -28,7 +28,7 @@ use super::audit_groups::{AuditGroups, Urgency};
 use super::audit_segments::{self, SERVICE_AUDIT_SEGMENTS};
 use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
-use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader, refused_leader};
+use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader, open_conflict};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
 use super::join::JoinService;
 use super::monitor::Observations;
@@ -326,7 +326,7 @@ impl PeerService {
         problems.extend(self.retirement.problem());
         problems.extend(host_health::problems(&self.raft, name));
         problems.extend(link_to_leader(&self.raft, name));
-        problems.extend(refused_leader(&self.raft, name));
+        problems.extend(open_conflict(&self.raft, name));
         problems.extend(
             self.lacks_inodes.load(Ordering::Relaxed).then(|| host_health::inodes_low(name)),
         );
