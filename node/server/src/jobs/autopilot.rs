@@ -237,6 +237,7 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
                     .member_monitor()
                     .member(*id)
                     .map_or(Duration::ZERO, |health| health.silent_for()),
+                has_forked: node.divergence().has_forked(*id),
             })
             .collect()
     });
@@ -246,10 +247,6 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
     }
     let Some(config) = retention_config(node, control, "cluster")? else { return Ok(()) };
     let Some(dead) = member_to_remove(&members, &config.cluster) else { return Ok(()) };
-    // Its removal would end the report of the changes that the cluster has lost.
-    if node.divergence().has_forked(dead.id) {
-        return Ok(());
-    }
     let checked = audit_segments::check_removal(control, dead.id).await;
     checked.map_err(|refusal| {
         Failure::new(refusal.exit, format!("cannot remove {}: {refusal}", dead.name))
@@ -276,6 +273,8 @@ struct RemovalCandidate {
     name: String,
     is_voter: bool,
     silent: Duration,
+    /// Its removal would end the report of the changes that the cluster has lost.
+    has_forked: bool,
 }
 
 /// The member to remove, if any, the longest silent first. A voter is removed only if enough voters
@@ -288,7 +287,7 @@ fn member_to_remove<'a>(
     let voters = members.iter().filter(|member| member.is_voter).count();
     let is_alive = |member: &&RemovalCandidate| member.is_voter && member.silent < ALIVE_WITHIN;
     let alive = members.iter().filter(is_alive).count();
-    members.iter().filter(|member| member.silent >= after).find(|member| {
+    members.iter().filter(|member| member.silent >= after && !member.has_forked).find(|member| {
         let stay = voters.saturating_sub(1);
         !member.is_voter || stay >= settings.voters_min && alive > stay / 2 && alive > voters / 2
     })
@@ -316,7 +315,7 @@ mod tests {
         let all = all.chain(followers.iter().map(|silent| (false, silent)));
         let members = (1..).zip(all).map(|(id, (is_voter, silent))| {
             let silent = Duration::from_mins(*silent);
-            RemovalCandidate { id, name: format!("n{id}"), is_voter, silent }
+            RemovalCandidate { id, name: format!("n{id}"), is_voter, silent, has_forked: false }
         });
         members.collect()
     }
@@ -349,6 +348,14 @@ mod tests {
         // Then the other one: three of four are alive, and then three of three.
         assert_eq!(removed_id(&members(&[0, 0, 0, 11], &[]), 3), Some(4));
         assert_eq!(removed_id(&members(&[0, 1, 1, 11], &[]), 1), None, "only one is alive");
+    }
+
+    #[test]
+    fn forked_member_is_kept_without_protecting_others() {
+        let mut members = members(&[0, 0, 0], &[99, 11]);
+        members[3].has_forked = true;
+        assert_eq!(removed_id(&members, 3), Some(5));
+        assert_eq!(removed_id(&members[..4], 3), None);
     }
 
     #[test]
