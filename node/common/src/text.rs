@@ -97,6 +97,16 @@ impl fmt::Display for Text {
     }
 }
 
+/// Quotes an argument of a suggested command, so that it is safe to paste into a shell.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.:@-".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
 /// Uses the escapes of JSON and YAML, so that a document of either format keeps its meaning.
 fn escape(text: &str, is_kept: fn(char) -> bool) -> Zeroizing<String> {
     let mut escaped = Zeroizing::new(String::with_capacity(text.len()));

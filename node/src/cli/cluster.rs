@@ -172,7 +172,7 @@ async fn init(args: &InitArgs, output: OutputFormat) -> Result<(), Failure> {
         shares.as_ref().map(|shares| shares.files.clone()).unwrap_or_default();
     output.show(&founded, || {
         let shares = shares.as_ref().map_or_else(Text::default, NewShares::to_text);
-        founded.to_text(shares, start_command(&config.file))
+        founded.to_text(shares, &start_command(&config.file))
     })
 }
 

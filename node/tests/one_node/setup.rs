@@ -16,6 +16,13 @@ fn setup_accepts_and_keeps_lost_and_found() {
 }
 
 #[test]
+fn start_command_names_the_configuration_file() {
+    let printed = SingleNode::new(MASTER_KEY_SETTING).run_ok(&["cluster", "init"]);
+    let start = printed.lines().find(|line| line.starts_with("Start the node")).unwrap();
+    assert!(start.contains("server --config ") && start.ends_with("conclave.toml"), "{start}");
+}
+
+#[test]
 fn config_check_warns_about_unlimited_audit_retention() {
     let node = SingleNode::new(MASTER_KEY_SETTING);
     assert!(node.run_err(&["config", "check"], 0).contains("audit.retention_days"));

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+pub use conclave_common::text::shell_word;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -159,16 +160,6 @@ pub fn show_typed<D: DeserializeOwned, T: Into<Text>>(
 /// Adds a line to a failure that explains it or says what to do next.
 pub(crate) fn with_hint(failure: &Failure, hint: impl Into<Text>) -> Failure {
     Failure::with_text(failure.exit, &Text::document(&failure.message).then(hint))
-}
-
-/// Quotes an argument of a suggested command, so that it is safe to paste into a shell.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.:@-".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 /// Formats a document as indented JSON.

@@ -150,7 +150,7 @@ pub fn inspect(
         replaced_by: retired_by(&log).context(Exit::Fault, "storage")?,
     };
     if !rehearsal {
-        account.ensure_majority_lost(start)?;
+        account.ensure_majority_lost(&start)?;
     }
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let root_warning = state.read(|view| new_root_warning(view.state));
