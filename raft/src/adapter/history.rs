@@ -6,19 +6,74 @@
 //! branches use the same term. If they do, only the comparison of state digests may reveal the fork.
 
 use conclave_storage::{LogMetadata, LogStore, StateStore, StorageError};
+use serde::{Deserialize, Serialize};
 
 use super::convert;
-use super::replay::engine_id;
+use super::replay::{engine_id, known_committed};
 use crate::timeline::codec;
 use crate::timeline::lineage::Position;
+use crate::transport::service::SERVICE_HISTORY;
+use crate::wire::latest::Request;
 
 /// Older terms are forgotten.
 const PURGED_TERMS_MAX: usize = 4096;
+
+/// What another node has committed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct History {
+    /// The last known entry up to the caller's index, and the last applied one.
+    pub(crate) committed: Vec<Position>,
+    /// The term of the last applied entry, if the node has a majority.
+    pub(crate) majority_term: Option<u64>,
+}
+
+impl History {
+    /// The request of a node whose last committed entry is `own`.
+    pub(crate) fn request(own: Position) -> Request {
+        Request::Service { kind: SERVICE_HISTORY, body: codec::encode(&own.index).into() }
+    }
+}
 
 /// Whether no log can contain both positions.
 pub(crate) fn contradicts(one: Position, other: Position) -> bool {
     let (earlier, later) = (one.min(other), one.max(other));
     earlier.term < later.term && earlier.index >= later.index
+}
+
+/// Those positions of another log that are worth comparing with a log that is committed up to `own`.
+pub(crate) fn comparable(
+    own: Position,
+    mut others: Vec<Position>,
+    first_index: u64,
+) -> Vec<Position> {
+    // A promotion replaces committed entries on purpose.
+    others.retain(|other| other.index.min(own.index) >= first_index);
+    // If two logs share an entry, they share all earlier ones.
+    others.sort_unstable_by(|one, other| other.cmp(one));
+    others.dedup_by_key(|one| (one.term, one.index <= own.index));
+    others
+}
+
+/// Whether one of the positions contradicts the entries from `first_index` to the committed entry `own`. Blocks on the disk.
+pub(crate) fn contradicts_log(
+    log: &LogStore,
+    own: Position,
+    others: &[Position],
+    first_index: u64,
+) -> Result<bool, StorageError> {
+    for other in others {
+        let mut known = committed_up_to(log, own, other.index)?.into_iter().chain([own]);
+        if known.any(|one| one.index >= first_index && contradicts(one, *other)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The last entry that the log alone shows to be committed.
+pub(crate) fn committed(log: &LogStore) -> Result<Position, StorageError> {
+    let purged = log.last_purged().map(|(_, id)| engine_id(&id)).transpose()?;
+    Ok(Position::of(known_committed(log)?.max(purged)))
 }
 
 /// The last applied entry, which is committed.

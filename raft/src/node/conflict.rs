@@ -10,27 +10,22 @@ use std::time::Duration;
 use conclave_storage::{LogStore, StorageError};
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
-use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::RaftNode;
-use super::conflict_state::DiskRefusal;
-use crate::adapter::{convert, history};
+use crate::adapter::convert;
+use crate::adapter::history::{self, History};
 use crate::engine::clock::to_real_time;
 use crate::engine::runtime::run_blocking;
 use crate::engine::types::TypeConfig;
 use crate::timeline::codec;
 use crate::timeline::lineage::Position;
 use crate::transport::Priority;
-use crate::transport::service::SERVICE_HISTORY;
-use crate::wire::latest::{Refusal, Request, Response, Vote};
+use crate::wire::latest::{Refusal, Response, Vote};
 
 /// Part of the reason of a node that has stopped because the log has forked.
 pub const LOG_CONFLICT: &str = "this node has acknowledged changes that the cluster lacks";
 
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
-/// Long enough for a voter to find a conflict and stop.
-const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) fn conflict_failure() -> String {
     format!(
@@ -38,15 +33,6 @@ pub(crate) fn conflict_failure() -> String {
          Keep this data directory, and run `conclave cluster recover --rehearsal` on a copy of it to \
          read those changes. Repeat them in the cluster, and then replace this member"
     )
-}
-
-/// The response to [`SERVICE_HISTORY`].
-#[derive(Serialize, Deserialize)]
-struct History {
-    /// The last known entry up to the caller's index, and the last applied one.
-    committed: Vec<Position>,
-    /// The term of the last applied entry, if the node has a majority.
-    majority_term: Option<u64>,
 }
 
 impl RaftNode {
@@ -119,37 +105,25 @@ impl RaftNode {
         }
     }
 
-    /// A member on the other branch of a fork. It is forgotten once this node has a majority.
+    /// A member on the other branch of a fork, unless this node has a majority.
     pub(crate) fn conflicting_member(&self) -> Option<u64> {
-        let member = self.conflicts.lock().member?;
-        if self.has_majority() {
-            let mut signs = self.conflicts.lock();
-            (signs.member, signs.refused_leader) = (None, None);
-            return None;
-        }
-        Some(member)
+        let member = self.conflicts.lock().member;
+        member.filter(|_| !self.has_majority())
     }
 
-    async fn is_contradicted(&self, applied: Position, mut others: Vec<Position>) -> bool {
-        // A promotion replaces committed entries on purpose.
+    pub(crate) fn forget_conflict(&self) {
+        let mut signs = self.conflicts.lock();
+        (signs.member, signs.refused_leader) = (None, None);
+    }
+
+    async fn is_contradicted(&self, applied: Position, others: Vec<Position>) -> bool {
         let first_index = self.fence.record.load().timeline.first_index;
-        others.retain(|other| other.index.min(applied.index) >= first_index);
-        // If two logs share an entry, they share all earlier ones.
-        others.sort_unstable_by(|one, other| other.cmp(one));
-        others.dedup_by_key(|one| (one.term, one.index <= applied.index));
+        let others = history::comparable(applied, others, first_index);
         if others.is_empty() || self.fence.current().is_none() {
             return false;
         }
-        let compare = move |log: &LogStore| {
-            for other in others {
-                let own = history::committed_up_to(log, applied, other.index)?;
-                let mut own = own.into_iter().chain([applied]);
-                if own.any(|own| own.index >= first_index && history::contradicts(own, other)) {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        };
+        let compare =
+            move |log: &LogStore| history::contradicts_log(log, applied, &others, first_index);
         self.with_log(compare).await.unwrap_or(false)
     }
 
@@ -173,12 +147,10 @@ impl RaftNode {
 
     async fn history_of(&self, id: u64, applied: Position, within: Duration) -> Option<Response> {
         let peer = self.peer(id).ok().filter(|_| applied.index > 0)?;
-        let body = codec::encode(&applied.index).into();
-        let request = Request::Service { kind: SERVICE_HISTORY, body };
-        self.call_peer(&peer, Priority::High, &request, within).await.ok()
+        self.call_peer(&peer, Priority::High, &History::request(applied), within).await.ok()
     }
 
-    /// Responds to [`SERVICE_HISTORY`], whose body is the caller's applied index.
+    /// Responds to [`History::request`].
     pub(crate) async fn handle_history_call(&self, body: &[u8]) -> Response {
         let index = match codec::decode(body) {
             Ok(index) => index,
@@ -189,36 +161,6 @@ impl RaftNode {
         let earlier = self.with_log(move |log| history::committed_up_to(log, applied, index)).await;
         let committed = earlier.flatten().into_iter().chain([applied]).collect();
         Response::Service { body: codec::encode(&History { committed, majority_term }).into() }
-    }
-
-    /// Stops this node, because a voter has refused its disk. If a majority has accepted this node already, that voter
-    /// first gets time to stop: it may be on the other branch of a fork, and the cluster would not survive losing both.
-    pub(crate) fn on_disk_refused(&self, voter: u64, reason: &str) {
-        let refusal = DiskRefusal { voter, reason: reason.to_owned(), at: Instant::now() };
-        if self.state.applied_index() > self.conflicts.applied_at_start {
-            self.conflicts.lock().disk_refusal.get_or_insert(refusal);
-        } else {
-            self.stop_as_refused(&refusal);
-        }
-    }
-
-    /// Stops this node if a voter that has had its time still refuses its disk.
-    pub(crate) async fn review_disk_refusal(&self) {
-        let is_due = |refusal: &mut DiskRefusal| refusal.at.elapsed() >= REFUSAL_GRACE;
-        let Some(refusal) = self.conflicts.lock().disk_refusal.take_if(is_due) else { return };
-        let Ok(peer) = self.peer(refusal.voter) else { return };
-        let response = self.call_peer(&peer, Priority::Low, &Request::Members, RESPONSE_MAX).await;
-        if response.is_err_and(|error| error.to_string().contains(&refusal.reason)) {
-            self.stop_as_refused(&refusal);
-        }
-    }
-
-    fn stop_as_refused(&self, refusal: &DiskRefusal) {
-        // Before the failure, which ends the process.
-        if let Err(error) = self.log.record_refusal() {
-            tracing::error!(%error, "cannot record that this disk was refused");
-        }
-        self.fail(&format!("node {} has rejected this node: {}", refusal.voter, refusal.reason));
     }
 
     async fn with_log<T: Send + 'static>(

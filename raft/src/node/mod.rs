@@ -3,6 +3,7 @@
 pub(crate) mod backpressure;
 pub(crate) mod conflict;
 pub(crate) mod conflict_state;
+mod disk_refusal;
 mod isolation;
 pub mod metrics;
 pub(crate) mod removal;

@@ -13,7 +13,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
     while let Some(node) = node.upgrade() {
-        if node.conflicting_member().is_some() || !node.has_majority() {
+        if node.has_majority() {
+            node.forget_conflict();
+        } else {
             join_all(node.other_voters().into_iter().map(|voter| node.compare_with(voter))).await;
         }
         node.review_disk_refusal().await;

@@ -1,13 +1,17 @@
 //! A voter on an old copy of its disk forms a majority with one that lags, while the voter with the newest entries is
 //! down. When that one returns, it keeps its entries and stops, and the majority goes on.
 
+use std::fs;
 use std::time::Duration;
 
-use conclave_raft::{KnownMember, LOG_CONFLICT, apply_committed};
-use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use conclave_raft::{Config, KnownMember, LOG_CONFLICT, Transport, apply_committed};
+use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
 use crate::identity::{copy_folder, stop_failed};
-use crate::support::{TestCluster, next_tag};
+use crate::support::{TestCluster, TestNode, config, next_tag};
+
+/// Enough writes for a snapshot and a purge.
+const MANY: usize = 250;
 
 struct Fork {
     cluster: TestCluster,
@@ -38,6 +42,9 @@ impl Fork {
             drop(cluster.write(absent, next_tag()).await);
         }
         cluster.wait_converged().await;
+        if writes == MANY {
+            wait_until(|| has_purged(cluster.node(absent), 100)).await;
+        }
         let applied = cluster.node(absent).state().applied_index();
         cluster.node_mut(absent).stop().await;
         cluster.node_mut(restored).stop().await;
@@ -54,11 +61,47 @@ impl Fork {
         self.cluster.node_mut(id).start(tls, &self.known).await;
     }
 
+    /// Writes until the majority has purged its entries up to `index`. Returns the last tag.
+    async fn write_until_purged(&self, index: u64) -> u64 {
+        let mut tag = 0;
+        while self.cluster.node(self.restored).state().applied_index() < index + 100 {
+            tag = next_tag();
+            drop(self.cluster.write(self.restored, tag).await);
+        }
+        self.cluster.wait_converged().await;
+        wait_until(|| self.cluster.running().all(|node| has_purged(node, index + 1))).await;
+        tag
+    }
+
+    /// Leaves a stopped node with only its log.
+    fn damage(&self, id: u64) {
+        let folder = self.cluster.node(id).folder.path();
+        for name in ["state", "snapshots"] {
+            fs::remove_dir_all(folder.join(name)).unwrap();
+        }
+        fs::write(folder.join("damaged"), "deleted").unwrap();
+    }
+
+    /// `None` if the repair takes longer.
+    async fn repair(&self, id: u64, within: Duration) -> Option<Result<bool, StorageError>> {
+        let node = self.cluster.node(id);
+        let datadir = Datadir::open(node.folder.path(), FailPoints::default()).unwrap();
+        let quic = node.bind(&self.cluster.authority.tls()).await;
+        let config = Config { known_members: self.known.clone(), ..config(id) };
+        let repair = conclave_raft::repair(&datadir, &config, &quic);
+        let result = tokio::time::timeout(within, repair).await.ok();
+        quic.close().await;
+        result
+    }
+
     async fn assert_only_the_absent_voter_stops(mut self) {
         self.start(self.absent).await;
         let failure = stop_failed(self.cluster.node_mut(self.absent)).await;
         assert!(failure.contains(LOG_CONFLICT), "{failure}");
+        self.assert_absent_voter_keeps_its_entries().await;
+    }
 
+    async fn assert_absent_voter_keeps_its_entries(mut self) {
         let folder = self.cluster.node(self.absent).folder.path();
         let datadir = Datadir::open(folder, FailPoints::default()).unwrap();
         let (log, state) =
@@ -88,9 +131,7 @@ async fn voter_keeps_committed_entries_that_the_majority_lacks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_does_not_replace_committed_entries_that_the_majority_lacks() {
     let fork = Fork::create(0, 2).await;
-    for _ in 0..250 {
-        drop(fork.cluster.write(fork.restored, next_tag()).await);
-    }
+    fork.write_until_purged(fork.applied).await;
     fork.assert_only_the_absent_voter_stops().await;
 }
 
@@ -102,12 +143,8 @@ async fn fork_is_found_although_the_old_disk_has_forgotten_an_election() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_needs_the_absent_voter_for_its_majority_cannot_replace_its_state() {
     let mut fork = Fork::create(0, 2).await;
-    for _ in 0..250 {
-        drop(fork.cluster.write(fork.restored, next_tag()).await);
-    }
+    fork.write_until_purged(fork.applied).await;
     let lagging = 6 - fork.absent - fork.restored;
-    fork.cluster.wait_converged().await;
-    wait_until(|| fork.cluster.node(lagging).handle().status().purged > Some(fork.applied)).await;
     fork.cluster.node_mut(fork.restored).stop().await;
     fork.cluster.node_mut(lagging).stop().await;
     fork.start(lagging).await;
@@ -116,6 +153,58 @@ async fn leader_that_needs_the_absent_voter_for_its_majority_cannot_replace_its_
     wait_until(|| absent.handle().conflicting_member() == Some(lagging)).await;
     assert_eq!(absent.state().applied_index(), fork.applied);
     fork.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repair_does_not_replace_committed_entries_that_the_majority_lacks() {
+    let mut fork = Fork::create(0, MANY).await;
+    fork.write_until_purged(fork.applied).await;
+    fork.damage(fork.absent);
+    for _ in 0..2 {
+        let error = fork.repair(fork.absent, Duration::from_mins(1)).await.unwrap().unwrap_err();
+        assert!(error.to_string().contains(LOG_CONFLICT), "{error}");
+        // The second attempt needs no voter.
+        for id in 1..=3 {
+            fork.cluster.node_mut(id).stop().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repair_waits_for_a_voter_on_its_own_branch() {
+    let mut fork = Fork::create(0, MANY).await;
+    let lagging = 6 - fork.absent - fork.restored;
+    let tag = fork.write_until_purged(20).await;
+    fork.cluster.node_mut(fork.restored).stop().await;
+    fork.cluster.node_mut(lagging).stop().await;
+    fork.damage(lagging);
+    fork.start(fork.absent).await;
+    assert!(fork.repair(lagging, Duration::from_secs(3)).await.is_none());
+
+    fork.cluster.node_mut(fork.absent).stop().await;
+    fork.start(fork.restored).await;
+    assert!(fork.repair(lagging, Duration::from_mins(1)).await.unwrap().unwrap());
+    fork.start(lagging).await;
+    fork.cluster.wait_converged().await;
+    assert!(fork.cluster.has_write(lagging, tag));
+    fork.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forked_voter_with_a_complete_log_repairs_itself_from_it() {
+    let fork = Fork::create(0, 2).await;
+    fork.damage(fork.absent);
+    // The member has acknowledged a snapshot that is damaged now.
+    let snapshot =
+        fork.cluster.node(fork.absent).folder.path().join("snapshots/00000000000000000002-1");
+    fs::create_dir_all(&snapshot).unwrap();
+    fs::write(snapshot.join("manifest"), "damaged").unwrap();
+    assert!(fork.repair(fork.absent, Duration::from_mins(1)).await.unwrap().unwrap());
+    fork.assert_absent_voter_keeps_its_entries().await;
+}
+
+fn has_purged(node: &TestNode, index: u64) -> bool {
+    node.handle().status().purged >= Some(index)
 }
 
 async fn wait_until(holds: impl Fn() -> bool) {

@@ -53,7 +53,7 @@ fn flip_bit_of_a_copy(table: &Path) {
 }
 
 /// Makes new members need the snapshot of a stopped node.
-fn purge_log(machine: &Machine) {
+pub(super) fn purge_log(machine: &Machine) {
     let datadir = Datadir::open(&machine.path("data"), FailPoints::new()).unwrap();
     let snapshot = StateStore::open(&datadir).unwrap().current_snapshot().unwrap();
     let (log, _) = LogStore::open(&datadir).unwrap();

@@ -5,6 +5,7 @@ use std::fs;
 use conclave_raft::apply_committed;
 use conclave_storage::{Datadir, FailPoints, LogStore, SeededBug, StateStore};
 
+use super::damaged_data::purge_log;
 use super::{SECRET, client, copy_of, init, join, node_json, path, run, start};
 use crate::fixture::{Daemon, LOOPBACK_NAMES, Machine, wait_for};
 
@@ -106,9 +107,8 @@ async fn diverged_leader_stops_once_it_is_outvoted_and_is_reported_until_it_is_r
     assert_eq!(client(faulty).login("admin", &key).await.secret(SECRET).await, "new");
 }
 
-#[tokio::test]
-async fn write_that_an_old_disk_and_a_lagging_voter_lack_is_kept_and_reported() {
-    let [absent, restored, lagging] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+/// Leaves three stopped voters, of which only the first has the last write. Returns the API key.
+async fn lose_write(absent: &Machine, restored: &Machine, lagging: &Machine) -> String {
     let (absent_server, key) = init(absent).await;
     let restored_server = join(absent, restored, &["--role=voter"]).await;
     let lagging_server = join(absent, lagging, &["--role=voter"]).await;
@@ -119,9 +119,30 @@ async fn write_that_an_old_disk_and_a_lagging_voter_lack_is_kept_and_reported() 
     let admin = client(absent).login("admin", &key).await;
     admin.set_secret(SECRET, "new").await;
     assert_eq!(admin.secret(SECRET).await, "new");
+    run(absent, &["cluster", "snapshot"]).await;
     drop((absent_server, restored_server));
     fs::remove_dir_all(restored.path("data")).unwrap();
     fs::rename(old_disk.path("data"), restored.path("data")).unwrap();
+    key
+}
+
+#[tokio::test]
+async fn lost_write_is_reported_although_the_member_that_has_it_is_damaged() {
+    let [absent, restored, lagging] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+    lose_write(absent, restored, lagging).await;
+    let _servers = tokio::join!(start(restored), start(lagging));
+    purge_log(absent);
+    for directory in ["data/state", "data/snapshots"] {
+        fs::remove_dir_all(absent.path(directory)).unwrap();
+    }
+    assert_eq!(absent.start().exit_code().await, Some(EXIT_FAULT));
+    expect(lagging, &[("log-conflict", absent)]).await;
+}
+
+#[tokio::test]
+async fn write_that_an_old_disk_and_a_lagging_voter_lack_is_kept_and_reported() {
+    let [absent, restored, lagging] = &[LOOPBACK_NAMES; 3].map(Machine::new);
+    let key = lose_write(absent, restored, lagging).await;
     drop(tokio::join!(start(restored), start(lagging)));
 
     // Neither of these two has a majority without the other.

@@ -194,8 +194,8 @@ fn problem(name: &str, finding: Finding) -> Problem {
                  lacks. Another voter was probably started from an old copy of its disk."
             ),
             "Keep the member's data directory. Run `conclave cluster recover --rehearsal` on a copy \
-             of it, and repeat the missing changes in this cluster, revocations first. Then replace \
-             the member.",
+             of it, and repeat the missing changes in this cluster, revocations first. If its data \
+             is damaged, use the records of your audit collector instead. Then replace the member.",
         ),
         Finding::Outvoted(index) => Problem::critical(
             MEMBER_DIVERGED,
