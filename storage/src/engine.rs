@@ -11,6 +11,9 @@ use std::sync::Arc;
 
 use crate::error::StorageError;
 
+/// Greater than every key.
+pub(crate) const KEYS_END: &[u8] = &[0xff];
+
 /// Whether a write must be on the disk before the call returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
@@ -77,6 +80,14 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// The error of the database or of the visitor.
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError>;
+
+    /// Visits every row from this key on, including those of deleted ranges that are still in the files.
+    ///
+    /// # Errors
+    /// As [`Engine::scan`].
+    fn scan_stored(&self, from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        self.scan(from, KEYS_END, visit)
+    }
 
     /// Writes a batch atomically.
     ///

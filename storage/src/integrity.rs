@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use aws_lc_rs::digest::{Context, SHA256};
 
+use crate::engine::{KEYS_END, RowVisitor};
 use crate::error::StorageError;
 use crate::log::LogStore;
 use crate::snapshot::{ManifestFile, SnapshotFiles};
@@ -19,7 +20,9 @@ const STEP_BYTES: usize = 2 << 20;
 pub enum Verification {
     /// At this log entry.
     Log(u64),
-    /// At this key.
+    /// At this key of the log's files. A compaction reads the purged entries too, and fails if one is damaged.
+    LogFiles(Vec<u8>),
+    /// At this key of the state.
     Rows(Vec<u8>),
     /// In this file of the snapshot; `None` before the first.
     Snapshot(Option<Box<PartlyHashed>>),
@@ -47,27 +50,25 @@ impl Verification {
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
     pub fn step(&self, log: &LogStore, state: &StateStore) -> Result<Option<Self>, StorageError> {
-        let (version, mut bytes, mut next) = (state.current(), 0, None);
+        let version = state.current();
         let view = version.view();
         let chain = view.audit_chain();
         match self {
             Self::Log(from) => {
-                Ok(Some(log.verify(*from, STEP_BYTES)?.map_or(Self::Rows(Vec::new()), Self::Log)))
+                let next = log.verify(*from, STEP_BYTES)?;
+                Ok(Some(next.map_or(Self::LogFiles(Vec::new()), Self::Log)))
+            }
+            Self::LogFiles(from) => {
+                let next = read_rows(|visit| log.engine().scan_stored(from, visit))?;
+                Ok(Some(next.map_or(Self::Rows(Vec::new()), Self::LogFiles)))
             }
             Self::Rows(from) => {
-                chain.rows.scan(from, &[0xff], &mut |key, value| {
-                    if bytes >= STEP_BYTES {
-                        next = Some(Self::Rows(key.to_vec()));
-                        return Ok(ControlFlow::Break(()));
-                    }
-                    bytes += key.len() + value.len();
-                    Ok(ControlFlow::Continue(()))
-                })?;
+                let next = read_rows(|visit| chain.rows.scan(from, KEYS_END, visit))?;
                 if next.is_none() {
-                    log.ensure_files_exist()?;
+                    log.engine().ensure_files_exist()?;
                     state.engine().ensure_files_exist()?;
                 }
-                Ok(next.or(Some(Self::Snapshot(None))))
+                Ok(Some(next.map_or(Self::Snapshot(None), Self::Rows)))
             }
             Self::Snapshot(from) => {
                 let snapshot = state.current_snapshot();
@@ -76,6 +77,7 @@ impl Verification {
                 Ok(next.or(Some(Self::Segments(0))))
             }
             Self::Segments(from) => {
+                let (mut bytes, mut next) = (0, None);
                 chain.for_each_sealed(*from, |segment| {
                     if bytes >= STEP_BYTES {
                         next = Some(Self::Segments(segment.first));
@@ -88,6 +90,22 @@ impl Verification {
             }
         }
     }
+}
+
+/// Ends `scan` after one step's bytes, and returns the key at which to continue; `None` at the end.
+fn read_rows(
+    scan: impl FnOnce(&mut RowVisitor<'_>) -> Result<(), StorageError>,
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let (mut bytes, mut next) = (0, None);
+    scan(&mut |key, value| {
+        if bytes >= STEP_BYTES {
+            next = Some(key.to_vec());
+            return Ok(ControlFlow::Break(()));
+        }
+        bytes += key.len() + value.len();
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(next)
 }
 
 /// Continues by name, because a busy node replaces its snapshot more often than it can verify one.

@@ -451,8 +451,8 @@ impl LogStore {
         self.0.datadir.alarm().watch(verify_records(&*self.0.engine, from, bytes_max))
     }
 
-    pub(crate) fn ensure_files_exist(&self) -> Result<(), StorageError> {
-        self.0.engine.ensure_files_exist()
+    pub(crate) fn engine(&self) -> &dyn Engine {
+        &*self.0.engine
     }
 
     /// Saves the committed position as a hint; durable with the next sync.

@@ -59,6 +59,10 @@ impl Engine for Watched<Arc<dyn Engine>> {
         self.watch_scan(visit, |visit| self.inner.scan(from, to, visit))
     }
 
+    fn scan_stored(&self, from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        self.watch_scan(visit, |visit| self.inner.scan_stored(from, visit))
+    }
+
     fn write(&self, batch: &Batch, durability: Durability) -> Result<(), StorageError> {
         self.alarm.watch(self.inner.write(batch, durability))
     }

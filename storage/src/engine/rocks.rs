@@ -28,7 +28,8 @@ use rocksdb::{
 
 use super::compaction_pacer::CompactionPacer;
 use super::{
-    Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
+    Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, KEYS_END, Profile,
+    RowVisitor,
 };
 use crate::error::StorageError;
 use crate::util::background::at_low_priority;
@@ -178,6 +179,10 @@ impl Engine for RocksEngine {
         self.scan_with(options, from..to, visit)
     }
 
+    fn scan_stored(&self, from: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        self.scan_with(stored_rows(), from..KEYS_END, visit)
+    }
+
     fn write(&self, batch: &Batch, durability: Durability) -> Result<(), StorageError> {
         self.check_running()?;
         let mut writes = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len() + 16);
@@ -299,6 +304,16 @@ pub(crate) fn scan_read_only(
     let db = DB::open_for_read_only(&options, folder, false)
         .map_err(|error| open_error(folder, &error))?;
     scan(&db, ReadOptions::default(), keys, visit)?.map_err(fault)
+}
+
+/// For a scan that reads every block, as a compaction does.
+pub(super) fn stored_rows() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options.set_readahead_size(1 << 20);
+    #[expect(deprecated, reason = "nothing else keeps a scan from skipping deleted ranges")]
+    options.set_ignore_range_deletions(true);
+    options
 }
 
 /// The outer error is that of `visit`.

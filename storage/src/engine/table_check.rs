@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use rocksdb::{DB, ReadOptions};
+use rocksdb::DB;
 
 use super::Profile;
-use super::rocks::{options, read_error};
+use super::rocks::{options, read_error, stored_rows};
 use crate::error::StorageError;
 
 /// Reads the whole database. That includes deleted and overwritten rows, because a compaction will read them too.
@@ -16,12 +16,7 @@ pub(crate) fn verify_all(folder: &Path) -> Result<(), StorageError> {
     options.create_if_missing(false);
     options.set_max_sequential_skip_in_iterations(u64::MAX);
     let db = DB::open_for_read_only(&options, folder, false).map_err(fault)?;
-    let mut reading = ReadOptions::default();
-    reading.fill_cache(false);
-    reading.set_readahead_size(1 << 20);
-    #[expect(deprecated, reason = "nothing else keeps a scan from skipping deleted ranges")]
-    reading.set_ignore_range_deletions(true);
-    let mut rows = db.raw_iterator_opt(reading);
+    let mut rows = db.raw_iterator_opt(stored_rows());
     rows.seek_to_first();
     while rows.valid() {
         rows.next();

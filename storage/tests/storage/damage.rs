@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use conclave_domain::types::digest::sha256;
+use conclave_storage::integrity::Verification;
 use conclave_storage::repair::{Assessment, last_repair};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore, StorageError};
 
@@ -234,6 +235,33 @@ fn deleted_directory_counts_as_repaired_whichever_access_has_noticed_it() {
         assert_eq!(assessment.finish(None).unwrap(), deleted.is_some(), "{deleted:?}");
         assert_eq!(last_repair(&datadir).unwrap().is_some(), deleted.is_some(), "{deleted:?}");
     }
+}
+
+#[test]
+fn verification_finds_damage_among_purged_entries_before_a_compaction_does() {
+    let folder = tempfile::tempdir().unwrap();
+    write_log(folder.path(), 2000);
+    let datadir = real_datadir(folder.path());
+    let store = StateStore::open(&datadir).unwrap();
+    create_account_and_variable(&store);
+    store.apply(&(5..2000).map(set_secret).collect::<Vec<_>>()).unwrap();
+    store.build_snapshot().unwrap();
+    let (log, _) = LogStore::open(&datadir).unwrap();
+    log.purge_upto(1990, b"id-1990").unwrap();
+    let verify = || {
+        let mut next = Some(Verification::default());
+        while let Some(position) = next {
+            next = position.step(&log, &store)?;
+        }
+        Ok(())
+    };
+    verify().unwrap();
+
+    let table = files(&folder.path().join("log"), "sst").remove(0);
+    flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);
+    assert_eq!(log.verify(0, usize::MAX).unwrap(), None, "the remaining entries are intact");
+    assert!(matches!(verify(), Err(StorageError::Corrupt { .. })));
+    assert!(folder.path().join("damaged").exists());
 }
 
 #[test]
