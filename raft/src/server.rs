@@ -264,6 +264,10 @@ impl RaftNode {
     async fn pre_vote(&self, from: PeerIdentity, raft: &Engine, ballot: VoteRequest) -> Response {
         match self.check_voter(from, &ballot.vote, RefusedOperation::Vote) {
             Ok(()) => {
+                // See `crate::tasks::election_floor`.
+                if ballot.vote.term == 0 && ballot.last.is_some() {
+                    let _reported_by_the_pre_vote = self.stand_unless_led().await;
+                }
                 let request = convert::engine_vote_request(ballot, None);
                 let last = request.last_log_id;
                 to_vote_response(raft.pre_vote(request).await.map(|mut response| {

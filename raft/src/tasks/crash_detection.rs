@@ -29,6 +29,8 @@ const ROUNDS: usize = 3;
 const CONNECT_EVERY: Duration = Duration::from_secs(1);
 /// How long refusals are ignored after one has turned out to be wrong.
 const DISTRUST_FOR: Duration = Duration::from_mins(1);
+/// A leader that was heard more recently may only have a longer heartbeat interval than this node.
+const URGED_SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The refusals from one leader's machine.
 #[derive(Default)]
@@ -110,11 +112,36 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
 }
 
 impl RaftNode {
+    /// Asks for pre-votes without waiting for this node's timeouts, unless it still hears from a leader.
+    pub(crate) async fn stand_unless_led(&self) -> Result<(), Fatal<TypeConfig>> {
+        let silence = self.leader_silence();
+        let is_led = silence < to_real_time(self.config.heartbeat * 3).max(URGED_SILENCE_MIN);
+        if is_led || !self.may_stand_early() {
+            return Ok(());
+        }
+        // No heartbeat renews a lease that was ended, so one that has run out is left alone.
+        let has_lease = silence < to_real_time(self.config.election_max);
+        if let Some(followed) = self.followed().filter(|_| has_lease) {
+            self.end_lease(&followed).await?;
+        }
+        self.engine.trigger().elect(true).await
+    }
+
+    /// An early election would ignore the check for a promotion after the start.
+    fn may_stand_early(&self) -> bool {
+        self.fence.current().is_some() && self.may_serve()
+    }
+
+    /// A transfer to the leader itself only ends its lease.
+    async fn end_lease(&self, followed: &Followed) -> Result<(), Fatal<TypeConfig>> {
+        let request = TransferLeaderRequest::new(followed.vote, followed.leader.id, None);
+        let _only_refused_by_its_target = self.engine.handle_transfer_leader(request).await?;
+        Ok(())
+    }
+
     /// `None` unless this node is a standby with a leader.
     fn followed(&self) -> Option<Followed> {
-        // An early election would ignore the check for a promotion after the start.
-        self.fence.current().filter(|_| self.may_serve())?;
-        let metrics = self.raft()?.server_metrics();
+        let metrics = self.raft().filter(|_| self.may_stand_early())?.server_metrics();
         let metrics = metrics.borrow_watched();
         let is_standby = metrics.state == ServerState::Follower;
         let leader = metrics.current_leader.filter(|id| is_standby && *id != metrics.id)?;
@@ -151,9 +178,7 @@ impl RaftNode {
     ) -> Result<(), Fatal<TypeConfig>> {
         let Followed { vote, leader, standbys } = followed;
         tracing::info!(node = self.config.node_id, leader = leader.id, "leader.port_closed");
-        // A transfer to the leader itself only ends its lease.
-        let end_lease = TransferLeaderRequest::new(*vote, leader.id, None);
-        let _only_refused_by_its_target = self.engine.handle_transfer_leader(end_lease).await?;
+        self.end_lease(followed).await?;
         // The others grant pre-votes once they have noticed it, too.
         sleep(heartbeat / 5).await;
         for candidate in standbys.repeat(ROUNDS) {

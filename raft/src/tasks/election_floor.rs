@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::adapter::convert;
 use crate::adapter::election_floor::{ElectionFloor, Floor};
@@ -29,6 +29,8 @@ pub const SKIPPED_TERMS: Range<u64> = 1000..10_000;
 const RESPONSE_MAX: Duration = Duration::from_secs(1);
 /// Added to two election timeouts. The voter with the longest log may be unable to win, and must not block the others.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Added to two election timeouts. That voter's timeouts may be longer than this node's, so it is then urged to stand.
+const URGE_AFTER: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(node: Weak<RaftNode>) {
     let Some(floor) = node.upgrade().map(|node| Arc::clone(&node.election_floor)) else { return };
@@ -38,24 +40,35 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
 /// A voter that stalls for a moment still has its log, so the floor does not fall while this node waits.
 async fn follow_logs(node: &Weak<RaftNode>) {
     let (mut longest, mut responded, mut has_given_up) = (None, BTreeSet::new(), false);
+    let mut urged_at: Option<Instant> = None;
     while let Some(node) = node.upgrade() {
         let voters = node.fellow_voters();
-        let logs = join_all(voters.iter().map(|id| node.last_entry_of(*id))).await;
+        let logs = join_all(voters.iter().map(|id| node.probe(*id, None))).await;
         responded.extend(voters.iter().zip(&logs).filter_map(|(id, last)| last.and(Some(*id))));
-        longest = longest.max(logs.into_iter().flatten().max());
+        longest = longest.max(logs.iter().copied().flatten().max());
         // A leader may itself be deposed, so catching up with it says nothing about a voter that has not responded.
         let is_behind = !voters.is_empty() && !node.staleness.has_been_up_to_date();
-        let patience = PATIENCE + to_real_time(node.config.election_max * 2);
-        has_given_up |= is_behind && node.started_at.elapsed() > patience;
+        let timeouts = to_real_time(node.config.election_max * 2);
+        let waited = node.started_at.elapsed().saturating_sub(timeouts);
+        has_given_up |= is_behind && waited > PATIENCE;
         let is_waiting = is_behind && !has_given_up;
         let is_complete = !has_given_up && voters.iter().all(|id| responded.contains(id));
         node.election_floor.set(Floor { last: longest.filter(|_| is_waiting), is_complete });
         if !is_waiting && (is_complete || has_given_up || node.election_floor.has_skipped_terms()) {
             return;
         }
+        let is_due = waited > URGE_AFTER
+            && node.leader_silence() > timeouts
+            && urged_at.is_none_or(|at| at.elapsed() > RESPONSE_MAX);
+        // Only one of them, so that they do not split the vote.
+        let holder = voters.iter().zip(&logs).find(|(_, last)| last.is_some() && **last == longest);
+        if let Some((id, _)) = holder.filter(|_| is_waiting && is_due) {
+            urged_at = Some(Instant::now());
+            node.probe(*id, longest).await;
+        }
         let pause = if is_waiting { node.config.election_min } else { RESPONSE_MAX };
         drop(node);
-        sleep(pause).await;
+        sleep(pause.min(RESPONSE_MAX)).await;
     }
 }
 
@@ -83,10 +96,11 @@ impl RaftNode {
         others.filter(|id| votes(id) && votes(&self.config.node_id)).collect()
     }
 
-    /// The response to a pre-vote has the last entry, and changes nothing.
-    async fn last_entry_of(&self, id: u64) -> Option<EngineLogId> {
+    /// Returns the last entry of a voter, by a pre-vote for term 0, which is never granted. `awaited` urges it to stand.
+    async fn probe(&self, id: u64, awaited: Option<EngineLogId>) -> Option<EngineLogId> {
         let vote = convert::vote(&EngineVote::new(0, self.config.node_id));
-        let request = Request::PreVote(VoteRequest { vote, last: None, transfer: false });
+        let last = awaited.as_ref().map(convert::log_id);
+        let request = Request::PreVote(VoteRequest { vote, last, transfer: false });
         match self.call_peer(&self.peer(id).ok()?, Priority::High, &request, RESPONSE_MAX).await {
             Ok(Response::Vote { last, .. }) => last.map(convert::engine_log_id),
             _ => None,

@@ -305,13 +305,13 @@ async fn old_disk_of_a_leader_and_a_lagging_standby_do_not_outvote_the_voter_wit
     let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
     let leader = cluster.leader().await;
     let (current, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let stand_last = |node: &mut TestNode| {
+    let never_time_out = |node: &mut TestNode| {
         node.settings = |config| {
-            config.election_min = Duration::from_secs(2);
-            config.election_max = Duration::from_secs(3);
+            config.election_min = Duration::from_hours(1);
+            config.election_max = Duration::from_hours(2);
         };
     };
-    cluster.restart(current, stand_last).await;
+    cluster.restart(current, never_time_out).await;
     cluster.wait_converged().await;
     cluster.node_mut(lagging).stop().await;
     let (old, tag) = (tempfile::tempdir().unwrap(), next_tag());

@@ -12,7 +12,7 @@ use conclave_raft::{
 use futures::future::BoxFuture;
 
 use crate::identity::{assert_refused_with, start_impostor};
-use crate::support::{CLUSTER_DNS_NAME, TestCluster, next_tag};
+use crate::support::{CLUSTER_DNS_NAME, TestCluster, TestNode, next_tag};
 
 /// Collects the reported refusals.
 #[derive(Default)]
@@ -234,5 +234,50 @@ async fn removed_member_and_stolen_certificate_are_refused_and_reported() {
     drop(cluster.write(leader, next_tag()).await);
     thief.stop().await;
     impostor.stop().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn urge_to_stand_does_not_end_the_lease_of_a_running_leader() {
+    let (mut cluster, leader) = (TestCluster::start(1).await, 1);
+    let send_few_heartbeats = |node: &mut TestNode| {
+        node.settings = |config| {
+            config.heartbeat = Duration::from_millis(200);
+            config.election_min = Duration::from_secs(2);
+            config.election_max = Duration::from_secs(3);
+        };
+    };
+    cluster.restart(leader, send_few_heartbeats).await;
+    cluster.leader().await;
+    for _ in 0..2 {
+        let mut node = cluster.next_node(NodeRole::Voter).await;
+        node.settings = |config| {
+            config.election_min = Duration::from_hours(1);
+            config.election_max = Duration::from_hours(2);
+        };
+        cluster.add_node(node).await;
+    }
+    cluster.wait_converged().await;
+    let (urged, sender) = (2, 3);
+    let quic = cluster.node(sender).running.as_ref().unwrap().quic.clone();
+    let to = Peer { id: urged, address: cluster.node(urged).address.to_string() };
+    let term = cluster.node(leader).handle().status().term;
+    let is_granted = async |asked: u64| {
+        // Version, tag, term, node, not committed, a last entry beyond the log, no transfer.
+        let vote = [&[1, 2][..], &asked.to_be_bytes(), &sender.to_be_bytes(), &[0]].concat();
+        let last = [&[1][..], &term.to_be_bytes(), &1_000_000_u64.to_be_bytes()].concat();
+        let request = [vote, last, vec![0]].concat().into();
+        quic.call(&to, Priority::High, request, Duration::from_secs(5)).await.unwrap()[19] == 1
+    };
+
+    let mut late_urges = 0;
+    while late_urges < 5 {
+        let silence = cluster.node(urged).handle().leader_silence();
+        late_urges += u32::from(silence > Duration::from_millis(150));
+        assert!(!is_granted(0).await);
+    }
+    drop(cluster.write(leader, next_tag()).await);
+    cluster.wait_converged().await;
+    assert!(!is_granted(term + 1).await);
     cluster.stop().await;
 }
