@@ -159,15 +159,19 @@ struct SnapshotRequest<'a> {
 impl SnapshotRequest<'_> {
     /// `None` after an [`Obstacle::Conflict`].
     async fn ask_in_turn(&self) -> Option<(EngineVote, Arc<SnapshotFiles>)> {
-        let mut round = 0_u64;
+        let (mut round, mut is_forked) = (0_u64, false);
         loop {
             round += 1;
             for voter in self.voters {
-                match self.ask(voter).await {
+                let result = self.ask(voter).await;
+                is_forked |= matches!(result, Err(Obstacle::OtherBranch));
+                match result {
                     Ok(received) => return Some(received),
                     Err(Obstacle::Conflict) => return None,
                     // The first attempt may only establish the connection, and voters may be down for days.
-                    Err(Obstacle::Temporary(reason)) if round > 1 && round.is_power_of_two() => {
+                    Err(Obstacle::Temporary(reason))
+                        if !is_forked && round > 1 && round.is_power_of_two() =>
+                    {
                         tracing::warn!(%voter, reason, "storage.repairing: cannot fetch a snapshot; start a voter of version 0.3.0 or later, or \
                             replace this member with `conclave cluster seed --replace`");
                     }
