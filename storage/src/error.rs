@@ -67,6 +67,12 @@ pub enum StorageError {
          `conclave cluster recover` on that follower keeps more recent data"
     )]
     OnlyCopyDamaged(String),
+    /// The only voter has damage among its purged log entries, and still runs.
+    #[error(
+        "{0}. This node is the only voter, and will stop when it next reads this part of its log. \
+         Run `conclave backup create` now, before any restart, and restore that backup on a sound disk"
+    )]
+    OnlyLogDamaged(String),
     /// The disk holds less than this node has already acknowledged: an old copy was restored, or synced
     /// data was lost.
     #[error(

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use aws_lc_rs::digest::{Context, SHA256};
 
+use crate::datadir::damage::is_damage;
 use crate::engine::{KEYS_END, RowVisitor};
 use crate::error::StorageError;
 use crate::log::LogStore;
@@ -48,8 +49,13 @@ impl Verification {
     /// Reads a little, and returns the next position; `None` at the end.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::Database`].
-    pub fn step(&self, log: &LogStore, state: &StateStore) -> Result<Option<Self>, StorageError> {
+    /// [`StorageError::Corrupt`], [`StorageError::OnlyLogDamaged`], [`StorageError::Database`].
+    pub fn step(
+        &self,
+        log: &LogStore,
+        state: &StateStore,
+        has_other_voters: bool,
+    ) -> Result<Option<Self>, StorageError> {
         let version = state.current();
         let view = version.view();
         let chain = view.audit_chain();
@@ -59,7 +65,13 @@ impl Verification {
                 Ok(Some(next.map_or(Self::LogFiles(Vec::new()), Self::Log)))
             }
             Self::LogFiles(from) => {
-                let next = read_rows(|visit| log.engine().scan_stored(from, visit))?;
+                let next = match read_rows(|visit| log.engine().scan_stored(from, visit)) {
+                    // Stopping now would lose the writes since the last backup.
+                    Err(error) if is_damage(&error) && !has_other_voters => {
+                        return Err(StorageError::OnlyLogDamaged(error.to_string()));
+                    }
+                    result => state.datadir().alarm().watch(result)?,
+                };
                 Ok(Some(next.map_or(Self::Rows(Vec::new()), Self::LogFiles)))
             }
             Self::Rows(from) => {

@@ -211,6 +211,11 @@ impl RaftHandle {
         self.0.leader_silence()
     }
 
+    /// Whether another member is a voter, or is to become one.
+    pub fn has_other_voters(&self) -> bool {
+        !self.0.other_voters().is_empty()
+    }
+
     /// Whether this node has found out that it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
         self.0.removal.is_removed()

@@ -149,7 +149,7 @@ fn verification_finds_any_changed_byte_and_the_node_continues() {
         store.datadir().disk().replace_file(path, &bytes).unwrap();
         let mut position = Some(Verification::default());
         while let Some(current) = position {
-            position = current.step(&log, &store).unwrap();
+            position = current.step(&log, &store, true).unwrap();
         }
         assert_eq!(missing(&store), [(11, 20)]);
         assert!(!store.recheck_segment(&segment(&store, 20)).unwrap());

@@ -248,19 +248,21 @@ fn verification_finds_damage_among_purged_entries_before_a_compaction_does() {
     store.build_snapshot().unwrap();
     let (log, _) = LogStore::open(&datadir).unwrap();
     log.purge_upto(1990, b"id-1990").unwrap();
-    let verify = || {
+    let verify = |has_other_voters| {
         let mut next = Some(Verification::default());
         while let Some(position) = next {
-            next = position.step(&log, &store)?;
+            next = position.step(&log, &store, has_other_voters)?;
         }
         Ok(())
     };
-    verify().unwrap();
+    verify(true).unwrap();
 
     let table = files(&folder.path().join("log"), "sst").remove(0);
     flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);
     assert_eq!(log.verify(0, usize::MAX).unwrap(), None, "the remaining entries are intact");
-    assert!(matches!(verify(), Err(StorageError::Corrupt { .. })));
+    assert!(matches!(verify(false), Err(StorageError::OnlyLogDamaged(_))));
+    assert!(!folder.path().join("damaged").exists(), "the only voter keeps running");
+    assert!(matches!(verify(true), Err(StorageError::Corrupt { .. })));
     assert!(folder.path().join("damaged").exists());
 }
 

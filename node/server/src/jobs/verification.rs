@@ -28,9 +28,11 @@ impl Job for VerifyStorage {
             return Ok(Next::After(pause));
         }
         let (state, position) = (control.state().clone(), self.position.clone());
-        let log = control.raft().log();
-        let step =
-            move || position.step(&log, &state).context(Exit::Fault, "cannot verify the data");
+        let (log, has_other_voters) = (control.raft().log(), control.raft().has_other_voters());
+        let step = move || {
+            let next = position.step(&log, &state, has_other_voters);
+            next.context(Exit::Fault, "cannot verify the data")
+        };
         let next = control.blocking(step).await?;
         if next.is_none() {
             tracing::info!("storage.verified");
