@@ -28,6 +28,7 @@ const UPGRADES: [Upgrade; FORMAT_VERSION as usize - 1] = [];
 type Upgrade = fn(&Datadir) -> Result<(), StorageError>;
 
 const FORMAT_HEAD: &str = "conclave data format ";
+const LOCK_FILE: &str = "lock";
 
 /// A data directory locked by this process. Clones share it; dropping the last one releases the lock.
 #[derive(Clone)]
@@ -53,6 +54,13 @@ impl Drop for Inner {
     }
 }
 
+fn try_lock(lock: &File, root: &Path) -> Result<(), StorageError> {
+    lock.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => StorageError::Locked { path: root.to_owned() },
+        TryLockError::Error(error) => StorageError::io("lock", &root.join(LOCK_FILE), error),
+    })
+}
+
 impl Datadir {
     /// Opens and locks a directory (created with mode 0700 if missing), and upgrades its format if needed.
     ///
@@ -61,19 +69,26 @@ impl Datadir {
     pub fn open(root: &Path, points: FailPoints) -> Result<Self, StorageError> {
         RealDisk.create_dir(root)?;
         let root = fs::canonicalize(root).map_err(|error| StorageError::io("find", root, error))?;
-        let path = root.join("lock");
+        let path = root.join(LOCK_FILE);
         let lock = OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
             .open(&path)
             .map_err(|error| StorageError::io("open", &path, error))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(StorageError::Locked { path: root }),
-            Err(TryLockError::Error(error)) => return Err(StorageError::io("lock", &path, error)),
-        }
+        try_lock(&lock, &root)?;
         Self::new(root, Arc::new(RealDisk), points, Some(lock))
+    }
+
+    /// Checks that no process has opened the directory. Other faults are left to [`Datadir::open`].
+    ///
+    /// # Errors
+    /// [`StorageError::Locked`].
+    pub fn ensure_unused(root: &Path) -> Result<(), StorageError> {
+        match File::open(root.join(LOCK_FILE)).map(|lock| try_lock(&lock, root)) {
+            Ok(Err(locked @ StorageError::Locked { .. })) => Err(locked),
+            _ => Ok(()),
+        }
     }
 
     /// Opens a directory on a given disk without a lock, for simulation.

@@ -71,6 +71,16 @@ async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
 }
 
 #[tokio::test]
+async fn second_start_on_a_data_directory_is_no_fault_of_its_member() {
+    let cluster = DevCluster::builder().followers(1).start().await;
+    let leader = cluster.leader().await;
+    expect(async || leader.operator_cli(&CHECK).await, 0, &[]).await;
+    cluster.follower().operator_cli(&["server"]).await.assert_exit_code(70);
+    let status = leader.operator_cli(&CHECK).await.stdout;
+    assert!(status.contains("problems") && !status.contains("member-stopped"), "{status}");
+}
+
+#[tokio::test]
 async fn follower_behind_a_congested_link_is_reported_as_stale() {
     let cluster = DevCluster::builder().followers(1).start().await;
     let (leader, follower, admin) =

@@ -10,6 +10,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Supervisor;
 use conclave_operations::{PrivateText, Reload, Unseal, UnsealWithShare};
 use conclave_pki::CaService;
+use conclave_storage::Datadir;
 use conclave_storage::seal::MasterKey;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -119,6 +120,8 @@ async fn unseal(config: &Config) -> Result<(MasterKey, Option<UnsealedBy>), Fail
     let folder = NodeDir::new(&config.node.data);
     drop(folder.read_node(&config.node.name)?);
     folder.ensure_not_recovering()?;
+    // A later failure would be reported to the voters as that of the running member.
+    Datadir::ensure_unused(&config.node.data).context(Exit::Fault, "data directory")?;
     match restart::inherited_master_key(&folder) {
         Some(master) => Ok((master, None)),
         None => wait_for_master_key(config).await,
