@@ -73,7 +73,7 @@ The exit code is 0 only if every step succeeds and the backup is not older than 
 Examples:
   conclave backup rehearse --config n1.toml --max-age 3h
   conclave backup rehearse --config n1.toml conclave-2026-11-22.backup
-  conclave backup rehearse --config n1.toml --share      prompts for recovery shares
+  conclave backup rehearse --from /var/backups/conclave --share      prompts for recovery shares, and needs no node
   conclave backup rehearse --config n1.toml --run conclave variable get prod/db/password")]
     Rehearse(Box<RehearseArgs>),
     /// Generate a key for backup.key_file, or export the cluster's own backup key.
@@ -340,7 +340,7 @@ async fn warn_if_key_is_unavailable(data: &Path, backup: &BackupInfo) {
     }
 }
 
-/// The configured backup key, if the file is a scheduled backup that it opens.
+/// The configured backup key, if the file is a scheduled backup that it opens or shows to be damaged.
 fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
     let key = match config.backup.as_ref().and_then(|backup| backup.key_file.as_deref()) {
         Some(path) => load_key(path).ok()?,
@@ -348,7 +348,8 @@ fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
         None if !is_scheduled(file) => return None,
         None => cluster_backup_key(config).ok()?,
     };
-    backup::open(file, BackupKey::Master(&key)).is_ok().then_some(key)
+    let failure = backup::open(file, BackupKey::Master(&key)).err();
+    failure.is_none_or(|failure| failure.exit == Exit::Failed).then_some(key)
 }
 
 /// The key of a backup file, from `key_file` or else from the configuration.
@@ -370,7 +371,17 @@ fn key_of_file(
 }
 
 async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode, Failure> {
-    let config = args.config.load()?;
+    let has_key = args.share.is_given() || args.backup_key_file.is_some();
+    let has_backup = args.file.is_some() || args.selection.has_store();
+    let config = match args.config.given_or_default() {
+        Some(_) => args.config.load()?,
+        None if has_key && has_backup => rehearsal::config_without_node()?,
+        None => {
+            let text = "pass --config FILE on a node; elsewhere, specify a backup file or --from, \
+                        and --share or --backup-key-file";
+            return Err(Failure::new(Exit::Configuration, text));
+        }
+    };
     let exercise = rehearsal::Exercise {
         max_age: args.max_age,
         run: &args.run,

@@ -70,6 +70,10 @@ pub(super) struct SelectionArgs {
 }
 
 impl SelectionArgs {
+    pub(super) fn has_store(&self) -> bool {
+        self.from.is_some()
+    }
+
     /// The key in `key_file`, or else the configured one.
     pub(super) fn key(config: &Config, key_file: Option<&Path>) -> Result<MasterKey, Failure> {
         let configured = config.backup.as_ref().and_then(|backup| backup.key_file.as_deref());

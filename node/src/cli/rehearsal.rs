@@ -352,11 +352,23 @@ fn certificate_name(production: &Config) -> String {
     name.unwrap_or_else(|| LOOPBACK.to_string())
 }
 
+/// Stands in for that of production on a machine without a node. Its data directory cannot exist.
+pub(super) fn config_without_node() -> Result<Config, Failure> {
+    let text = config_text(&LOOPBACK.to_string(), 7443, 443);
+    let path = Path::new("/dev/null/conclave.toml");
+    Ok(Config::parse(&text, path, ServerEnvironment::default(), LoadPurpose::Command)?)
+}
+
 /// A configuration that shares no file, port or environment variable with production.
 fn node_config(directory: &Path, host: &str) -> Result<Config, Failure> {
     let port = || reserve_port(LOOPBACK).context(Exit::Failed, "cannot find a free port");
-    let (peer, api) = (port()?, port()?);
-    let text = format!(
+    let (text, path) = (config_text(host, port()?, port()?), directory.join("conclave.toml"));
+    std::fs::write(&path, &text).context(Exit::Failed, path.display())?;
+    Ok(Config::parse(&text, &path, ServerEnvironment::default(), LoadPurpose::Command)?)
+}
+
+fn config_text(host: &str, peer: u16, api: u16) -> String {
+    format!(
         r#"
         node = {{ name = "rehearsal", data = "data", disk_reserve_mb = {DISK_RESERVE_MB} }}
         unseal = {{ by = "passphrase" }}
@@ -365,10 +377,7 @@ fn node_config(directory: &Path, host: &str) -> Result<Config, Failure> {
         tls = {{ names = ["{host}"] }}
         log = {{ level = "error" }}
         "#
-    );
-    let path = directory.join("conclave.toml");
-    std::fs::write(&path, &text).context(Exit::Failed, path.display())?;
-    Ok(Config::parse(&text, &path, ServerEnvironment::default(), LoadPurpose::Command)?)
+    )
 }
 
 /// Unseals the starting node and tests it. Returns how long it took to become ready, and its audit chain.

@@ -89,9 +89,17 @@ async fn stored_backup_store_needs_no_key_file_and_its_backups_open_with_the_sha
     admin.set_secret("token", "changed").await;
     let mut rehearse = conclave(&second.path("."));
     let program = rehearse.get_program().to_owned();
-    rehearse.args(["backup", "rehearse", "--config=conclave.toml", "--run"]).arg(program);
+    rehearse.args(["backup", "rehearse", "--config=conclave.toml", "--run"]).arg(&program);
     rehearse.args(["variable", "get", "token"]);
     assert_eq!(fixture::run(rehearse).await.assert_success().trim_end(), "saved");
+
+    let mut stored = fs::read_dir(store.path()).unwrap().map(|entry| entry.unwrap().path());
+    let backup = stored.find(|path| path.extension().is_some_and(|it| it == "backup")).unwrap();
+    let (bytes, file) = (fs::read(&backup).unwrap(), backup.file_name().unwrap().to_str().unwrap());
+    for length in [500, 1000, 2000, 3000, 4000, bytes.len() - 1000] {
+        fs::write(first.path(file), &bytes[..length]).unwrap();
+        first.cli(&["backup", "verify", file]).await.assert_exit_code(1);
+    }
 
     // A new root key changes the backup key. The earlier backup is replaced at once, and not left behind.
     let key_of_only_backup = async || {
@@ -110,6 +118,12 @@ async fn stored_backup_store_needs_no_key_file_and_its_backups_open_with_the_sha
     let shares: Vec<_> = shares
         .map(|file| format!("--share={}", first.path(file.as_str().unwrap()).display()))
         .collect();
+    let elsewhere = tempfile::tempdir().unwrap();
+    let mut rehearse = conclave(elsewhere.path());
+    rehearse.args(["backup", "rehearse", "--from", to]).args(&shares);
+    rehearse.arg("--run").arg(program).args(["variable", "get", "token"]);
+    assert_eq!(fixture::run(rehearse).await.assert_success().trim_end(), "changed");
+
     let restore = ["restore", "--from", to, "--rehearsal", &shares[0], &shares[1], &shares[2]];
     assert!(set_up(&new, &restore).await["inherited_settings"]["backup.to"].is_string());
     let _new = new.start();
