@@ -73,8 +73,12 @@ impl MasterKey {
     /// [`StorageError::Io`].
     pub fn load(path: &Path) -> Result<Self, StorageError> {
         let shown = path.display();
-        let meta =
-            std::fs::metadata(path).map_err(|error| StorageError::io("open", path, error))?;
+        let meta = std::fs::metadata(path).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => StorageError::Key(format!(
+                "master key {shown} does not exist: restore the file, or correct its path"
+            )),
+            _ => StorageError::io("open", path, error),
+        })?;
         if !meta.is_file() {
             return Err(StorageError::Key(format!("master key {shown} is not a file")));
         }

@@ -157,6 +157,8 @@ fn world_readable_or_malformed_master_key_is_refused() {
         fs::write(&path, text).unwrap();
         assert!(MasterKey::load(&path).is_err(), "{text:?}");
     }
+    fs::remove_file(&path).unwrap();
+    assert!(matches!(MasterKey::load(&path), Err(StorageError::Key(_))));
 }
 
 /// Data encrypted by the first version of the program must stay readable.
