@@ -68,7 +68,7 @@ section! {
 section! {
     /// These settings control leader elections and snapshots. The default timings suit a low-latency network. If the
     /// round-trip time between voters exceeds two thirds of the heartbeat interval, all three timings are scaled up
-    /// automatically.
+    /// automatically. Use the same timings on all voters, because the longest ones can determine the failover time.
     RaftConfig = "raft", Always {
         /// The interval between the leader's heartbeats, in milliseconds. The minimum is 5.
         heartbeat: Duration = "heartbeat_ms".default(50).scope(Scope::Node), milliseconds;
