@@ -14,9 +14,18 @@ fn chaos_command() -> Command {
         return Command::new(program);
     }
     // A mount namespace that another test creates would keep a copy of the drill's mounts. A disk whose power
-    // was cut could then not be mounted afresh.
+    // was cut could then not be mounted afresh. And a browser in another test would cancel its requests whenever the
+    // drill adds or removes a network interface.
     let mut command = Command::new("unshare");
-    command.args(["--mount", program]);
+    command.args([
+        "--mount",
+        "--net",
+        "sh",
+        "-euc",
+        "ip link set lo up; exec \"$@\"",
+        "sh",
+        program,
+    ]);
     command
 }
 
