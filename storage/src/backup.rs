@@ -72,8 +72,8 @@ pub enum BackupError {
     #[error(
         "the backup was created on node {node} with master key {sealed_by}, but the given \
          master key is {given_key}: use the master key that {node} had at that time. A scheduled backup \
-         needs the backup key of that time, which a member provides only if the file has its original name, \
-         or recovery shares"
+         needs the backup key of that time instead: pass --backup-key-file or --share, or use its original \
+         file name on a member"
     )]
     WrongMasterKey {
         /// The node that made it.

@@ -377,8 +377,8 @@ async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode,
         Some(_) => args.config.load()?,
         None if has_key && has_backup => rehearsal::config_without_node()?,
         None => {
-            let text = "pass --config FILE on a node; elsewhere, specify a backup file or --from, \
-                        and --share or --backup-key-file";
+            let text = "without --config FILE, the command needs both a backup (a file or --from) and its \
+                        key (--share or --backup-key-file)";
             return Err(Failure::new(Exit::Configuration, text));
         }
     };

@@ -73,12 +73,12 @@ impl MasterKey {
     /// [`StorageError::Io`].
     pub fn load(path: &Path) -> Result<Self, StorageError> {
         let shown = path.display();
-        let meta = std::fs::metadata(path).map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => StorageError::Key(format!(
-                "master key {shown} does not exist: restore the file, or correct its path"
-            )),
-            _ => StorageError::io("open", path, error),
-        })?;
+        if path.try_exists().is_ok_and(|exists| !exists) {
+            let text = format!("{shown} does not exist: restore the file, or correct its path");
+            return Err(StorageError::Key(text));
+        }
+        let meta =
+            std::fs::metadata(path).map_err(|error| StorageError::io("open", path, error))?;
         if !meta.is_file() {
             return Err(StorageError::Key(format!("master key {shown} is not a file")));
         }
