@@ -208,7 +208,9 @@ fn table_that_was_damaged_before_its_first_snapshot_gets_into_none() {
         }
         store.apply(&(5..2000).map(set_secret).collect::<Vec<_>>()).unwrap();
         store.sync().unwrap();
-        let table = files(&datadir.state_dir().join(format!("{:020}", 1)), "sst").pop().unwrap();
+        // The newest table may be the unfinished output of a compaction of the earlier rows.
+        let tables = files(&datadir.state_dir().join(format!("{:020}", 1)), "sst").into_iter();
+        let table = tables.max_by_key(|path| fs::metadata(path).map_or(0, |it| it.len())).unwrap();
         flip_bit(&table, fs::metadata(&table).unwrap().len() / 2);
         assert!(matches!(store.build_snapshot(), Err(StorageError::Corrupt { .. })));
         assert!(folder.path().join("damaged").exists());
