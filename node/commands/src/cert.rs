@@ -140,7 +140,7 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
         CertCommand::Revoke(args) => certificates::revoke(args, output).await?,
         CertCommand::Reissue { policy } => certificates::reissue(policy, output).await?,
         CertCommand::Follow(args) => follow(args).await?,
-        CertCommand::Token => print_key_token()?,
+        CertCommand::Token => print_key_token(output)?,
         CertCommand::AcmeBinding(args) => certificates::acme_binding(args, output).await?,
         CertCommand::Acme(command) => acme::run(command, output).await?,
         CertCommand::Ca(CaCommand::List) | CertCommand::CaList => cas::list(output).await?,

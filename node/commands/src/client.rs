@@ -14,7 +14,7 @@ use crate::{backup, cluster, commands, config, keys};
 enum Command {
     #[command(flatten)]
     Shared(commands::Command),
-    /// Manage the cluster, its members and its TLS certificates.
+    /// Manage the cluster: its members, settings, keys and TLS certificates.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Show and change the cluster's settings, or reload a node's configuration.

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use conclave_client as client;
-use conclave_client::terminal::output::OutputFormat;
-use conclave_common::exit::Failure;
+use conclave_client::terminal::output::{OutputFormat, print_note};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
 
 use crate::audit::{self, AuditCommand};
 use crate::cert::{self, CertCommand};
@@ -26,7 +27,7 @@ pub enum Command {
         subcommand,
         after_help = "\
 To manage the cluster's own TLS certificates, use `conclave cluster cert`.
-To manage the service mesh CA, use `conclave mesh`."
+To manage the service mesh CA, use `conclave cert mesh`."
     )]
     Cert(CertCommand),
     /// Create, list and delete accounts.
@@ -55,10 +56,10 @@ Examples:
     #[command(after_help = "\
 Examples:
   conclave history                              # show the latest 100 changes
-  conclave history -r variable:app/db/password  # filter by resource
+  conclave history -r app/db/password  # filter by resource
   conclave history --from 4711 --to 4720        # filter by log index
   conclave history --role acme:user:alice --since 7d
-  conclave history --event secret-version-added --output json")]
+  conclave history --event secret-version-added --json")]
     History(HistoryArgs),
     /// Configure the connection to a server.
     ///
@@ -96,11 +97,11 @@ Examples:
 Example:
   curl --cacert root.pem -H \"$(conclave authenticate -H)\" https://localhost:8443/whoami")]
     Authenticate(client::AuthenticateArgs),
-    /// Load, list and show policies.
+    /// Load policy files, and inspect roles and resources.
     #[command(subcommand)]
     Policy(client::PolicyCommand),
-    /// Create, read and update secrets.
-    #[command(subcommand, visible_alias = "secret")]
+    /// Manage secrets and folders of secrets.
+    #[command(subcommand, name = "secret", alias = "variable")]
     Variable(client::VariableCommand),
     /// List, renew and revoke the leases of dynamic database users.
     #[command(subcommand)]
@@ -108,10 +109,10 @@ Example:
     /// List the resources that are visible to you.
     #[command(after_help = "\
 Examples:
-  conclave list -k variable                    # filter by kind
-  conclave list -s db --limit 50 --offset 100  # search, and show one page of results
-  conclave list -r group:app/operators -i      # show details of the resources visible to a role
-  conclave list -k host --count")]
+  conclave policy resource list -k secret                      # filter by kind
+  conclave policy resource list -s db --limit 50 --offset 100  # search, and show one page of results
+  conclave policy resource list -r group:app/operators -i      # show details of the resources visible to a role
+  conclave policy resource list -k host --count")]
     List(client::ListArgs),
     /// List recent policy changes, or revert one and restore what it deleted.
     #[command(after_help = "\
@@ -145,23 +146,23 @@ Examples:
         subcommand,
         after_help = "\
 Examples:
-  conclave resource show variable:app/db/password
-  conclave resource exists host:app/web-01
-  conclave resource permitted-roles variable:app/db/password execute"
+  conclave policy resource show app/db/password
+  conclave policy resource exists host:app/web-01
+  conclave policy resource permitted-roles app/db/password execute"
     )]
     Resource(client::ResourceCommand),
     /// Check whether a role has a privilege on a resource.
     #[command(after_help = "\
 Examples:
-  conclave check variable:app/db/password execute  # prints true or false
-  conclave check -e webservice:ci authenticate     # exits with 6 if the result is false
-  conclave check app/db/ create                    # can you add secrets to this folder?
-  conclave check variable:app/db/password execute -r host:app/web-01")]
+  conclave policy check-access app/db/password execute  # prints true or false
+  conclave policy check-access -e webservice:ci authenticate     # exits with 6 if the result is false
+  conclave policy check-access app/db/ create                    # can you add secrets to this folder?
+  conclave policy check-access app/db/password execute -r host:app/web-01")]
     Check(client::CheckArgs),
     /// Show who has access to a resource, and why.
     #[command(after_help = "\
 Examples:
-  conclave access variable:app/db/password  # show who can read the secret
+  conclave access app/db/password  # show who can read the secret
   conclave access app/db/                   # show who can read the whole folder
   conclave access policy:app update         # show who can update the policy
   conclave access app/db/password --at 7d   # show who could read the secret a week ago")]
@@ -169,8 +170,8 @@ Examples:
     /// Show what changed between two points in time.
     #[command(after_help = "\
 Examples:
-  conclave diff --from 7d
-  conclave diff --from 2026-11-01 --to 2026-12-01 --prefix app")]
+  conclave policy diff --from 7d
+  conclave policy diff --from 2026-11-01 --to 2026-12-01 --prefix app")]
     Diff(client::DiffArgs),
     /// Grant a role access to a secret, a folder or another resource.
     #[command(after_help = "\
@@ -197,10 +198,10 @@ The command prints a warning if the role still has access, such as through a fol
         subcommand,
         after_help = "\
 Examples:
-  conclave role members group:ops
-  conclave role add-member group:ops user:alice
-  conclave role memberships host:app/web-01
-  conclave role exists user:alice"
+  conclave policy role members group:ops
+  conclave policy role add-member group:ops user:alice
+  conclave policy role memberships host:app/web-01
+  conclave policy role exists user:alice"
     )]
     Role(client::RoleCommand),
     /// Add, disable and offboard users, and change their credentials.
@@ -229,10 +230,10 @@ Examples:
         subcommand,
         after_help = "\
 Examples:
-  conclave ldap-sync show corp           # preview the changes
-  conclave ldap-sync apply corp
-  conclave ldap-sync apply corp --force  # override the removal limit
-  conclave ldap-sync history corp"
+  conclave user ldap-sync show corp           # preview the changes
+  conclave user ldap-sync apply corp
+  conclave user ldap-sync apply corp --force  # override the removal limit
+  conclave user ldap-sync history corp"
     )]
     LdapSync(client::LdapSyncCommand),
     /// Manage the service mesh CA with Consul CLI syntax.
@@ -251,16 +252,16 @@ policies/app/hosts.yml is loaded into app. Alternatively, list the files in poli
   - {branch: root, file: base.yml}
   - {branch: app, file: app/hosts.yml, mode: replace}
 
-The values file contains one `id: value` pair per variable. Binary values must be base64-encoded:
+The values file contains one `id: value` pair per secret. Binary values must be base64-encoded:
   app/db/password: correct horse
   app/tls/key: {base64: LS0tLS1CRUdJTg==}
 
 Examples:
-  conclave import -d policies --check  # validate the files without importing them
-  conclave import -d policies -v values.yml
-  conclave import -v values.json
-  conclave import --from-conjur https://conjur.example.com
-  conclave import --from-vault https://vault.example.com:8200 --mount secret")]
+  conclave migrate -d policies --check  # validate the files without importing them
+  conclave migrate -d policies -v values.yml
+  conclave migrate -v values.json
+  conclave migrate --from-conjur https://conjur.example.com
+  conclave migrate --from-vault https://vault.example.com:8200 --mount secret")]
     Import(client::ImportArgs),
     /// Generate a shell completion script.
     #[command(after_help = completions::EXAMPLES)]
@@ -324,10 +325,27 @@ async fn dispatch(
         Command::Pubkeys(command) => client::pubkeys(command, output).await?,
         Command::Authenticator(command) => client::authenticator(command, output).await?,
         Command::LdapSync(command) => client::ldap_sync(command, output).await?,
-        Command::Connect(command) => return client::connect(command).await,
-        Command::Mesh(args) => return client::ca(args).await,
+        Command::Connect(command) => {
+            return consul_exit(client::connect(command, output).await, output);
+        }
+        Command::Mesh(args) => return consul_exit(client::ca(args, output).await, output),
         Command::Import(args) => client::import(args, output).await?,
-        Command::Completions(args) => completions::print(&args, definition())?,
+        Command::Completions(args) => completions::print(&args, &definition())?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Reports an error as Consul's command does: with exit code 1, and without the program's name.
+fn consul_exit(result: Result<(), Failure>, output: OutputFormat) -> Result<ExitCode, Failure> {
+    match result {
+        Ok(()) => Ok(ExitCode::SUCCESS),
+        Err(failure) if failure.exit == Exit::BrokenPipe => Err(failure),
+        Err(failure) if output == OutputFormat::Json => {
+            Err(Failure { exit: Exit::Failed, ..failure })
+        }
+        Err(failure) => {
+            print_note(Text::document(&failure.message));
+            Ok(ExitCode::FAILURE)
+        }
+    }
 }

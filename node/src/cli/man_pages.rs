@@ -59,7 +59,7 @@ fn write_configuration_page(directory: &Path) -> io::Result<()> {
         .control("nf", [])
         .text([roman(SAMPLE)])
         .control("SH", ["SEE ALSO"])
-        .text([roman("conclave-server(1), conclave-config-check(1)")])
+        .text([roman("conclave-server(1), conclave-cluster-config-check(1)")])
         .render();
     fs::create_dir_all(directory)?;
     fs::write(directory.join("conclave.toml.5"), page)

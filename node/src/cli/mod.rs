@@ -44,7 +44,7 @@ pub type Cli = conclave_commands::program::Cli<Command>;
 pub enum Command {
     /// Start a Conclave node.
     Server(ServerArgs),
-    /// Manage the cluster, its members and its TLS certificates.
+    /// Manage the cluster: its members, settings, keys and TLS certificates.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Unseal a node with its passphrase, or with recovery shares.
@@ -55,22 +55,22 @@ pub enum Command {
     /// this command on the node itself.
     #[command(after_help = "\
 Examples:
-  conclave unseal --config n1.toml                      # prompt for the passphrase
-  conclave unseal --config n1.toml --passphrase-file -  # read it from standard input
-  conclave unseal --config n1.toml --share              # prompt for one recovery share")]
+  conclave cluster unseal --config n1.toml                      # prompt for the passphrase
+  conclave cluster unseal --config n1.toml --passphrase-file -  # read it from standard input
+  conclave cluster unseal --config n1.toml --share              # prompt for one recovery share")]
     Unseal(UnsealArgs),
-    /// Validate or reload a node's configuration.
+    /// Show and change the cluster's settings, and validate or reload a node's configuration.
     #[command(
         subcommand,
         after_help = "\
 Examples:
-  conclave config check n1.toml && conclave config reload --config n1.toml"
+  conclave cluster config check n1.toml && conclave cluster config reload --config n1.toml"
     )]
     Config(ConfigCommand),
     /// Inspect and rotate encryption keys.
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// Create and verify backups.
+    /// Create, verify and restore backups.
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Create a new cluster from a backup.
@@ -87,8 +87,8 @@ a passphrase or an HSM, use the same [unseal] section, or specify its configurat
 The new node's own configuration determines the master key that it uses afterward.
 
 Examples:
-  conclave restore --host n1.example.com --from /var/backups/conclave --share
-  conclave restore --config n1.toml conclave-2026-11-22.backup
+  conclave backup restore --host n1.example.com --from /var/backups/conclave --share
+  conclave backup restore --config n1.toml conclave-2026-11-22.backup
   conclave server --config n1.toml
   conclave cluster seed --config n1.toml --name n2 --role voter --out n2.seed")]
     Restore(RestoreArgs),

@@ -50,7 +50,7 @@ grep -rq 'value 5' tree/.conclave-import* 2>/dev/null && exit 1
 $conclave import -v values.yml | grep -q '0 set, 601 equal already'
 printf 'shop/pin: changed\nshop/nowhere: x\n' > more.yml
 test "$(code $conclave import -v more.yml)" = 7
-grep -q 'more.yml:2: shop/nowhere: 404 Not Found' err
+grep -q 'more.yml:2: shop/nowhere: .*404 Not Found' err
 grep -q '1 set' out
 test "$($conclave variable get -i shop/pin)" = changed
 test -e more.yml.journal

@@ -234,7 +234,7 @@ def slow_directory():
         with silent:
             running.join(90)
         assert ended and ended[0].returncode == UNAVAILABLE, ended
-        assert "504 Gateway Timeout. LDAP directory error: the search timed out" in ended[0].stderr, ended
+        assert "conclave: LDAP directory error: the search timed out" in ended[0].stderr, ended
 
     return told
 

@@ -54,7 +54,7 @@ test "$($conclave variable get -i 'shop/with space:and colon')" = x
 $conclave variable get -i shop/pin,app/db/password | grep -q '"dev:variable:shop/pin": "5678"'
 $conclave variable get -i shop/pin -i app/db/password | grep -q 'dev:variable:app/db/password'
 test "$(code $conclave variable get -i shop/note)" = 6
-grep -q 'CONJ00076E Variable dev:variable:shop/note is empty or not found' err
+grep -q '^conclave: Variable dev:variable:shop/note is empty or not found.*CONJ00076E' err
 
 # Lists.
 test "$($conclave list -k variable -s shop --count)" = 3
@@ -98,7 +98,7 @@ $conclave role members -v group:shop/clerks | grep -q '"ownership": true'
 $conclave role memberships host:shop/till | grep -qx dev:group:shop/clerks
 test "$($conclave role memberships --direct host:shop/till)" = dev:group:shop/clerks
 $conclave role show host:shop/till | grep -q created_at
-test "$(code $conclave resource show shop/pin)" = 2; grep -q KIND:ID err
+test "$(code $conclave resource show varaible:shop/pin)" = 2; grep -q KIND:ID err
 
 # API keys and passwords: output files are private.
 $conclave host rotate-api-key -i shop/till --key-file till.key
@@ -112,7 +112,7 @@ new=$($conclave user rotate-api-key -i carol); test "$new" != "$carol"; test ${#
 test "$(code $conclave host rotate-api-key)" = 2
 test "$(code $conclave user rotate-api-key -i nobody)" = 6; grep -q CONJ00123E err
 echo "$carol" > stale; test "$(code $conclave login -i carol --password-file stale)" = 4
-grep -q 'Unable to authenticate' err
+grep -q '^conclave: unable to authenticate' err
 echo "$new" | $conclave login -i carol
 echo weak > weak && test "$(code $conclave user change-password --password-file weak)" = 7
 grep -q CONJ00046E err

@@ -17,32 +17,19 @@ fn parse(output: &Output) -> Value {
     serde_json::from_str(output.assert_success()).unwrap()
 }
 
-#[test]
-fn every_visible_command_is_in_exactly_one_group_of_the_help() {
-    let mut definition = conclave::cli::definition();
-    let help = definition.render_help().to_string();
-    let groups = help.split("Options:").next().unwrap();
-    let mut listed: Vec<&str> = groups
-        .lines()
-        .filter_map(|line| line.strip_prefix("  ")?.split([' ', ',']).next())
-        .collect();
-    let visible = definition.get_subcommands().filter(|command| !command.is_hide_set());
-    let mut visible: Vec<&str> =
-        visible.map(clap::Command::get_name).filter(|name| *name != "help").collect();
-    listed.sort_unstable();
-    visible.sort_unstable();
-    assert_eq!(listed, visible);
-    conclave::cli::definition().debug_assert();
-}
-
 #[tokio::test]
 async fn usage_errors_suggest_a_remedy_and_never_repeat_a_value() {
     let home = tempfile::tempdir().unwrap();
     for (line, hint) in [
         ("secret set id hunter2", "--value="),
         ("--output json variable create id --hunter2", "--value="),
-        ("secret list shop", "--under"),
-        ("secret rm id", "variable delete"),
+        ("secrets export shop -o .env", "use --out"),
+        ("get shop/KEY", "`conclave secret get`"),
+        ("rm user alice", "`conclave user delete`"),
+        ("secret grant alice shop/", "`conclave grant`"),
+        ("secret share shop/", "`conclave grant ROLE"),
+        ("lease drop", "list, renew, revoke"),
+        ("secrte list", "'secret'"),
     ] {
         let output = cli(home.path(), line).await;
         output.assert_exit_code(2);

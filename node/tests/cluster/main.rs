@@ -14,6 +14,7 @@ mod exposure_marks;
 mod failover;
 mod fixture;
 mod followers;
+mod grammar;
 mod import;
 mod joining;
 mod key_rotation;

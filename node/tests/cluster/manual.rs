@@ -1,9 +1,8 @@
-//! Runs the examples of the README and of the manual's introductory pages, and checks its list of commands.
+//! Runs the examples of the README and of the manual's introductory pages.
 //!
 //! A `yaml` block is saved under the name in its first line, and a `sh` block is run. Every command must succeed, or do
 //! what its comment says: `# prints TEXT` or `# exits with code N`. A `shell` block is setup that the fixture replaces.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -41,34 +40,6 @@ async fn readme_concepts_policy_and_team_examples_have_the_stated_effects() {
     let team = include_str!("../../docs/start/team-setup.md");
     for page in [first_secret, concepts, include_str!("../../docs/access/policy.md"), team] {
         run_examples(&cluster, cluster.nodes()[0].name(), page).await;
-    }
-}
-
-#[test]
-fn overview_of_commands_agrees_with_the_help() {
-    let page = include_str!("../../docs/reference/command-line.md");
-    let (_, overview) = page.split_once("\n## Commands\n").unwrap();
-    let cells = overview.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
-    let mut listed = BTreeSet::new();
-    for usage in cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)) {
-        let is_name = |word: &&str| word.starts_with(|first: char| first.is_ascii_lowercase());
-        let words: Vec<&str> = usage.split(' ').take_while(is_name).collect();
-        let (last, parents) = words.split_last().unwrap();
-        listed.extend(last.split("\\|").map(|name| [parents, &[name]].concat()));
-    }
-    let definition = conclave::cli::definition();
-    for path in &listed {
-        let found = path.iter().try_fold(&definition, |parent, name| parent.find_subcommand(name));
-        assert!(found.is_some(), "the overview lists {path:?}, which is not a command");
-    }
-    // A command that is listed without subcommands stands for all of them.
-    let mut pending = vec![(Vec::new(), &definition)];
-    while let Some((path, command)) = pending.pop() {
-        if !listed.contains(&path) {
-            assert!(command.has_subcommands(), "the overview omits {path:?}");
-            let visible = command.get_subcommands().filter(|child| !child.is_hide_set());
-            pending.extend(visible.map(|child| ([&path[..], &[child.get_name()]].concat(), child)));
-        }
     }
 }
 

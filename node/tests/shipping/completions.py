@@ -34,7 +34,7 @@ assert not list(home.iterdir())
 assert "bash, zsh, fish" in refusal(2, CONCLAVE, "completions", "csh")
 
 for start, rest in [("conclave cluster tra", "nsfer-leader"), ("conclave cluster seed --mi", "nutes"),
-                    ("conclave ldap-sync hi", "story")]:
+                    ("conclave user ldap-sync hi", "story")]:
     completes(["bash", "--norc", "-i"], "source <(conclave completions bash)", start, rest)
     completes(["zsh", "-fi"], "autoload compinit; compinit -u; source <(conclave completions zsh)", start, rest)
     assert rest in run("fish", "--no-config", "-c", f"conclave completions fish | source; complete -C '{start}'")

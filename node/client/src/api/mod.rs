@@ -527,7 +527,7 @@ pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
         return Failure::new(
             Exit::Unauthenticated,
             format!(
-                "401 Unauthorized. Unable to authenticate: check the account name ({account}), \
+                "unable to authenticate: check the account name ({account}), \
                  the login name, and the password or API key. A user who needs a second factor must log in with a password and a code. \
                  An administrator can find the cause, \
                  such as a disabled authenticator, with `conclave audit query`"

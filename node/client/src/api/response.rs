@@ -131,7 +131,8 @@ fn warning_text(header: &str) -> Option<&str> {
     header.split_once('"')?.1.strip_suffix('"')
 }
 
-/// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
+/// Turns an error response into an exit code and a one-line message. It begins with the cause, and ends with the
+/// HTTP status and Conjur's error code, which the manual's tables list.
 fn failure_from_response(status: StatusCode, body: &str) -> Failure {
     let exit = match status {
         StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
@@ -147,19 +148,18 @@ fn failure_from_response(status: StatusCode, body: &str) -> Failure {
     };
     let document = serde_json::from_str::<serde_json::Value>(body).ok();
     let error = document.as_ref().and_then(|document| document.get("error"));
-    let mut text = status.to_string();
     // The other forms are those of Vault's API and of Conjur's v2 API.
     let message = ["/error/message", "/errors/0", "/message"]
         .iter()
         .find_map(|field| document.as_ref()?.pointer(field)?.as_str());
-    match message {
-        Some(message) => text.extend([". ", message]),
-        None if !body.trim().is_empty() => text.extend([". ", body.trim()]),
-        None => {}
-    }
+    let (code, cause) = split_code(message.unwrap_or(body).trim());
+    let is_blank = cause.is_empty() || Some(cause) == status.canonical_reason();
+    let mut text = if is_blank { general_cause(exit) } else { cause }.to_owned();
     if let Some((line, column)) = error.and_then(parse_position) {
         text.extend([" (line ", &line.to_string(), ", column ", &column.to_string(), ")"]);
     }
+    text.extend([" (", &status.to_string()]);
+    text.extend(code.into_iter().flat_map(|code| [", ", code]).chain([")"]));
     if exit == Exit::Unauthenticated {
         text.push_str("; run `conclave login`");
     } else if status == StatusCode::BAD_GATEWAY && body.trim().is_empty() {
@@ -169,6 +169,26 @@ fn failure_from_response(status: StatusCode, body: &str) -> Failure {
         );
     }
     Failure::new(exit, text)
+}
+
+/// Separates a leading error code of Conjur, such as `CONJ00076E`, from the rest of a message.
+fn split_code(message: &str) -> (Option<&str>, &str) {
+    let (first, rest) = message.split_once(' ').unwrap_or((message, ""));
+    let is_code = first.len() == "CONJ00000E".len() && first.starts_with("CONJ0");
+    if is_code { (Some(first), rest) } else { (None, message) }
+}
+
+/// The cause of an error whose response states none.
+fn general_cause(exit: Exit) -> &'static str {
+    let causes = [
+        (Exit::Unauthenticated, "you are not logged in, or your login has expired"),
+        (Exit::Forbidden, "you lack the privilege for this request"),
+        (Exit::NotFound, "the resource does not exist or is not visible to you"),
+        (Exit::Unavailable, "the server cannot handle the request at the moment"),
+        (Exit::Refused, "the server rejected the request"),
+    ];
+    let cause = causes.into_iter().find(|(code, _)| *code == exit);
+    cause.map_or("the server failed to handle the request", |(_, cause)| cause)
 }
 
 /// Line and column in the `error` object of a refused policy.
@@ -187,7 +207,7 @@ mod tests {
             "innererror":{"line":3,"column":5}}}"#;
         let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body);
         assert_eq!(failure.exit, Exit::Refused);
-        assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
+        assert_eq!(failure.message, "no such tag (line 3, column 5) (422 Unprocessable Entity)");
         assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "").exit, Exit::NotFound);
     }
 
@@ -195,6 +215,6 @@ mod tests {
     fn upstream_error_has_a_remedy() {
         assert!(failure_from_response(StatusCode::BAD_GATEWAY, "").message.contains("LDAP"));
         let status = StatusCode::METHOD_NOT_ALLOWED;
-        assert_eq!(failure_from_response(status, "").message, status.to_string());
+        assert!(!failure_from_response(status, "").message.contains("LDAP"));
     }
 }

@@ -75,12 +75,14 @@ impl FullId {
         }
     }
 
+    /// As [`resource_or_folder`], but a name with a colon needs its kind. For commands that would report a misspelled
+    /// kind as "false".
+    pub(crate) fn parse_resource(account: &str, text: &str) -> Result<Self, Failure> {
+        Self::parse_with_folders(account, (!text.contains(':')).then_some("variable"), text)
+    }
+
     /// As [`Self::parse`], but text that has no kind and ends with a slash is a folder.
-    pub(crate) fn parse_with_folders(
-        account: &str,
-        kind: Option<&str>,
-        text: &str,
-    ) -> Result<Self, Failure> {
+    fn parse_with_folders(account: &str, kind: Option<&str>, text: &str) -> Result<Self, Failure> {
         let folder_kind = ResourceKind::Folder.as_str();
         let kind = if text.ends_with('/') { Some(folder_kind) } else { kind };
         let id = Self::parse(account, kind, text).map_err(|failure| {

@@ -131,7 +131,7 @@ impl ExitCodeArgs {
 /// Arguments of `resource permitted-roles`.
 #[derive(Debug, Args)]
 pub struct PermittedRolesArgs {
-    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
+    /// ID of a secret, a folder with a trailing slash, or KIND:ID for any other resource.
     id: String,
     /// Privilege, such as read, execute or update.
     privilege: String,
@@ -140,7 +140,7 @@ pub struct PermittedRolesArgs {
 /// Arguments of `check`.
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
+    /// ID of a secret, a folder with a trailing slash, or KIND:ID for any other resource.
     id: String,
     /// Privilege, such as read, execute or update.
     privilege: String,
@@ -295,7 +295,7 @@ async fn fetch_all(
 /// When the server refuses.
 pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<(), Failure> {
     let path = |account: &str, id: &str| -> Result<String, Failure> {
-        Ok(format!("/resources/{}", FullId::parse_with_folders(account, None, id)?.path()))
+        Ok(format!("/resources/{}", FullId::parse_resource(account, id)?.path()))
     };
     match command {
         ResourceCommand::Show(IdArg { id }) => {
@@ -304,7 +304,7 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
         }
         ResourceCommand::Exists(args) => {
             let session = Session::open().await?;
-            let id = FullId::parse_with_folders(session.api.account(), None, &args.id.id)?;
+            let id = FullId::parse_resource(session.api.account(), &args.id.id)?;
             args.verdict.show_result(output, "exists", lookup::exists(&session, &id).await?)
         }
         ResourceCommand::PermittedRoles(args) => {
@@ -326,7 +326,7 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
 /// When the server refuses the request.
 pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure> {
     let answer = session::send(|api| {
-        let id = FullId::parse_with_folders(api.account(), None, &args.id)?;
+        let id = FullId::parse_resource(api.account(), &args.id)?;
         let role =
             args.role.map(|role| FullId::parse_role(api.account(), None, &role)).transpose()?;
         Ok(ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))

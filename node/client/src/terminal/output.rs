@@ -24,6 +24,7 @@ const CANNOT_WRITE: &str = "cannot write to standard output";
 pub enum OutputFormat {
     /// Human-readable text.
     #[default]
+    #[value(alias = "table")]
     Text,
     /// JSON.
     Json,

@@ -5,54 +5,42 @@ use std::fmt::Write as _;
 use clap::Command;
 use conclave_common::exit::EXIT_CODES;
 
-const GROUPS: [(&str, &[&str]); 7] = [
+use super::tree;
+
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Connection commands", &["init", "login", "logout", "status"]),
+    ("Secret commands", &["secret", "run", "watch", "history", "undo"]),
     (
-        "Everyday commands",
-        &["init", "login", "logout", "status", "whoami", "variable", "list", "watch", "run"],
+        "Access commands",
+        &["user", "group", "app", "grant", "revoke", "access", "review", "request", "policy"],
     ),
-    (
-        "Access control commands",
-        &[
-            "user", "group", "app", "grant", "revoke", "request", "policy", "undo", "role",
-            "resource", "access", "diff", "check", "lease",
-        ],
-    ),
-    (
-        "Authentication commands",
-        &["host", "hostfactory", "authenticator", "ldap-sync", "authenticate", "pubkeys"],
-    ),
-    ("Certificate commands", &["cert", "mesh"]),
-    (
-        "Operator commands",
-        &[
-            "server",
-            "cluster",
-            "site",
-            "audit",
-            "history",
-            "config",
-            "account",
-            "unseal",
-            "keys",
-            "backup",
-            "restore",
-            "import",
-            "kubernetes",
-        ],
-    ),
-    ("Compatibility commands", &["authn", "connect"]),
-    ("Other commands", &["dev", "version", "completions", "man-pages"]),
+    ("Service commands", &["authenticator", "lease", "cert", "audit", "migrate"]),
+    ("Operator commands", &["dev", "server", "cluster", "backup"]),
 ];
 
-const FOOTER: &str = "Run `conclave COMMAND --help` for more information about a command.";
+/// The width of the column of names, and of the lines of verbs beside it.
+const NAME_WIDTH: usize = 13;
+const VERBS_WIDTH: usize = 80;
+
+const FOOTER: &str = "\
+Run `conclave COMMAND --help` for more information about a command.
+To set up shell completion, run `conclave completions --help`.";
 const SERVER_FOOTER: &str = "\nTo try Conclave on this machine, run `conclave dev`.";
 
 const EXAMPLES: &str = "\
-Store and read a secret:
+Examples (a trailing slash means a folder and everything below it):
   conclave init -u https://conclave.example.com -a acme -c root.pem
-  conclave login admin
-  conclave secret create db/password
-  conclave secret get db/password";
+  conclave login alice
+  conclave secret create shop/prod/DB_PASSWORD        # prompt for the value, or use --value or --file
+  conclave secret import .env shop/dev/
+  conclave secret copy shop/dev/ shop/staging/
+  conclave secret restore shop/prod/DB_PASSWORD --version 1
+  conclave run --from shop/dev/ -- ./server
+  conclave app create shop/web --secret shop/prod/
+  conclave grant group:developers shop/dev/ --write
+  conclave request create on-call --ttl 2h --reason INC-42
+  conclave audit query shop/prod/ --operation read --since 7d
+  conclave policy load root policy.yml --dry-run";
 
 const SERVER_EXAMPLES: &str = "
 
@@ -69,17 +57,43 @@ pub(crate) fn with_groups(command: Command) -> Command {
     for (heading, names) in GROUPS {
         let _infallible = writeln!(template, "\n{header}{heading}:{header:#}");
         for entry in names.iter().filter_map(|name| command.find_subcommand(name)) {
-            let names = entry.get_name_and_visible_aliases().join(", ");
+            let name = entry.get_name();
             let about = entry.get_about().unwrap_or_default();
-            let _infallible = writeln!(template, "  {literal}{names:16}{literal:#}  {about}");
+            let _infallible =
+                writeln!(template, "  {literal}{name:NAME_WIDTH$}{literal:#}  {about}");
+            for line in verb_lines(entry) {
+                let _infallible = writeln!(template, "  {:NAME_WIDTH$}    {line}", "");
+            }
         }
     }
     let _infallible = write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
     let of_server = |text| if command.find_subcommand("server").is_some() { text } else { "" };
     let footer = [FOOTER, of_server(SERVER_FOOTER)].concat();
     let examples = [EXAMPLES, of_server(SERVER_EXAMPLES)].concat();
+    // The suggestions for an unknown command follow this order too.
+    let order =
+        |name: &str| GROUPS.iter().flat_map(|(_, names)| *names).position(|one| *one == name);
     command
+        .mut_subcommands(|entry| {
+            let position = order(entry.get_name()).unwrap_or(usize::MAX);
+            entry.display_order(position)
+        })
         .help_template(template)
         .after_long_help([&examples, EXIT_CODES, &footer].join("\n\n"))
-        .after_help(footer)
+        .after_help([EXAMPLES, &footer].join("\n\n"))
+}
+
+fn verb_lines(noun: &Command) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for verb in tree::visible(noun).into_iter().map(Command::get_name) {
+        match lines.last_mut() {
+            Some(line) if line.len() + verb.len() < VERBS_WIDTH => line.extend([", ", verb]),
+            Some(line) => {
+                line.push(',');
+                lines.push(verb.to_owned());
+            }
+            None => lines.push(verb.to_owned()),
+        }
+    }
+    lines
 }

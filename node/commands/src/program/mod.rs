@@ -2,10 +2,12 @@
 
 pub(crate) mod completions;
 mod help;
+mod tree;
 mod usage_hints;
 pub(crate) mod version;
 
 use std::ffi::OsString;
+use std::io::{IsTerminal as _, stderr};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
@@ -14,6 +16,10 @@ use conclave_client::terminal::output::{OutputFormat, check_write, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use tokio::runtime::{Builder, Runtime};
+
+/// The commands that print no result of their own, so that the output format applies only to their errors.
+const WITHOUT_RESULT: [&[&str]; 5] =
+    [&["run"], &["server"], &["cert", "follow"], &["completions"], &["kubernetes"]];
 
 /// The arguments of `conclave`.
 #[derive(Debug, Parser)]
@@ -24,9 +30,12 @@ use tokio::runtime::{Builder, Runtime};
     arg_required_else_help = true
 )]
 pub struct Cli<C: Subcommand> {
-    /// Output format.
+    /// Output format. The short form is -o.
     #[arg(long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     output: OutputFormat,
+    /// Same as --output json.
+    #[arg(long, global = true, conflicts_with = "output")]
+    json: bool,
     /// The command.
     #[command(subcommand)]
     pub command: C,
@@ -35,7 +44,7 @@ pub struct Cli<C: Subcommand> {
 impl<C: Subcommand> Cli<C> {
     /// All commands and options, with their help.
     pub fn definition() -> clap::Command {
-        help::with_groups(Self::command())
+        help::with_groups(tree::arrange(Self::command()))
     }
 
     /// Parses a command line; the first argument is the program's name.
@@ -46,16 +55,29 @@ impl<C: Subcommand> Cli<C> {
         definition: fn() -> clap::Command,
         mut args: Vec<OsString>,
     ) -> Result<Self, clap::Error> {
-        if args
-            .get(1)
-            .is_some_and(|command| command == "mesh" || command == "connect" || command == "ca")
-        {
-            args.iter_mut().skip(2).for_each(accept_single_hyphen);
-        }
+        accept_single_hyphens(&mut args);
         let mut matches = definition()
             .try_get_matches_from(&args)
-            .map_err(|error| escape_arguments(usage_hints::add(error, definition(), &args)))?;
-        Self::from_arg_matches_mut(&mut matches)
+            .map_err(|error| escape_arguments(usage_hints::add(error, &definition(), &args)))?;
+        let short_output = tree::short_output(&matches);
+        let selected = tree::selected(&matches);
+        let without_result = WITHOUT_RESULT.iter().find(|path| selected.starts_with(path));
+        if let Some(declared) = tree::declared_spelling(&selected, &args) {
+            matches = tree::with_conventions(Self::command()).try_get_matches_from(declared)?;
+        }
+        let mut cli = Self::from_arg_matches_mut(&mut matches)?;
+        cli.output = if cli.json { OutputFormat::Json } else { short_output.unwrap_or(cli.output) };
+        // A script may parse standard error as JSON.
+        if let Some(path) = without_result
+            && cli.output == OutputFormat::Json
+            && stderr().is_terminal()
+        {
+            print_note(format_args!(
+                "Note: `conclave {}` has no JSON output. The format applies only to its errors.",
+                path.join(" ")
+            ));
+        }
+        Ok(cli)
     }
 
     /// The chosen output format.
@@ -103,12 +125,17 @@ fn escape_arguments(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Consul's options have one hyphen.
-fn accept_single_hyphen(argument: &mut OsString) {
-    let Some(text) = argument.to_str() else { return };
-    let is_long = text.len() > 2 && text.starts_with('-') && !text.starts_with("--");
-    if is_long {
-        *argument = format!("-{text}").into();
+/// The long options of Consul's commands have one hyphen.
+fn accept_single_hyphens(args: &mut [OsString]) {
+    let words: Vec<_> = tree::word_positions(args).map_while(|at| args[at].to_str()).collect();
+    if !matches!(words[..], ["mesh" | "connect" | "ca", ..] | ["cert", "mesh", ..]) {
+        return;
+    }
+    for argument in args.iter_mut().skip(1) {
+        let Some(text) = argument.to_str() else { continue };
+        if text.len() > 2 && text.starts_with('-') && !text.starts_with("--") {
+            *argument = format!("-{text}").into();
+        }
     }
 }
 

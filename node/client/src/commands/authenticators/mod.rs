@@ -223,10 +223,7 @@ async fn set_enabled(
         // This route also returns 401 if the webservice does not exist.
         return Err(Failure::new(
             Exit::NotFound,
-            format!(
-                "401 Unauthorized. The webservice conjur/{} does not exist or is not visible to you",
-                args.id()
-            ),
+            format!("the webservice conjur/{} does not exist or is not visible to you", args.id()),
         ));
     }
     let stays_enabled = !on && answer.has_warnings;

@@ -238,7 +238,7 @@ async fn create_host(args: HostCreateArgs, output: OutputFormat) -> Result<(), F
     if answer.status == reqwest::StatusCode::UNAUTHORIZED {
         return Err(Failure::new(
             Exit::Unauthenticated,
-            "401 Unauthorized. The token is unknown, expired, used up, or not valid from this \
+            "the token is unknown, expired, used up, or not valid from this \
              address; create a new one with `conclave hostfactory tokens create`",
         ));
     }

@@ -1,7 +1,6 @@
 //! `connect ca …`: the CA of the service mesh, with the options, output and exit codes of Consul's command.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -22,7 +21,7 @@ use crate::config::settings::{Settings, replace_private_file};
 use crate::environment::{ClientEnvironment, ConsulEnvironment};
 use crate::files::x509::{X509File, read_csr};
 use crate::session;
-use crate::terminal::output::{print, print_document, print_note, print_verbatim_line};
+use crate::terminal::output::{OutputFormat, print_document, print_verbatim_line};
 
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 /// The provider whose keys are in the cluster.
@@ -35,15 +34,15 @@ const PRETTY: &str = "?pretty";
 /// Examples of `connect ca`.
 pub const CA_EXAMPLES: &str = "\
 Examples:
-  conclave mesh roots --pem > roots.pem
-  conclave mesh leaf web --out /etc/web/tls
-  conclave mesh get-config > ca.json
-  conclave mesh set-config --config-file ca.json
-  conclave mesh set-root --root-cert root.pem --private-key root.key
-  conclave mesh rotate
-  export CONSUL_HTTP_TOKEN=$(conclave mesh token)
+  conclave cert mesh roots --pem > roots.pem
+  conclave cert mesh leaf web --out /etc/web/tls
+  conclave cert mesh get-config > ca.json
+  conclave cert mesh set-config --config-file ca.json
+  conclave cert mesh set-root --root-cert root.pem --private-key root.key
+  conclave cert mesh rotate
+  export CONSUL_HTTP_TOKEN=$(conclave cert mesh token)
 
-`conclave mesh` and `conclave connect ca` are equivalent. As in Consul, long options can be written with
+`conclave cert mesh` and `conclave connect ca` are equivalent. As in Consul, long options can be written with
 a single hyphen, and a failed request exits with code 1.";
 
 /// Commands of the service mesh.
@@ -151,32 +150,21 @@ pub enum CaCommand {
 /// `conclave connect …`.
 ///
 /// # Errors
-/// When standard output is closed.
-pub async fn connect(command: ConnectCommand) -> Result<ExitCode, Failure> {
+/// As [`ca`].
+pub async fn connect(command: ConnectCommand, output: OutputFormat) -> Result<(), Failure> {
     let ConnectCommand::Ca(args) = command;
-    ca(args).await
-}
-
-/// `conclave connect ca …`. Errors are written as Consul's command does, with exit code 1.
-///
-/// # Errors
-/// When standard output is closed.
-pub async fn ca(args: CaArgs) -> Result<ExitCode, Failure> {
-    match run(&args).await {
-        Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(failure) if failure.exit == Exit::BrokenPipe => Err(failure),
-        Err(failure) => {
-            print_note(Text::document(&failure.message));
-            Ok(ExitCode::FAILURE)
-        }
-    }
+    ca(args, output).await
 }
 
 fn failed(text: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, text)
 }
 
-async fn run(args: &CaArgs) -> Result<(), Failure> {
+/// `conclave connect ca …`.
+///
+/// # Errors
+/// When a file is invalid, or the server refuses. The messages are those of Consul's command.
+pub async fn ca(args: CaArgs, output: OutputFormat) -> Result<(), Failure> {
     let server = &args.server;
     match &args.command {
         CaCommand::GetConfig => {
@@ -188,7 +176,7 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
                 config_file.as_ref().ok_or_else(|| failed("The -config-file flag is required"))?;
             let body = read_config(file, *force_without_cross_signing)?;
             server.configure(body).await?;
-            print("Configuration updated!")
+            output.show(&json!({ "updated": true }), || "Configuration updated!")
         }
         CaCommand::SetRoot { root_cert, private_key, force_without_cross_signing } => {
             let root = X509File::read(root_cert)?.into_certificates()?;
@@ -196,11 +184,12 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             let found = server.get(CONFIGURATION, "Error querying CA configuration").await?;
             let body = with_root(&found, &root, &key, *force_without_cross_signing)?;
             server.configure(body).await?;
-            print("The new root is active.")
+            output.show(&json!({ "rotated": true }), || "The new root is active.")
         }
         CaCommand::Roots { pem: true } => {
             let found = server.get("/v1/connect/ca/roots?pem=true", "Error querying roots").await?;
-            print_document(&found)
+            let pem = String::from_utf8_lossy(&found);
+            output.show(&json!({ "pem": pem }), || Text::document(&pem))
         }
         CaCommand::Roots { pem: false } => {
             let found = server.show("/v1/connect/ca/roots", "Error querying roots").await?;
@@ -214,7 +203,11 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             };
             let found = server.get(&path, what).await?;
             let roots = server.get("/v1/connect/ca/roots", "Error querying roots").await?;
-            write_files(directory, &found, &roots)
+            write_files(directory, &found, &roots)?;
+            let shown = directory.display().to_string();
+            output.show(&json!({ "directory": shown }), || {
+                format!("Wrote cert.pem, key.pem and roots.pem to {shown}.")
+            })
         }
         CaCommand::Sign { request } => {
             let body = json!({"CSR": read_csr(request)?.to_pem()}).to_string().into_bytes();
@@ -222,25 +215,27 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             let request = request.bytes(Zeroizing::new(body));
             let signed = server.send(request, "Error getting the certificate").await?;
             let signed = read_document(&signed)?;
-            print(Text::document(signed["CertPEM"].as_str().unwrap_or_default().trim_end()))
+            output.show(&signed, || {
+                Text::document(signed["CertPEM"].as_str().unwrap_or_default().trim_end())
+            })
         }
         CaCommand::Rotate => {
             let request = ClientRequest::new(Method::PUT, "/v1/connect/ca/rotate");
             server.send(request, "Error replacing the root").await?;
-            print("The new root is active.")
+            output.show(&json!({ "rotated": true }), || "The new root is active.")
         }
         CaCommand::Revoke { serial, reason } => {
             let body = json!({"SerialNumber": serial, "Reason": reason}).to_string();
             let request = ClientRequest::new(Method::PUT, "/v1/connect/ca/revoke")
                 .bytes(Zeroizing::new(body.into_bytes()));
             server.send(request, "Error revoking the certificate").await?;
-            print(format_args!("Revoked {serial}."))
+            output.show(&json!({ "revoked": serial }), || format!("Revoked {serial}."))
         }
         CaCommand::Status => {
             let found = server.show("/v1/connect/ca/status", "Error querying the status").await?;
             print_document(&with_tabs(&found))
         }
-        CaCommand::Token => print_key_token(),
+        CaCommand::Token => print_key_token(output),
     }
 }
 
@@ -248,7 +243,7 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// When nobody is logged in with an API key.
-pub fn print_key_token() -> Result<(), Failure> {
+pub fn print_key_token(output: OutputFormat) -> Result<(), Failure> {
     let environment = ClientEnvironment::read();
     let settings = Settings::load(&environment)?;
     let entry = session::credentials(environment, &settings)?;
@@ -258,7 +253,10 @@ pub fn print_key_token() -> Result<(), Failure> {
     }
     let text = Zeroizing::new(format!("{}:{}", entry.login, *entry.api_key));
     let token = Zeroizing::new(format!("key.{}", URL_SAFE_NO_PAD.encode(text.as_bytes())));
-    print_verbatim_line(token.as_bytes())
+    match output {
+        OutputFormat::Text => print_verbatim_line(token.as_bytes()),
+        OutputFormat::Json => output.show(&json!({ "token": *token }), String::new),
+    }
 }
 
 impl ServerArgs {
@@ -396,5 +394,5 @@ fn write_files(directory: &Path, leaf: &[u8], roots: &[u8]) -> Result<(), Failur
     ] {
         replace_private_file(&directory.join(name), text.as_bytes())?;
     }
-    print(format_args!("Wrote cert.pem, key.pem and roots.pem to {}.", directory.display()))
+    Ok(())
 }

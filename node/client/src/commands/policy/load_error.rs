@@ -54,10 +54,7 @@ impl LoadError {
         let position =
             self.position.map(|(line, column)| format!(" (line {line}, column {column})"));
         let (name, position) = (input::name(file), position.unwrap_or_default());
-        Failure::new(
-            Exit::Refused,
-            format!("{name}: 422 Unprocessable Entity. {}{position}", self.message),
-        )
+        Failure::new(Exit::Refused, format!("{name}: {}{position}", self.message))
     }
 }
 

@@ -58,8 +58,8 @@ impl Batch {
             return Ok(false);
         }
         if response.status == StatusCode::FORBIDDEN {
-            let message = "403 Forbidden. The execute privilege is required on every variable; \
-                           verify it with `conclave check variable:ID execute`";
+            let message = "the execute privilege is required on every secret; \
+                           verify it with `conclave policy check-access ID execute`";
             return Err(Failure::new(Exit::Forbidden, message));
         }
         let etag = response.etag.take();
