@@ -55,7 +55,7 @@ function filters(query) {
   const hours = rangeOf(query)?.hours;
   return {
     user: text('user'),
-    subject: text('about').replace(/^secret:(?!.*:)/, 'variable:'),
+    subject: text('about'),
     msgid: text('sort'),
     result: text('failed') && 'failure',
     words: text('words'),
@@ -98,7 +98,7 @@ export function Audit({ address }) {
     return html`${hasGaps && html`<p class="callout warn">${GAPS}</p>`}
       ${records.length
         ? h(Records, { records })
-        : html`<div role="status">${h(EmptyState, { icon: 'audit', title }, 'Try a longer time range or fewer filters.')}</div>`}
+        : html`<div role="status">${h(EmptyState, { icon: 'audit', title }, `Try a longer time range or fewer filters.${/^[^:]*[^:/]$/.test(about) ? ` For everything in a folder, enter ${about}/.` : ''}`)}</div>`}
       <p class="pages">
         ${before && html`<a class="button" href=${linkWith({})}>Newest</a>`}
         ${next && html`<a class="button" href=${linkWith({ before: next })}>${records.length ? 'Older' : 'Search older events'}</a>`}
@@ -116,7 +116,7 @@ export function Audit({ address }) {
         <div class="audit-filters">
           <label>Search <input name="words" placeholder="Text or IP address" /></label>
           <label>Actor <input name="user" placeholder="alice or host/web" /></label>
-          <label>Resource <input name="about" placeholder="app/db/url" /></label>
+          <label>Resource <input name="about" placeholder="app/db/url or app/db/" /></label>
           <label>Event type <input name="sort" list="event-types" placeholder="All events" /></label>
           <label>Since <input name="since" type="datetime-local" /></label>
           <label>Until <input name="until" type="datetime-local" /></label>

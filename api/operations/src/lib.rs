@@ -5,6 +5,7 @@
 //! `node/docs/development/add-an-operation.md` explains how to add one.
 
 pub mod audit;
+pub mod audit_terms;
 pub mod cluster_history;
 pub mod exposure;
 pub mod health;

@@ -443,6 +443,9 @@ pub struct HistoryPage {
     /// Whether the requested range starts among entries that have expired.
     #[serde(default)]
     pub has_expired: bool,
+    /// Whether a filter was interpreted as a folder and everything below it. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_folder: bool,
     /// The matching entries, the oldest first.
     pub entries: Vec<HistoryItem>,
     /// The index to continue from; none at the end.

@@ -4,7 +4,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::audit::filter::{HistoryFilter, is_within, matches_id};
+use conclave_api_core::audit::filter::{
+    HistoryFilter, has_folder, is_within, matches_id, widen_to_folder,
+};
 use conclave_api_core::page_cache::{Cacheable, PageCache};
 use conclave_api_core::wire::time::{milliseconds, whole_seconds};
 use conclave_domain::access::rbac::Subject;
@@ -81,6 +83,9 @@ pub fn read_history(
     filter: &HistoryFilter,
     budget: Budget<'_>,
 ) -> Result<HistoryPage, StorageError> {
+    let mut filter = filter.clone();
+    widen_to_folder(view.state, auditor.map(|auditor| auditor.role.account()), &mut filter.about);
+    let filter = &filter;
     let unfinished = cache.find(view.state, |one: &Unfinished| one.entry.index == filter.from);
     let start = HistoryStart::read(view, unfinished.as_deref())?;
     let (page, deadline) = (empty_page(view, filter, start), Instant::now() + SEARCH_TIME);
@@ -131,6 +136,7 @@ fn empty_page(view: &View<'_>, filter: &HistoryFilter, start: HistoryStart) -> H
     HistoryPage {
         oldest: oldest.map(|(index, _)| index.0),
         has_expired,
+        has_folder: has_folder([&filter.about, &filter.role]),
         entries: Vec::new(),
         next: None,
         next_event: 0,

@@ -176,7 +176,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("except", Words, "A comma-separated list of event types to exclude")
             .query("hide_page_views", Words, "If true, exclude page views in the web console")
             .query("user", Words, "The role that sent the request")
-            .query("subject", Words, "The resource or role that the request was about")
+            .query("subject", Words, "The resource or role that the request was about. A trailing slash selects everything below a folder")
             .query("result", Words, "The result: success or failure")
             .query("paged", Words, "If true, return an object that includes pagination information")
             .responds(

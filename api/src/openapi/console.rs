@@ -67,7 +67,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("user", Words, "The role that sent the request")
             .query("operation", Words, "The operation, such as fetch")
             .query("result", Words, "The result: success or failure")
-            .query("subject", Words, "The resource or role that the request was about")
+            .query("subject", Words, "The resource or role that the request was about. A trailing slash selects everything below a folder")
             .query("request", Words, "The request ID")
             .query("msgid", Words, "The event type, such as authn")
             .query("words", Words, "Search for text in the message and client address")
@@ -78,7 +78,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("from_event", Number, "The value of next_event from the previous page")
             .query("to", Number, "The last log index")
             .query("role", Words, "The role that made the change")
-            .query("about", Words, "The resource or role that was changed")
+            .query("about", Words, "The resource or role that was changed. A trailing slash selects everything below a folder")
             .query("event", Words, "The event type, such as secret-version-added")
             .responds(200, json::<HistoryPage>(), "One page of changes, oldest first"),
         operation("ca.list", "List the CAs visible to the caller").responds(

@@ -1,5 +1,6 @@
 //! `/leases…` and `/lease-issuers…`: leases for the command line and the console.
 
+use conclave_api_core::audit::filter::{matches_id, widen_to_folder};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::leases::LeaseJobError;
 use conclave_api_core::request::authorize::require_privilege;
@@ -23,7 +24,7 @@ const PAGE_MAX: u32 = 1000;
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     own_account(call)?;
     let limit = call.number("limit", 1..=PAGE_MAX)?.unwrap_or(PAGE_DEFAULT) as usize;
-    let [prefix, variable, issuer, after] = ["prefix", "variable", "issuer", "after"]
+    let [prefix, mut variable, issuer, after] = ["prefix", "variable", "issuer", "after"]
         .map(|name| call.query.non_blank(name).map(str::to_owned));
     if let Some(after) =
         after.as_ref().filter(|id| !id.contains('/') || LeaseId::parse(id).is_none())
@@ -34,10 +35,11 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     }
     let now = call.services.lease_port()?.now();
     call.with_view(|view, caller| {
+        widen_to_folder(view.state, Some(&caller.account), &mut variable);
         let mut found =
             leases::list(view.state, caller, &prefix.unwrap_or_default(), after.as_deref())
                 .filter(|(_, lease)| {
-                    variable.as_ref().is_none_or(|id| id == lease.variable.identifier())
+                    variable.as_ref().is_none_or(|id| matches_id(&lease.variable.to_text(), id))
                 })
                 .filter(|(_, lease)| issuer.as_ref().is_none_or(|name| *name == lease.issuer))
                 .map(|(id, lease)| leases::describe(id, lease, now));

@@ -11,6 +11,9 @@ pub struct ChainPage {
     /// Whether the searched range may include records that retention has deleted. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_expired: bool,
+    /// Whether a filter was interpreted as a folder and everything below it. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_folder: bool,
     /// The number of the newest record in the chain.
     pub last: u64,
     /// The value of `from` that continues the search, or null if the search is complete.

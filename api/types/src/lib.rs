@@ -16,6 +16,7 @@ pub mod field;
 pub mod filters;
 pub mod folders;
 pub mod identities;
+pub mod ids;
 pub mod issuer_status;
 pub mod issuers;
 pub mod journal;

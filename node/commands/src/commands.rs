@@ -38,6 +38,7 @@ To manage the service mesh CA, use `conclave cert mesh`."
         subcommand,
         after_help = "\
 Examples:
+  conclave audit query shop/prod/ --operation read           # who read the secrets of a folder
   conclave audit query --result failure --since 7d
   conclave audit tail -f
   conclave audit verify --config n1.toml                     # exits with 1 if the trail was modified
@@ -56,7 +57,8 @@ Examples:
     #[command(after_help = "\
 Examples:
   conclave history                              # show the latest 100 changes
-  conclave history -r app/db/password  # filter by resource
+  conclave history app/db/password              # filter by resource
+  conclave history shop/prod/                   # filter by folder
   conclave history --from 4711 --to 4720        # filter by log index
   conclave history --role acme:user:alice --since 7d
   conclave history --event secret-version-added --json")]
@@ -124,7 +126,7 @@ Examples:
     /// Print changes as they happen, and optionally run a command for each.
     #[command(after_help = "\
 Examples:
-  conclave watch --prefix app
+  conclave watch app/
   conclave watch app/db/password --cursor-file db.cursor --exec 'systemctl reload app'
   conclave watch --after 120 --until 180  # show past changes and exit")]
     Watch(client::WatchArgs),
@@ -171,7 +173,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   conclave policy diff --from 7d
-  conclave policy diff --from 2026-11-01 --to 2026-12-01 --prefix app")]
+  conclave policy diff app/ --from 2026-11-01 --to 2026-12-01")]
     Diff(client::DiffArgs),
     /// Grant a role access to a secret, a folder or another resource.
     #[command(after_help = "\

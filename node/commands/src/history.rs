@@ -12,14 +12,14 @@ use conclave_operations::results::HistoryItem;
 
 use crate::connection::Connection;
 use crate::connection::config_arg::ConfigArg;
-use crate::search::{Newest, TimeRange, parse_id};
+use crate::search::{Newest, TimeRange, check_folders, note_widening, parse_id, suggest_folder};
 
 /// Arguments of `history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// Resource or role whose changes to show. The account and kind are optional.
+    /// Secret, folder (with a trailing slash), role or other resource whose changes to show.
     #[arg(value_parser = parse_id, conflicts_with = "resource")]
     id: Option<String>,
     /// Same as the ID argument.
@@ -60,7 +60,9 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
     }
     let filter = HistoryFilter { from, from_event: 0, to, role, about, event, since, until };
     let mut connection = Connection::open(&args.config).await?;
-    let extent = connection.history(&HistoryFilter { to: Some(0), ..filter.clone() }).await?;
+    let extent = connection.history(&HistoryFilter { to: Some(0), ..filter.clone() }).await;
+    let extent = extent.map_err(with_alternatives)?;
+    note_widening(filter.about.as_deref(), filter.role.as_deref(), extent.has_folder);
     if extent.has_expired {
         print_note(format_args!(
             "The results may be incomplete, because the changes before log index {} have expired \
@@ -94,8 +96,19 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
         ));
     } else if newest.items.is_empty() {
         print_note("No matching changes.");
+        suggest_folder(filter.about.as_deref());
     }
     Ok(())
+}
+
+/// Most developers lack the privilege for the history, but can see the changes of their own secrets.
+fn with_alternatives(failure: Failure) -> Failure {
+    if !matches!(failure.exit, Exit::Forbidden | Exit::NotFound) {
+        return failure;
+    }
+    let hint = "Without that privilege, `conclave undo` lists the recent changes that you can undo, \
+                and `conclave secret versions ID` lists the versions of a secret.";
+    Failure::with_text(failure.exit, &Text::document(&failure.message).then(hint))
 }
 
 /// Visits the matching entries, and joins those that took several pages.
@@ -107,6 +120,7 @@ async fn read_to_end(
     let mut pending: Option<HistoryItem> = None;
     loop {
         let page = connection.history(&filter).await?;
+        check_folders(filter.about.as_deref(), filter.role.as_deref(), page.has_folder)?;
         for entry in page.entries {
             if let Some(start) = pending.as_mut().filter(|start| start.index == entry.index) {
                 start.events.extend(entry.events);

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use clap::Args;
+use conclave_api_types::ids::IdFilter;
 use conclave_api_types::time::milliseconds;
 use conclave_client::args::times::past_time;
+use conclave_client::terminal::output::print_note;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::types::id::ResourceKind;
 use conclave_domain::types::time::Timestamp;
 
 /// The options `--since` and `--until`.
@@ -35,40 +36,46 @@ impl TimeRange {
     }
 }
 
-/// Refuses an ID that is empty or has an unknown kind, which would match nothing. `secret` means `variable`, and a
-/// trailing slash marks a folder.
+/// Refuses a filter that would match nothing, and replaces the aliases of kinds, which earlier releases do not know.
 pub(super) fn parse_id(text: &str) -> Result<String, String> {
-    if let Some(path) =
-        text.strip_suffix('/').filter(|path| !path.is_empty() && !path.contains(':'))
-    {
-        return Ok(format!("folder:{path}"));
+    let filter = IdFilter::new(text);
+    filter.check().map(|()| filter.id().to_string())
+}
+
+fn is_folder(filter: Option<&str>) -> bool {
+    filter.is_some_and(|text| IdFilter::new(text).folder().is_some())
+}
+
+/// A node of an earlier release compares a folder like any other ID, and so would find nothing.
+pub(super) fn check_folders(
+    subject: Option<&str>,
+    role: Option<&str>,
+    has_folder: bool,
+) -> Result<(), Failure> {
+    if (is_folder(subject) || is_folder(role)) && !has_folder {
+        let message = "the node runs an earlier release, which cannot filter by folder; use an \
+                       upgraded node, or specify one ID";
+        return Err(Failure::new(Exit::Unavailable, message));
     }
-    let mut parts: Vec<&str> = text.splitn(3, ':').collect();
-    let has_kind = parts.iter().take(2).any(|part| part.parse::<ResourceKind>().is_ok());
-    // An account can be named `secret` too.
-    let is_full = matches!(parts[..], [_, kind, _] if kind.parse::<ResourceKind>().is_ok());
-    let alias = match parts[..] {
-        ["secret", _, ..] if !is_full => Some(0),
-        [_, "secret", _] if !has_kind => Some(1),
-        _ => None,
-    };
-    if let Some(kind) = alias.and_then(|at| parts.get_mut(at)) {
-        *kind = "variable";
-        return parse_id(&parts.join(":"));
+    Ok(())
+}
+
+/// Says so if the node has taken a path without a slash for a folder.
+pub(super) fn note_widening(subject: Option<&str>, role: Option<&str>, has_folder: bool) {
+    if let Some(path) = subject.filter(|_| has_folder && !is_folder(subject) && !is_folder(role)) {
+        print_note(format_args!(
+            "{path} is a folder, so everything below it is included. For a deleted resource of \
+             that name, specify KIND:{path}."
+        ));
     }
-    // Host logins, serial numbers, IPv6 addresses and URLs can contain colons too.
-    let is_other = text.starts_with("host/")
-        || text.contains("://")
-        || text.chars().all(|c| c == ':' || c.is_ascii_hexdigit());
-    if text.trim().is_empty() || text.ends_with(':') || text.contains(':') && !has_kind && !is_other
-    {
-        return Err(
-            "expected ID, KIND:ID or ACCOUNT:KIND:ID, with a kind such as variable, user, \
-                    host, group or policy"
-                .to_owned(),
-        );
+}
+
+/// For an empty result: the path may be a policy or a deleted folder, which the node does not take for a folder.
+pub(super) fn suggest_folder(subject: Option<&str>) {
+    if let Some(text) = subject.filter(|_| !is_folder(subject)) {
+        let path = IdFilter::new(text).id().name;
+        print_note(format_args!("To search everything below a folder, add a slash: {path}/"));
     }
-    Ok(text.to_owned())
 }
 
 /// The last results of a search that runs from old to new.

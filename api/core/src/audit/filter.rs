@@ -5,10 +5,13 @@ use std::ops::ControlFlow;
 
 pub use conclave_api_types::audit::{ChainPage, ChainRecord};
 pub use conclave_api_types::filters::{AuditFilter, HistoryFilter, RESULTS, is_within};
+use conclave_api_types::ids::IdFilter;
+use conclave_domain::access::folder;
 use conclave_domain::model::audit::AuditRecord;
+use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::digest::hex;
-use conclave_domain::types::id::AccountName;
+use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 use conclave_storage::StorageError;
 use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
 
@@ -18,6 +21,10 @@ use super::stored_record::StoredRecord;
 pub const PAGE_RECORDS_MAX: usize = 4096;
 /// Most bytes of audit records that one request reads.
 pub const PAGE_BYTES_MAX: usize = 2 << 20;
+/// Most audit records that one request skips without parsing them.
+const PAGE_SKIPPED_MAX: usize = 1 << 17;
+/// Operations that a filter selects by an everyday word too: the word, and the operation.
+const OPERATION_ALIASES: [(&str, &str); 2] = [("read", "fetch"), ("write", "update")];
 /// Operations that change nothing and return no secret.
 const VIEW_OPERATIONS: [&str; 10] =
     ["access", "check", "generate", "get", "graph", "list", "list-cas", "read", "show", "watch"];
@@ -62,7 +69,11 @@ impl AuditSearch for AuditFilter {
     ) -> Result<ChainPage, StorageError> {
         let words = self.lowercase_words();
         let (mut records, mut examined, mut bytes) = (Vec::new(), 0, 0);
+        let mut sieve = FolderSieve::new(self);
         let visit = |number, record: AuditRecord| {
+            if let Some(flow) = sieve.skip(&record.text, budget) {
+                return flow;
+            }
             examined += 1;
             bytes += record.text.len();
             if matches(self, account, &words, &record) {
@@ -85,7 +96,14 @@ impl AuditSearch for AuditFilter {
         let remaining =
             chain.search(&self.query(), self.from..u64::MAX, Order::OldestFirst, visit)?.remaining;
         let has_expired = self.from < chain.head.first && self.retention_boundary(chain)?.is_some();
-        Ok(ChainPage { has_expired, last: chain.head.last, next: remaining.min(), records })
+        let has_folder = has_folder([&self.subject, &self.user]);
+        Ok(ChainPage {
+            has_expired,
+            has_folder,
+            last: chain.head.last,
+            next: remaining.min(),
+            records,
+        })
     }
 
     fn retention_boundary(&self, chain: AuditChain<'_>) -> Result<Option<String>, StorageError> {
@@ -115,6 +133,8 @@ impl AuditSearch for AuditFilter {
             ids: ids
                 .into_iter()
                 .filter_map(|(fields, id)| Some((&fields[..], id.as_deref()?)))
+                // The index has only whole IDs.
+                .filter(|(_, id)| IdFilter::new(id).folder().is_none())
                 .collect(),
         }
     }
@@ -132,11 +152,14 @@ impl AuditSearch for AuditFilter {
         };
         let is_by = |user| record.user.as_deref().is_some_and(|id| matches_id(id, user));
         let is_about = |subject| record.subject.iter().any(|(_, id)| matches_id(id, subject));
+        let is_operation = |name: &str| {
+            name == record.operation || OPERATION_ALIASES.contains(&(name, &record.operation))
+        };
         !(self.hide_page_views && is_page_view(record))
             && self.msgid.as_ref().is_none_or(|msgid| *msgid == record.msgid)
             && self.user.as_deref().is_none_or(is_by)
             && self.subject.as_deref().is_none_or(is_about)
-            && self.operation.as_ref().is_none_or(|operation| *operation == record.operation)
+            && self.operation.as_deref().is_none_or(is_operation)
             && self.result.as_ref().is_none_or(|result| *result == record.result)
             && self.request.as_ref().is_none_or(|request| *request == record.request_id)
             && is_within(&record.at, self.since.as_deref(), self.until.as_deref())
@@ -168,12 +191,62 @@ fn is_page_view(record: &StoredRecord) -> bool {
         && VIEW_OPERATIONS.contains(&record.operation.as_str())
 }
 
-/// Whether a filter means this ID. It may omit the account, or both account and kind, or be a host's login.
+/// Whether a filter means this ID.
 pub fn matches_id(id: &str, filter: &str) -> bool {
-    let without_account = id.split_once(':').map_or(id, |(_, rest)| rest);
-    let (kind, identifier) = without_account.split_once(':').unwrap_or(("", id));
-    [id, without_account, identifier].contains(&filter)
-        || kind == "host" && filter.strip_prefix("host/") == Some(identifier)
+    IdFilter::new(filter).matches(id)
+}
+
+/// Whether one of these filters selects everything below a folder.
+pub fn has_folder(filters: [&Option<String>; 2]) -> bool {
+    filters.into_iter().flatten().any(|text| IdFilter::new(text).folder().is_some())
+}
+
+/// Adds the slash to a path that names a folder with secrets and nothing else, because the filter would miss them all.
+/// Without an account, all accounts are considered.
+pub fn widen_to_folder(state: &State, account: Option<&AccountName>, filter: &mut Option<String>) {
+    let Some(path) = filter.as_mut().filter(|text| !text.ends_with('/')) else { return };
+    let accounts = || {
+        let all = state.accounts().map(|(name, _)| name);
+        all.filter(move |name| account.is_none_or(|own| own == *name))
+    };
+    let is_folder = accounts().any(|account| {
+        folder::parse_plain(account, path).is_ok_and(|id| state.variables_in(&id).next().is_some())
+    });
+    let is_resource = accounts().any(|account| {
+        let id = |kind| ResourceId::new(account.clone(), kind, path).ok();
+        ResourceKind::RECORDS.into_iter().filter_map(id).any(|id| state.resource(&id).is_some())
+    });
+    if is_folder && !is_resource {
+        path.push('/');
+    }
+}
+
+/// Rules out records by their text. The index cannot find a folder, and parsing every record would take much longer.
+pub struct FolderSieve<'a> {
+    paths: Vec<&'a str>,
+    skipped: usize,
+}
+
+impl<'a> FolderSieve<'a> {
+    /// For the folders in a filter.
+    pub fn new(filter: &'a AuditFilter) -> Self {
+        let folders = [&filter.subject, &filter.user].into_iter().flatten();
+        let paths = folders.filter_map(|text| IdFilter::new(text).folder());
+        // JSON may escape other characters.
+        let is_verbatim = |c: char| c.is_ascii_alphanumeric() || "/_-.@".contains(c);
+        let paths = paths.map(|path| path.strip_prefix("host/").unwrap_or(path));
+        Self { paths: paths.filter(|path| path.chars().all(is_verbatim)).collect(), skipped: 0 }
+    }
+
+    /// If a record cannot match, returns whether the search continues. Gaps and checkpoints are never skipped.
+    pub fn skip(&mut self, text: &str, budget: Budget<'_>) -> Option<ControlFlow<()>> {
+        if self.paths.iter().all(|path| text.contains(path)) || !text.contains("\"subject\":") {
+            return None;
+        }
+        self.skipped += 1;
+        let is_over = self.skipped >= PAGE_SKIPPED_MAX || budget.check().is_err();
+        Some(if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    }
 }
 
 #[cfg(test)]

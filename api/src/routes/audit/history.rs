@@ -8,7 +8,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 
-use super::request::{add_audit_event, authorize, number, one_of, text, time};
+use super::request::{add_audit_event, authorize, check_ids, number, one_of, text, time};
 use crate::events::read_history;
 use crate::routes::journal::unreadable;
 
@@ -29,7 +29,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (caller, cache) = (Arc::clone(call.caller()?), call.services.page_cache.clone());
     let page = access.search(call, move |view, budget| {
         let page = read_history(view, &cache, Some(caller.as_subject()), &filter, budget);
-        Ok(ApiResponse::json(&page.map_err(unreadable)?))
+        let page = page.map_err(unreadable)?;
+        if filter.from == 0 && page.entries.is_empty() {
+            check_ids([("about", &filter.about), ("role", &filter.role)])?;
+        }
+        Ok(ApiResponse::json(&page))
     });
     page.await
 }

@@ -6,7 +6,9 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
-use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
+use conclave_api_core::audit::filter::{
+    AuditFilter, AuditSearch as _, FolderSieve, widen_to_folder,
+};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -45,9 +47,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     search.filter.since = access.since(search.filter.since);
     let is_paged = call.query.is_true("paged");
     let page = access.search(call, move |view, budget| {
+        widen_to_folder(view.state, Some(&account), &mut search.filter.subject);
         let found =
             search.run(view.audit_chain(), first_own_record(view, &account, budget)?, budget);
-        response(found.map_err(|fault| ApiError::unreadable_chain(&fault))?, is_paged)
+        let found = found.map_err(|fault| ApiError::unreadable_chain(&fault))?;
+        // Without pages, the route responds as Conjur's does.
+        if is_paged && search.before.is_none() && found.records.is_empty() {
+            request::check_spelling(&search.filter)?;
+        }
+        response(found, is_paged)
     });
     page.await
 }
@@ -151,7 +159,11 @@ impl Search {
     ) -> Result<Found, StorageError> {
         let (mut found, words) = (Found::default(), self.filter.lowercase_words());
         let (mut skip, mut examined) = (self.offset, 0);
+        let mut sieve = FolderSieve::new(&self.filter);
         let visit = |number, record: audit::AuditRecord| {
+            if let Some(flow) = sieve.skip(&record.text, budget) {
+                return flow;
+            }
             examined += 1;
             if let Some(stored) = StoredRecord::from_text(&record.text) {
                 match self.matching_document(&words, &stored, record.origin(), number) {

@@ -13,9 +13,11 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
+use conclave_api_types::ids::IdFilter;
 use conclave_domain::access::rbac::{Permit, audit_resource, is_allowed, root_policy};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::ResourceId;
+use conclave_operations::audit_terms;
 use conclave_storage::{StateVersion, View};
 use http::StatusCode;
 
@@ -105,6 +107,23 @@ pub(super) fn common_filter(query: &Query) -> Result<AuditFilter, ApiError> {
     };
     distinct_words("words", filter.lowercase_words())?;
     Ok(filter)
+}
+
+/// Call it if the first page is empty, which a misspelled filter must not cause silently. The check comes after the
+/// search, because unusual names and the records of other versions can match.
+pub(super) fn check_spelling(filter: &AuditFilter) -> Result<(), ApiError> {
+    check_ids([("subject", &filter.subject), ("user", &filter.user)])?;
+    audit_terms::check(filter).map_err(ApiError::InvalidArgument)
+}
+
+/// As [`check_spelling`], for parameters with IDs.
+pub(super) fn check_ids(parameters: [(&str, &Option<String>); 2]) -> Result<(), ApiError> {
+    parameters.into_iter().try_for_each(|(name, value)| {
+        let Some(text) = value else { return Ok(()) };
+        IdFilter::new(text).check().map_err(|problem| {
+            ApiError::InvalidArgument(format!("invalid value {text:?} in '{name}': {problem}"))
+        })
+    })
 }
 
 pub(super) fn text(query: &Query, name: &str) -> Option<String> {

@@ -2,6 +2,7 @@
 //! `variable:app/db`, or the full `account:variable:app/db`. Where folders are accepted, `app/db/` is one.
 
 use clap::Args;
+use conclave_api_types::ids::TypedId;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::access::folder;
 use conclave_domain::types::id::{AccountName, Id, ResourceKind};
@@ -53,16 +54,11 @@ impl FullId {
             kind: kind.to_owned(),
             identifier: identifier.to_owned(),
         };
-        if let Some((first, rest)) = text.split_once(':') {
-            if let Some((second, last)) = rest.split_once(':')
-                && second.parse::<ResourceKind>().is_ok()
-                && !last.is_empty()
-            {
-                return Ok(id(first, second, last));
-            }
-            if first.parse::<ResourceKind>().is_ok() && !rest.is_empty() {
-                return Ok(id(account, first, rest));
-            }
+        // Where the kind is implied, `secret:a` has always been a name.
+        let typed =
+            if kind.is_some() { TypedId::split(text) } else { TypedId::split_with_aliases(text) };
+        if let Some(kind) = typed.kind {
+            return Ok(id(typed.account.unwrap_or(account), kind.as_str(), typed.name));
         }
         match kind {
             Some(kind) if !text.is_empty() => Ok(id(account, kind, text)),
@@ -157,16 +153,23 @@ pub(crate) fn argument(account: &str, id: &Id) -> String {
     shell_word(&shortest.unwrap_or_else(|| id.to_text()))
 }
 
-/// Parses the value of `--prefix`. An ID with a kind would match nothing.
+/// Parses a path that limits a list or a stream. An ID with a kind other than `folder` would match nothing.
 pub(crate) fn path_prefix(text: &str) -> Result<String, String> {
-    match FullId::parse("", None, text) {
-        Ok(id) if !text.starts_with('/') => Err(format!(
+    let id = TypedId::split(text);
+    match id.kind.filter(|_| !text.starts_with('/')) {
+        None => without_wildcard(text),
+        Some(ResourceKind::Folder) => without_wildcard(id.name),
+        Some(_) => Err(format!(
             "expected a path without an account or kind, such as {:?}; if the colon is part of the \
              path, start the path with a slash",
-            id.identifier
+            id.name
         )),
-        _ => Ok(text.to_owned()),
     }
+}
+
+/// Refuses a pattern, which a filter would take literally.
+pub(crate) fn without_wildcard(text: &str) -> Result<String, String> {
+    TypedId::split(text).refuse_wildcard().map(|()| text.to_owned())
 }
 
 /// Parses the ID of a role.

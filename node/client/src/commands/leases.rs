@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use conclave_api_types::ids::TypedId;
 use conclave_api_types::issuer_status::{IssuerStatus, SweepResult};
 use conclave_api_types::leases::{Lease, LeaseList, RevokedLeases};
 use conclave_common::exit::{Exit, Failure};
@@ -13,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::api::retry::Retry;
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
-use crate::args::ids::without_account;
+use crate::args::ids::{self, without_account};
 use crate::args::times;
 use crate::routes::dry_run;
 use crate::session::Session;
@@ -61,7 +62,8 @@ Example:
 /// Arguments of `lease list`.
 #[derive(Debug, Args)]
 pub struct LeaseListArgs {
-    /// List only the leases of this dynamic variable, or those whose ID begins with these path segments.
+    /// List only the leases of this dynamic secret or folder, or those whose ID begins with these path segments.
+    #[arg(value_parser = ids::without_wildcard)]
     prefix: Option<String>,
     /// List only the leases of this issuer.
     #[arg(long, value_name = "NAME")]
@@ -111,7 +113,10 @@ async fn list(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let path = format!("/leases/{}", escape_segment(session.api.account()));
-    let is_variable = args.prefix.as_ref().is_some_and(|id| id.starts_with(DYNAMIC_PREFIX));
+    let is_variable =
+        args.prefix.as_deref().map(TypedId::split_with_aliases).is_some_and(|id| {
+            id.kind.is_some() || format!("{}/", id.name).starts_with(DYNAMIC_PREFIX)
+        });
     let request = ClientRequest::new(Method::GET, path)
         .query("limit", "1000")
         .query_opt(if is_variable { "variable" } else { "prefix" }, args.prefix.as_ref())

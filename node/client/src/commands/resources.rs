@@ -9,8 +9,8 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
-use crate::args::ids::FullId;
-use crate::routes::lookup;
+use crate::args::ids::{self, FullId};
+use crate::routes::{id_hints, lookup};
 use crate::session::{self, Session, session};
 use crate::terminal::output::{self, OutputFormat};
 
@@ -21,7 +21,34 @@ pub struct ListArgs {
     #[arg(short, long, value_parser = kinds())]
     kind: Option<String>,
     #[command(flatten)]
-    filter: ListFilter,
+    filter: FolderFilter,
+}
+
+/// The words that `list` takes for a kind instead of a folder, as in `conclave list users`.
+const PLURALS: [(&str, &str); 6] = [
+    ("secrets", "variable"),
+    ("users", "user"),
+    ("groups", "group"),
+    ("apps", "host"),
+    ("hosts", "host"),
+    ("policies", "policy"),
+];
+
+/// A [`ListFilter`] with the folder as an argument.
+#[derive(Debug, Args)]
+pub struct FolderFilter {
+    /// List only what is below this folder, such as app/db/.
+    #[arg(value_parser = ids::path_prefix, conflicts_with = "under")]
+    folder: Option<String>,
+    #[command(flatten)]
+    options: ListFilter,
+}
+
+impl From<FolderFilter> for ListFilter {
+    fn from(FolderFilter { folder, options }: FolderFilter) -> Self {
+        let folder = folder.map(|path| path.trim_start_matches('/').to_owned());
+        Self { under: folder.or(options.under), ..options }
+    }
 }
 
 fn kinds() -> impl TypedValueParser<Value = String> {
@@ -55,7 +82,7 @@ pub struct ListFilter {
     #[arg(short, long)]
     words: Option<String>,
     /// List only resources under this branch, such as app/db.
-    #[arg(short, long, value_name = "BRANCH")]
+    #[arg(short, long, value_name = "BRANCH", value_parser = ids::without_wildcard)]
     under: Option<String>,
     /// Maximum number of results. By default, all results are listed.
     #[arg(short, long)]
@@ -165,8 +192,12 @@ pub enum PubkeysCommand {
 ///
 /// # Errors
 /// When the server refuses.
-pub async fn list(args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
-    list_kind(args.kind.as_deref(), args.filter, output).await
+pub async fn list(mut args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
+    let plural = PLURALS.iter().find(|(word, _)| args.filter.folder.as_deref() == Some(word));
+    if let Some((_, kind)) = plural.filter(|_| args.kind.is_none()) {
+        (args.kind, args.filter.folder) = (Some((*kind).to_owned()), None);
+    }
+    list_kind(args.kind.as_deref(), args.filter.into(), output).await
 }
 
 /// Lists the resources of one kind, or of all kinds.
@@ -325,20 +356,26 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
 /// # Errors
 /// When the server refuses the request.
 pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure> {
-    let answer = session::send(|api| {
-        let id = FullId::parse_resource(api.account(), &args.id)?;
-        let role =
-            args.role.map(|role| FullId::parse_role(api.account(), None, &role)).transpose()?;
-        Ok(ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
-            .query("check", "true")
-            .query("privilege", &args.privilege)
-            .query_opt("role", role))
-    })
-    .await?;
+    let session = Session::open().await?;
+    let account = session.api.account();
+    let id = FullId::parse_resource(account, &args.id)?;
+    let role = args.role.map(|role| FullId::parse_role(account, None, &role)).transpose()?;
+    let request = ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
+        .query("check", "true")
+        .query("privilege", &args.privilege)
+        .query_opt("role", role);
+    let answer = session.api.send(Caller::Token(&session.token), request).await?;
     let allowed = match answer.status {
         StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => false,
         _ => answer.success().map(|_| true)?,
     };
+    if !allowed
+        && !args.id.contains(':')
+        && let Ok(id) = ids::resource_or_folder(account, &args.id)
+        && let Some(folder) = id_hints::intended(&session, &id).await
+    {
+        output::print_note(format_args!("To check the folder, specify {}.", ids::short(&folder)));
+    }
     args.verdict.show_result(output, "allowed", allowed)
 }
 

@@ -61,7 +61,7 @@ fn suggestion(session: &Session, folder: &Id, command: impl FnOnce(&str) -> Stri
 }
 
 /// The folder for `PATH/*`, for `policy:PATH`, or for a `PATH` that is not a variable but has variables below it.
-async fn intended(session: &Session, resource: &Id) -> Option<Id> {
+pub(crate) async fn intended(session: &Session, resource: &Id) -> Option<Id> {
     let (path, is_policy) = (resource.identifier(), resource.kind() == ResourceKind::Policy);
     if (is_policy && path == "root") || (!is_policy && resource.kind() != ResourceKind::Variable) {
         return None;

@@ -1,6 +1,6 @@
 //! `conclave audit query` and `conclave audit tail`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, stdout};
 
 use clap::Args;
@@ -10,31 +10,12 @@ use conclave_api_types::audit::ChainRecord;
 use conclave_api_types::filters::{AuditFilter, RESULTS};
 use conclave_client::terminal::output::{OutputFormat, print, print_note};
 use conclave_common::exit::{Exit, Failure};
-use conclave_common::text::Text;
-use conclave_operations::TABLE;
+use conclave_operations::audit_terms;
 use serde_json::Value;
 
 use crate::connection::Connection;
 use crate::connection::config_arg::ConfigArg;
-use crate::search::{Newest, TimeRange, parse_id};
-
-/// The operations that this version records, besides those in the table of the operator's operations.
-const OPERATIONS: &str = "\
-    accept-invitation, access, add, append, append-audit, approve, archive-audit, ask, authenticate, authorize, bind, change, \
-    change-intention, change-key, check, check-password, configure, confirm, connect, create, create-host, create-tokens, create-user, \
-    deactivate, delete, deny, destroy, diff, disable, drop-user, enable, end, enroll-factor, expire, fence, fetch, fetch minimum, forget, generate, \
-    get, grant, graph, import, invite, issue, join, k8s-inject-client-cert, leaf, list, list-cas, list-factors, lock-user, login, logout, \
-    lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
-    read-roots, read-status, rebind, recover, register, remove, remove-dead, remove-factor, renew, replace, request, reset-mfa, restore, \
-    resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
-    skip-audit, snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
-    validate, validate-status, validate-token, vote, watch, withdraw";
-
-/// The event types that this version records.
-const EVENT_TYPES: &str = "\
-    account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
-    host-factory, identity, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
-    policy, public-keys, request, resource, role, secret-id, seed, status, update, user";
+use crate::search::{Newest, TimeRange, check_folders, note_widening, parse_id, suggest_folder};
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
@@ -54,6 +35,9 @@ pub struct TailArgs {
 pub struct QueryArgs {
     #[command(flatten)]
     config: ConfigArg,
+    /// Secret, folder (with a trailing slash), role or other resource that the request was about.
+    #[arg(value_parser = parse_id, conflicts_with = "subject")]
+    id: Option<String>,
     /// Filter by the name or numeric ID of the node that wrote the record.
     ///
     /// Over HTTPS, specifying a name also requires the read privilege on webservice:conjur/cluster.
@@ -62,7 +46,7 @@ pub struct QueryArgs {
     /// Filter by the role that sent the request, such as alice, user:alice or host/app/web.
     #[arg(long, value_name = "ROLE", value_parser = parse_id)]
     user: Option<String>,
-    /// Filter by operation, such as fetch (read a secret), update or authenticate.
+    /// Filter by operation, such as read, write or authenticate. To select only the reads of secret values, use fetch.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     operation: Option<String>,
     /// Filter by event type, such as authn, fetch or policy.
@@ -77,7 +61,7 @@ pub struct QueryArgs {
     /// Filter by result.
     #[arg(long, value_parser = RESULTS)]
     result: Option<String>,
-    /// Filter by the resource or role that the request was about. The account and kind are optional.
+    /// Same as the ID argument.
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     subject: Option<String>,
     /// Filter by request ID.
@@ -104,7 +88,7 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         user: args.user,
         operation: args.operation,
         result: args.result,
-        subject: args.subject,
+        subject: args.id.or(args.subject),
         request: args.request,
         since,
         until,
@@ -115,7 +99,16 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
     let names = node_names(&mut connection, output).await;
     let mut shown = 0;
     loop {
-        let page = connection.audit(&filter).await?;
+        let page = connection.audit(&filter).await;
+        if filter.from == 0 && !page.as_ref().is_ok_and(|page| !page.records.is_empty()) {
+            audit_terms::check(&filter).map_err(|message| Failure::new(Exit::Usage, message))?;
+        }
+        let page = page?;
+        let (subject, user) = (filter.subject.as_deref(), filter.user.as_deref());
+        check_folders(subject, user, page.has_folder)?;
+        if filter.from == 0 {
+            note_widening(subject, user, page.has_folder);
+        }
         if page.has_expired {
             print_note(
                 "The results may be incomplete, because older records in this time range have been \
@@ -137,10 +130,8 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         filter.from = next;
     }
     if shown == 0 {
-        // Checked last, so that the operations and types of other versions can be found too.
-        filter.operation.as_deref().map_or(Ok(()), check_operation)?;
-        filter.msgid.as_deref().map_or(Ok(()), check_event_type)?;
         print_note("No matching audit records.");
+        suggest_folder(filter.subject.as_deref());
         if matches!(connection, Connection::Https(..)) {
             print_note(
                 "Only your account was searched. To include cluster operations, use --config on a node.",
@@ -148,28 +139,6 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         }
     }
     Ok(())
-}
-
-fn check_operation(operation: &str) -> Result<(), Failure> {
-    let of_operator = TABLE.iter().filter_map(|entry| entry.audit_operation);
-    let known: BTreeSet<_> = OPERATIONS.split(", ").chain(of_operator).collect();
-    if known.contains(operation) {
-        return Ok(());
-    }
-    let text = Text::line(format_args!(
-        "unknown operation {operation:?}; specify an operation such as fetch (read a secret), \
-         update or authenticate"
-    ));
-    let known = Vec::from_iter(known).join(", ");
-    Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {known}"))))
-}
-
-fn check_event_type(event_type: &str) -> Result<(), Failure> {
-    if EVENT_TYPES.split(", ").any(|known| known == event_type) {
-        return Ok(());
-    }
-    let message = format!("unknown event type {event_type:?}; specify one of: {EVENT_TYPES}");
-    Err(Failure::new(Exit::Usage, message))
 }
 
 /// A number is not looked up, because the records of a removed node remain.

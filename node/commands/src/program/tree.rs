@@ -68,7 +68,7 @@ const SHORT_OUTPUT: &str = "short_output";
 /// Builds the visible tree. A program that lacks a declared command also lacks its place.
 pub(super) fn arrange(declared: Command) -> Command {
     let mut root = with_conventions(declared);
-    for (order, (parents, name, path)) in (1000..).zip(PLACES) {
+    for (order, (parents, name, path)) in (100..).zip(PLACES) {
         let Some(command) = find(&root, path) else { continue };
         let placed = command.clone().name(name).alias(None).display_order(order);
         root = add_below(root, parents, with_synonyms(placed, &[]));

@@ -1,6 +1,8 @@
 //! The operations that read the audit chain.
 
-use conclave_api_core::audit::filter::{AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
+use conclave_api_core::audit::filter::{
+    AuditSearch as _, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, widen_to_folder,
+};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::budget::Budget;
@@ -68,8 +70,9 @@ impl Perform for SearchAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let version = call.node.core.state.current();
         let search = move || {
-            let page = self.filter.search(version.view().audit_chain(), None, Budget::UNLIMITED);
-            page.map_err(unreadable)
+            let (view, mut filter) = (version.view(), self.filter);
+            widen_to_folder(view.state, None, &mut filter.subject);
+            filter.search(view.audit_chain(), None, Budget::UNLIMITED).map_err(unreadable)
         };
         call.node.core.control.blocking(search).await
     }

@@ -19,13 +19,16 @@ const PAGE: usize = 5000;
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
 pub struct DiffArgs {
+    /// Compare only the resources at or below this path, such as app/db/.
+    #[arg(value_parser = crate::args::ids::path_prefix, conflicts_with = "prefix")]
+    folder: Option<String>,
     /// Start of the period: a duration before now (7d), a date, an RFC 3339 timestamp or a log index.
     #[arg(long, value_name = "TIME", value_parser = times::moment)]
     from: String,
     /// End of the period, in the same formats as --from. Defaults to now.
     #[arg(long, value_name = "TIME", value_parser = times::moment)]
     to: Option<String>,
-    /// Compare only the resources at or below this path, such as app/db.
+    /// Same as the FOLDER argument.
     #[arg(long, value_name = "PATH", value_parser = crate::args::ids::path_prefix)]
     prefix: Option<String>,
 }
@@ -65,7 +68,7 @@ async fn page(session: &Session, args: &DiffArgs, offset: usize) -> Result<Diff,
     let request = ClientRequest::new(Method::GET, path)
         .query("from", &args.from)
         .query_opt("to", args.to.as_ref())
-        .query_opt("prefix", args.prefix.as_ref())
+        .query_opt("prefix", args.folder.as_ref().or(args.prefix.as_ref()))
         .query("limit", &PAGE.to_string())
         .query("offset", &offset.to_string());
     parse_response(&session.api.send(Caller::Token(&session.token), request).await?.success()?)

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use self::load_error::LoadError;
 use super::journal::undo;
-use super::resources::{ListFilter, list_kind};
+use super::resources::{FolderFilter, list_kind};
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::config::settings::replace_private_file;
 use crate::routes::{dry_run, lookup};
@@ -48,7 +48,7 @@ The output contains the API keys of new users and hosts. The keys are displayed 
     /// values. Use --dry-run to preview the deletions, and `conclave undo` to revert them.
     Replace(PolicyReplaceArgs),
     /// List the policy branches that are visible to you.
-    List(ListFilter),
+    List(FolderFilter),
     /// Print the effective policy of a branch as YAML.
     ///
     /// For any branch other than `root`, the output declares the branch itself. To apply it again, load it into the
@@ -161,7 +161,7 @@ pub async fn policy(command: PolicyCommand, output: OutputFormat) -> Result<(), 
         PolicyCommand::Replace(args) => {
             load(Mode::Replace { force: args.force }, args.load, output).await
         }
-        PolicyCommand::List(filter) => list_kind(Some("policy"), filter, output).await,
+        PolicyCommand::List(filter) => list_kind(Some("policy"), filter.into(), output).await,
         PolicyCommand::Show(args) => show(args, output).await,
     }
 }

@@ -14,7 +14,7 @@ use conclave_domain::types::id::Id;
 use crate::args::ids;
 use crate::events::text::describe;
 use crate::events::{EventStream, Message, Subscription};
-use crate::routes::lookup;
+use crate::routes::{id_hints, lookup};
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print, print_note};
 
@@ -22,7 +22,7 @@ use crate::terminal::output::{OutputFormat, print, print_note};
 #[derive(Debug, Args)]
 pub struct WatchArgs {
     /// Resources or folders to watch, such as app/db/password, app/db/ or group:ops. Defaults to all visible resources.
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = ids::without_wildcard)]
     ids: Vec<String>,
     /// Watch the resources under this path, such as app/db.
     #[arg(long, value_name = "PATH")]
@@ -103,8 +103,15 @@ async fn resolve(session: &Session, texts: &[String]) -> Result<Vec<Id>, Failure
     for text in texts {
         let id = ids::resource_or_folder(session.api.account(), text)?;
         if !lookup::is_visible(session, &id).await? {
-            let id = ids::short(&id);
-            print_note(format_args!("Warning: {id} does not exist or is not visible to you."));
+            let name = ids::short(&id);
+            if let Some(folder) = id_hints::intended(session, &id).await {
+                print_note(format_args!("Watching the folder {}.", ids::short(&folder)));
+                resources.push(folder);
+            } else {
+                print_note(format_args!(
+                    "Warning: {name} does not exist or is not visible to you."
+                ));
+            }
         }
         resources.push(id);
     }
