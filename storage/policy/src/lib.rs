@@ -27,6 +27,7 @@ mod review;
 mod scalar;
 mod syntax_location;
 mod warning_list;
+mod whitespace;
 mod yaml;
 
 pub use cidr::parse as parse_range;

@@ -100,13 +100,14 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
     if request.text.trim().is_empty() {
         return Err(PolicyError::EmptyText);
     }
-    let tree = YamlTree::read(request.text)?;
+    let explain = |error| crate::whitespace::explain(request.text, error);
+    let tree = YamlTree::read(request.text).map_err(explain)?;
     let mut warnings = WarningList::default();
-    let statements = parse::statements_with_warnings(&tree, &mut warnings)?;
+    let statements = parse::statements_with_warnings(&tree, &mut warnings).map_err(explain)?;
     if request.mode == LoadMode::Append && statements.iter().any(parse::Statement::has_deletions) {
         return Err(PolicyError::DeletionInAppend);
     }
-    let desired = resolve(statements, target, owner, tree.has_aliases())?;
+    let desired = resolve(statements, target, owner, tree.has_aliases()).map_err(explain)?;
     let mut text_warnings = annotation_warnings::of_text(&desired);
     text_warnings.extend(warnings.into_texts("attributes without a value"));
     Ok(PreparedPolicy {
