@@ -6,7 +6,7 @@ import { h, html, useState } from './ui.js';
 
 /** What must still be the same when the policy is applied. @param {DryRun | null} result */
 export const consequences = (result) =>
-  JSON.stringify([result?.access, ...[result?.created, result?.deleted].map((list) => list?.items.map((item) => item.identifier))]);
+  JSON.stringify([result?.access, result?.impact, ...[result?.created, result?.deleted].map((list) => list?.items.map((item) => item.identifier))]);
 
 /** @param {{access: AccessChanges, label?: string}} props */
 export function GainsAndLosses({ access: { changes, hidden_resources: hidden, hidden_roles: hiddenRoles, is_truncated: isTruncated }, label = 'Access changes' }) {

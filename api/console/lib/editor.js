@@ -7,6 +7,7 @@ import { Confirm } from './dialog.js';
 import { Diff } from './diff.js';
 import { GainsAndLosses, consequences } from './dry-run.js';
 import { Field, useDraft } from './form.js';
+import { Impact } from './load-impact.js';
 import { ChangeButton, Command, IdLink, Result, counted, quoted, split, useFirst } from './parts.js';
 import { account } from './session.js';
 import { h, html, useRef, useState } from './ui.js';
@@ -61,7 +62,7 @@ function useCurrentPolicy(path, version) {
 /** @param {{name: string, versions: PolicyVersion[], privileges: string[], reload: () => void}} props */
 export function Editor({ name, versions, privileges, reload }) {
   const path = `/policies/${part(account.value)}/policy/${part(name)}`;
-  const [applied, setApplied] = useState(/** @type {{version: number, created: DryRun['created']} | null} */ (null));
+  const [applied, setApplied] = useState(/** @type {{version: number, created: DryRun['created'], impact?: LoadImpact} | null} */ (null));
   const newest = versions.at(-1);
   const version = Math.max(newest?.version ?? 0, applied?.version ?? 0);
   const current = useCurrentPolicy(path, version);
@@ -76,6 +77,7 @@ export function Editor({ name, versions, privileges, reload }) {
   const hasConflict = base < version;
   const result = tried?.text === text && tried.mode === mode && tried.base === version ? tried.result : null;
   const deleted = result?.deleted?.items.length ?? 0;
+  const restores = mode === 'replace' && Boolean(result?.impact?.restored_access.length);
 
   /** @param {string} edited */
   const edit = (edited) => update({ text: edited, base, isEdited: true });
@@ -107,7 +109,7 @@ export function Editor({ name, versions, privileges, reload }) {
       const loaded = await request({ query: { expected_version: base } }).finally(reload);
       discard();
       setTried(null);
-      setApplied({ version: loaded.version, created: result?.created });
+      setApplied({ version: loaded.version, created: result?.created, impact: loaded.impact ?? result?.impact });
       area.current?.focus();
       const keys = Object.keys(loaded.created_roles).length ? 'To get an API key for a new user or host, open its page and rotate the key.' : '';
       return [`Applied as version ${loaded.version}.`, ...(loaded.warnings ?? []).map(reword), keys].join(' ');
@@ -155,23 +157,26 @@ export function Editor({ name, versions, privileges, reload }) {
       ${mode === 'replace' ? ' Replace does not remove statements that were loaded into a parent policy.' : ' To remove them, use the Replace mode.'}
     </p>`}
     ${result &&
-    h(DryRunResult, { name, result }, h(ChangeButton, { action, text: 'Apply', isMain: true, onClick: deleted ? () => setAsking(true) : apply }))}
+    h(DryRunResult, { name, result }, h(ChangeButton, { action, text: 'Apply', isMain: true, onClick: deleted || restores ? () => setAsking(true) : apply }))}
     ${isAsking &&
     h(
       Confirm,
-      { title: `Delete ${counted(deleted, 'resource')}?`, name, text: 'Delete', confirm: apply, close: () => setAsking(false) },
-      'The secret values and API keys of these resources will be deleted. Unless undo is disabled, you can revert this on the History page for a limited time.',
+      { title: deleted ? `Delete ${counted(deleted, 'resource')}?` : 'Restore revoked access?', name, text: deleted ? 'Delete' : 'Restore', confirm: apply, close: () => setAsking(false) },
+      deleted > 0 && 'The secret values and API keys of these resources will be deleted. ',
+      restores && 'Access that had been removed will be restored, because the text declares it. ',
+      'Unless undo is disabled, you can revert this on the History page for a limited time.',
     )}
     ${h(Result, {
       of: action,
       needs: html`You need the <code>${MODES[mode].needs}</code> privilege on this policy. To replace a policy, you also need it on all nested policies.`,
     })}
+    ${!tried && h(Impact, { impact: applied?.impact, isDone: true })}
     ${!tried && h(Items, { title: 'Created', list: applied?.created })}
     ${h(Command, { text: `conclave policy ${mode} -b ${quoted(name)} -f FILE --dry-run` })}`;
 }
 
 /** @param {{name: string, result: DryRun, children?: import('./ui.js').Children}} props `children`: the button that applies it */
-function DryRunResult({ name, result: { access, created, updated, deleted, warnings, parent_branch: parent }, children }) {
+function DryRunResult({ name, result: { access, created, updated, deleted, warnings, impact, parent_branch: parent }, children }) {
   if (!access) return null;
   const isUnchanged = ![created, updated?.after, deleted].some((list) => list?.items.length);
   const isBlocked = Boolean(parent && deleted?.items.length);
@@ -183,6 +188,7 @@ function DryRunResult({ name, result: { access, created, updated, deleted, warni
       ${' '}or keep only the statements in its <code>body</code>.
     </p>`}
     ${warnings?.map((warning) => html`<p class="callout warn" role="alert">${warning}</p>`)}
+    ${h(Impact, { impact })}
     ${isUnchanged && !hasAccessChanges ? html`<p>No changes to the resources that you can view.</p>` : h(GainsAndLosses, { access })}
     ${h(Items, { title: 'To be deleted', list: deleted })} ${h(Items, { title: 'To be created', list: created, exists: false })}
     ${h(Items, { title: 'To be updated', list: updated?.after })} ${!isBlocked && html`<p class="buttons">${children}</p>`}`;

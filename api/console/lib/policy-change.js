@@ -1,6 +1,6 @@
 // Previews and applies the policy behind a form. The server generates the YAML, with the code that the command line uses.
 
-import { Refusal, asRefusal, changes, get, part, useLoaded } from './api.js';
+import { Refusal, asRefusal, changes, get, part, send, useLoaded } from './api.js';
 import { GainsAndLosses, consequences } from './dry-run.js';
 import { formError, useDebounced } from './form.js';
 import { CodeBlock, Command, Tag, Trouble, Waiting, quoted, split, useFirst } from './parts.js';
@@ -9,6 +9,7 @@ import { h, html } from './ui.js';
 
 /** @typedef {import('./api.js').Options} Options */
 /** @typedef {{branch: string, mode: 'load' | 'update', policy: string}} Load */
+/** @typedef {PolicyLoaded & {undoIndex: number}} Applied `undoIndex` is 0 if the load has removed nothing, or cannot be undone */
 /** @typedef {ReturnType<typeof usePolicyChange>} PolicyChange */
 
 const KIND = '(user|host|group|layer|policy|variable|folder|webservice|host_factory):';
@@ -26,9 +27,18 @@ export const generateLoads = (edits, branch, signal) => requestLoads(JSON.string
 /** @param {string} body @param {AbortSignal} [signal] */
 const requestLoads = (body, signal) => get(`/policy-edits/${part(account.value)}`, { method: 'POST', body, isReadOnly: true, signal });
 
+/** @param {Load} load @param {Options} [options] @returns {[path: string, options: Options]} */
+const loadRequest = ({ branch, mode, policy }, options) =>
+  [`/policies/${part(account.value)}/policy/${part(branch)}`, { method: mode === 'load' ? 'POST' : 'PATCH', body: policy, ...options }];
+
 /** @param {Load} load @param {Options} [options] */
-export const sendLoad = ({ branch, mode, policy }, options) =>
-  get(`/policies/${part(account.value)}/policy/${part(branch)}`, { method: mode === 'load' ? 'POST' : 'PATCH', body: policy, ...options });
+export const sendLoad = (load, options) => get(...loadRequest(load, options));
+
+/** @param {Load} load @param {Options} [options] @returns {Promise<Applied>} */
+async function applyLoad(load, options) {
+  const response = await send(...loadRequest(load, options));
+  return { ...(await response.json()), undoIndex: Number(response.headers.get('x-conclave-undo')) };
+}
 
 /** @param {Load} load @param {AbortSignal} [signal] @returns {Promise<DryRun>} */
 async function dryRun(load, signal) {
@@ -60,7 +70,7 @@ export function usePolicyChange(edits, { isUpdate = false, branch } = {}) {
   const isReady = isCurrent && preview.data?.body === wanted && !preview.error;
   const loads = (wanted && preview.data?.loads) || [];
 
-  /** @param {Options} [options] @returns {Promise<PolicyLoaded[]>} */
+  /** @param {Options} [options] @returns {Promise<Applied[]>} */
   async function apply(options) {
     if (!isReady) throw preview.error ?? formError('The preview is not ready yet. Review it, and then try again.');
     for (const load of loads) {
@@ -68,10 +78,10 @@ export function usePolicyChange(edits, { isUpdate = false, branch } = {}) {
       preview.again();
       throw formError('The effect of this change no longer matches the preview. Review the updated preview, and then try again.');
     }
-    /** @type {PolicyLoaded[]} */
+    /** @type {Applied[]} */
     const responses = [];
     try {
-      for (const load of loads) responses.push(await sendLoad(load, options));
+      for (const load of loads) responses.push(await applyLoad(load, options));
       return responses;
     } catch (thrown) {
       const error = asRefusal(thrown);

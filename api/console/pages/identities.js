@@ -1,7 +1,7 @@
 // Users, hosts, groups and layers: a list of each kind, and what one of them holds and may do.
 
 import { RotateApiKey } from '../forms/api-key.js';
-import { DeleteButton } from '../forms/delete.js';
+import { DeleteRoleButton, DeletionNotice } from '../forms/delete-role.js';
 import { Factors } from '../forms/factors.js';
 import { Members } from '../forms/members.js';
 import { NewRole } from '../forms/new-role.js';
@@ -40,6 +40,7 @@ export function Identities({ address }) {
     : html`<button type="button" class="main" onClick=${() => setCreating(true)}>${h(Icon, { name: 'plus' })}Create ${kind}</button>`;
   const advice = canCreate ? `Select "${kind === 'host' ? 'Add application' : `Create ${kind}`}" to add one.` : `You need the read privilege to view a ${kind}.`;
   return html`${h(PageHeader, { title: 'Identities', description: about }, canCreate && create)}
+    ${h(DeletionNotice, {})}
     ${isCreating && h(NewRole, { kind, close: () => setCreating(false) })}
     <p class="tabs">
       ${Object.entries(KINDS).map(([one, { title }]) => html`<a href=${link('identities', one, { words })} aria-current=${one === kind ? 'true' : undefined}>${title}</a>`)}
@@ -55,7 +56,13 @@ export function Identities({ address }) {
           ${h(Pages, { offset, hasMore: rows.length === PAGE, to: (to) => link('identities', kind, { words, offset: to }) })}`,
       })}
     </section>
-    ${h(Command, { text: `conclave list -k ${kind}${words && ` --words ${quoted(words)}`}` })}`;
+    ${h(Command, { text: listCommand(kind, words) })}`;
+}
+
+/** @param {string} kind @param {string} words */
+function listCommand(kind, words) {
+  const [command, option] = kind === 'layer' ? ['list -k layer', '--words'] : [`${kind === 'host' ? 'app' : kind} list`, '--search'];
+  return `conclave ${command}${words && ` ${option} ${quoted(words)}`}`;
 }
 
 /** @param {Resource[]} rows @param {boolean} isComplete one page of a longer list is not sortable */
@@ -125,7 +132,7 @@ export function Identity({ address }) {
   const actions = html`${session.value?.sees.audit && html`<a class="button" href=${link('audit', '', kind === 'user' ? { user: id } : { about: id })}>View in audit log</a>`}
     ${canManage && h(LoginActions, { kind, name, record })}
     ${canRotate && html`<button type="button" onClick=${() => setRotating(true)}>${h(Icon, { name: 'sync' })}Rotate API key</button>`}
-    ${!isSelf && address.rest !== 'user/admin' && h(DeleteButton, { resource: found.data?.[0] })}`;
+    ${!isSelf && address.rest !== 'user/admin' && h(DeleteRoleButton, { role: record })}`;
   return html`${h(PageHeader, { title: name, crumbs }, actions)}
     ${isRotating && h(RotateApiKey, { id, close: () => setRotating(false) })}
     ${shown({ from: found, rows: 8, needs: html`The ${kind} <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`, show })}`;

@@ -10,4 +10,13 @@ interface PolicyLoaded {
   version: number;
   created_roles: Record<string, { id: string; api_key?: string }>;
   warnings?: string[];
+  impact?: LoadImpact;
+}
+
+interface LoadImpact {
+  deleted_roles: string[];
+  deleted_secrets: string[];
+  restored_access: { role: string; resource: string; privileges: string[]; removed_by: number | null }[];
+  unlisted: number;
+  is_incomplete: boolean;
 }

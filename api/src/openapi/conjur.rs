@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_api_core::wire::documents::{
-    FolderDocument, MembershipDocument, ResourceDocument, RoleDocument,
-};
+use conclave_api_core::wire::documents::{FolderDocument, MembershipDocument, ResourceDocument};
 use conclave_api_types::audit::{AuditPage, AuditRecord};
 use conclave_api_types::authn::{
     Account, Authenticators, HostFactoryToken, KeyAge, Provider, Status, WhoAmI,
@@ -23,6 +21,7 @@ use super::leases::issuing;
 use super::operation::{
     BodyType, Operation, ParameterType, json, operation, status_description, v2_json,
 };
+use crate::routes::roles::show::ShownRole;
 use crate::routes::v2::branches::Branch;
 
 /// The routes, in the order of the table.
@@ -44,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query(
                 "access",
                 Words,
-                "If true, a dry run also reports which roles gain or lose access",
+                "If true, a dry run also reports which roles gain or lose access, and its `impact`",
             )
             .query(
                 "expected_version",
@@ -720,7 +719,8 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(200, json::<Count>(), "The number of items, with `count`")
             .errors([403, 404, 422]),
         operation("roles.show", "Get a role and its members")
-            .responds(200, json::<RoleDocument>(), "The role")
+            .query("access", Words, "If true, also list the role's permits and ownerships")
+            .responds(200, json::<ShownRole>(), "The role")
             .errors([403, 404]),
         operation("roles.add_member", "Add a member to a role without loading a policy")
             .required_query("members", Flag, "Apply the operation to the role's members")

@@ -30,6 +30,7 @@ pub(super) fn schemas() -> Value {
                 "created": items,
                 "updated": {"type": "object", "properties": {"before": items, "after": items}},
                 "deleted": items,
+                "impact": {"$ref": "#/components/schemas/LoadImpact"},
                 "parent_branch": text,
                 "errors": {"type": "array", "items": object},
             },

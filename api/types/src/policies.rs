@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::field::SecretText;
 
@@ -19,6 +19,37 @@ pub struct PolicyLoaded {
     /// Warnings about statements that might not have the intended effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Present if a replacement has deleted roles or secrets, or has restored access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub impact: Option<LoadImpact>,
+}
+
+/// What a load deletes and restores. Each list has up to 1,000 items.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LoadImpact {
+    /// The IDs of the deleted roles.
+    pub deleted_roles: Vec<String>,
+    /// The IDs of the deleted variables.
+    pub deleted_secrets: Vec<String>,
+    /// The added permits and memberships that the policy had before they were removed.
+    pub restored_access: Vec<RestoredAccess>,
+    /// The number of further items, which exceed the limit or are hidden from the caller.
+    pub unlisted: usize,
+    /// Whether the history was too long to search, so that the load may restore more access.
+    pub is_incomplete: bool,
+}
+
+/// A permit or membership that a load brings back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestoredAccess {
+    /// The role that regains access.
+    pub role: String,
+    /// The resource of the permit, or the role of which it becomes a member.
+    pub resource: String,
+    /// The privileges of the permit. Empty for a membership.
+    pub privileges: Vec<String>,
+    /// The index of the change that removed it. Null if the history no longer has that change.
+    pub removed_by: Option<u64>,
 }
 
 /// A new user or host.

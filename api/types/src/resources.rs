@@ -38,3 +38,23 @@ pub struct Edge {
     /// The role that is granted.
     pub parent: String,
 }
+
+/// The permits and ownerships of a role and of the roles that it holds, on resources that the caller can see.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct HeldAccess {
+    /// Up to 1,000 items, beginning with the role's own. The resources that a policy owns are not listed.
+    pub items: Vec<HeldPrivileges>,
+    /// Whether there are more.
+    pub is_truncated: bool,
+}
+
+/// The privileges that one role has on one resource or folder.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct HeldPrivileges {
+    /// The ID of the resource or folder.
+    pub resource: String,
+    /// The names of the privileges, or `*` for the owner.
+    pub privileges: Vec<String>,
+    /// The role that has the permit or is the owner.
+    pub holder: String,
+}

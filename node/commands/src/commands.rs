@@ -192,7 +192,7 @@ Examples:
 
 The command prints a warning if the role still has access, such as through a folder, a group or ownership.")]
     Revoke(client::PrivilegeArgs),
-    /// Create an identity for an application.
+    /// Manage applications and their credentials.
     #[command(subcommand)]
     App(client::AppCommand),
     /// Inspect roles and manage their members.
@@ -206,13 +206,13 @@ Examples:
   conclave policy role exists user:alice"
     )]
     Role(client::RoleCommand),
-    /// Add, disable and offboard users, and change their credentials.
+    /// Manage users and their credentials.
     #[command(subcommand)]
     User(client::UserCommand),
     /// Request and approve temporary access.
     #[command(subcommand)]
     Request(client::RequestCommand),
-    /// Create groups of users and hosts.
+    /// Manage groups and their members.
     #[command(subcommand)]
     Group(client::GroupCommand),
     /// Disable hosts, rotate their API keys, and manage AppRole secret IDs.

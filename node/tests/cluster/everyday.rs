@@ -86,7 +86,7 @@ async fn access_is_removed_wherever_it_was_declared() {
 
     error("app add shop/web --secret shop/typo", 6).await;
     error("grant user:admin shop/typo", 6).await;
-    assert!(error("grant alice shop/pin", 2).await.contains("invalid role"));
+    assert!(error("grant nobody shop/pin", 2).await.contains("KIND:ID"));
     let notes = error("app add shop/job", 0).await;
     assert!(notes.contains("CONJUR_CERT_FILE=") && notes.contains("policy replace -b shop`"));
     assert!(ok("app add shop/job --print").await.contains("!host"));
@@ -138,7 +138,7 @@ async fn folder_access_is_explained(cluster: &DevCluster) {
     says("grant host:shop/job policy:shop/dev --write", 2, "shop/dev/ --write").await;
     says("revoke host:shop/job shop/prod", 6, "conclave revoke host:shop/job shop/prod/").await;
     says("access shop/prod", 6, "conclave access shop/prod/").await;
-    says("app add shop/api -s shop/prod", 6, "app add shop/api --secret shop/prod/").await;
+    says("app add shop/api -s shop/prod", 6, "app create shop/api --secret shop/prod/").await;
     says("grant host:shop/job shop/prdo/ --dry-run", 0, "contains no secrets").await;
     says("grant host:shop/job policy:shop -p create --dry-run", 0, "every secret in shop/").await;
     says("app add signer -s conjur/", 0, "private keys of CAs").await;
@@ -165,9 +165,13 @@ async fn folder_access_is_explained(cluster: &DevCluster) {
     let granted = run_json(cluster, "grant host:shop/api shop/dev/ --write").await;
     assert_eq!(granted["granted"], json!(["read", "execute", "update", "create"]));
     assert_eq!(ok("check shop/dev/ create -r host:shop/api").await, "true\n");
-    says("revoke host:shop/api shop/dev/", 0, "shop/dev/ --privilege ").await;
+    says("revoke host:shop/api shop/dev/ -p read,execute", 0, "shop/dev/ --privilege ").await;
     let revoked = run_json(cluster, "revoke host:shop/api shop/dev/ --write").await;
     assert_eq!(revoked["revoked"], json!(["update", "create"]));
+    ok("grant shop/api shop/dev/ --write").await;
+    let revoked = run_json(cluster, "revoke shop/api shop/dev/").await;
+    assert_eq!(revoked["revoked"], json!(["read", "execute", "create", "update"]));
+    assert_eq!(revoked["remaining"], json!([]));
     assert!(ok("history shop/dev/").await.contains("shop/api"));
 
     // Each warning contains the command that removes the next source of access.
@@ -212,6 +216,10 @@ async fn successful_commands_record_no_failure() {
         "revoke host:a/b/web a/prod/",
         "role add-member app/secrets-managers user:bob",
         "role remove-member app/secrets-managers user:bob",
+        "group add-member app/secrets-managers a/b/web",
+        "user list",
+        "app show a/b/web",
+        "app delete a/b/web",
         "resource exists variable:nothing",
         "role exists user:nobody",
         "secret delete a/b/c/KEY",

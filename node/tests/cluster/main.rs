@@ -21,6 +21,7 @@ mod joining;
 mod key_rotation;
 mod large_changes;
 mod lease_job;
+mod lifecycle;
 mod login;
 mod lost_changes;
 mod manual;

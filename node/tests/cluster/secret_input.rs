@@ -1,97 +1,16 @@
 //! Tests how values reach the command line: prompts on a pseudo-terminal, and arguments in the form `KEY=value`.
 
 use std::fs::File;
-use std::io::{Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Command, ExitStatus};
 
 use conclave_common::exit::Exit;
 use futures::future::join_all;
-use rustix::io::{ioctl_fionbio, ioctl_fionread};
 use rustix::process::Signal;
-use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
-use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
-use crate::fixture::{DevCluster, run, wait_for, wait_until};
+use crate::fixture::{DevCluster, Terminal, run, wait_for};
 
 const PEM: &str = "-----BEGIN KEY-----\rhunter3\r-----END KEY-----";
 const USAGE: Option<i32> = Some(Exit::Usage as i32);
-
-/// A command on a terminal of its own.
-struct Terminal {
-    emulator: File,
-    device: File,
-    modes: String,
-    child: tokio::process::Child,
-    screen: String,
-}
-
-impl Terminal {
-    fn start(command: &Command) -> Self {
-        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-        let emulator = File::from(openpt(flags).unwrap());
-        unlockpt(&emulator).unwrap();
-        ioctl_fionbio(&emulator, true).unwrap();
-        let device = File::from(ioctl_tiocgptpeer(&emulator, flags).unwrap());
-        let modes = format!("{:?}", tcgetattr(&device).unwrap());
-        let child = tokio::process::Command::new("setsid")
-            // Tests that run in the background inherit an ignored SIGINT.
-            .args(["-c", "env", "--default-signal=INT"])
-            .arg(command.get_program())
-            .args(command.get_args())
-            .env_clear()
-            .envs(std::env::vars_os().filter(|(name, _)| name.to_string_lossy().ends_with("PATH")))
-            .envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))))
-            .env("TERM", "xterm")
-            .stdin(device.try_clone().unwrap())
-            .stdout(device.try_clone().unwrap())
-            .stderr(device.try_clone().unwrap())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
-        Self { emulator, device, modes, child, screen: String::new() }
-    }
-
-    fn refresh(&mut self) {
-        // It fails once there is no more output.
-        self.emulator.read_to_string(&mut self.screen).ok();
-    }
-
-    async fn send(&mut self, keys: &str) {
-        let mut rest = keys.as_bytes();
-        wait_until("the input is accepted", async || {
-            rest = &rest[self.emulator.write(rest).unwrap_or(0)..];
-            rest.is_empty()
-        })
-        .await;
-    }
-
-    async fn answer(&mut self, prompt: &str, keys: &str) {
-        wait_for(prompt, async || {
-            self.refresh();
-            if self.screen.contains(prompt) { Ok(()) } else { Err(self.screen.clone()) }
-        })
-        .await;
-        self.send(keys).await;
-    }
-
-    /// Asserts that the shell would find the terminal unchanged, and without input.
-    async fn finish(mut self) -> (ExitStatus, String) {
-        let status = wait_for("the command exits", async || {
-            let status = self.child.try_wait().unwrap();
-            self.refresh();
-            status.ok_or_else(|| self.screen.clone())
-        })
-        .await;
-        let mut modes = tcgetattr(&self.device).unwrap();
-        assert_eq!(format!("{modes:?}"), self.modes);
-        assert_eq!(self.screen.matches("[?2004h").count(), self.screen.matches("[?2004l").count());
-        modes.make_raw();
-        tcsetattr(&self.device, OptionalActions::Now, &modes).unwrap();
-        assert_eq!(ioctl_fionread(&self.device).unwrap(), 0, "input is left: {}", self.screen);
-        (status, self.screen)
-    }
-}
 
 /// What terminals without and with bracketed paste send for a paste and Enter.
 fn pastes(text: &str) -> [String; 2] {

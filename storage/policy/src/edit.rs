@@ -14,6 +14,9 @@ use super::parse;
 use super::resolve::{Deletion, resolve};
 use super::yaml::YamlTree;
 
+/// Longer texts are taken for policy files without being parsed.
+const GENERATED_BYTES_MAX: usize = 64 << 10;
+
 /// One statement of a generated policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
@@ -116,6 +119,41 @@ pub fn render_annotations(
 /// # Errors
 /// When the text is not a valid policy.
 pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
+    let mut edits = all_edits(policy, text)?;
+    edits.retain(|edit| !matches!(edit, Edit::Delete(_)));
+    Ok(edits)
+}
+
+/// The edits of a text that a command or form has generated; `None` for a policy file.
+///
+/// Loads do not record their source, so this recognizes the style of [`render`].
+pub fn generated_edits(policy: &ResourceId, text: &str) -> Option<Vec<Edit>> {
+    if text.len() > GENERATED_BYTES_MAX {
+        return None;
+    }
+    let mut edits = all_edits(policy, text).ok()?;
+    edits.dedup_by(|next, first| match (next, first) {
+        (Edit::Permit(next), Edit::Permit(first)) | (Edit::Deny(next), Edit::Deny(first))
+            if (&next.role, &next.resource) == (&first.role, &first.resource) =>
+        {
+            first.names.append(&mut next.names);
+            true
+        }
+        _ => false,
+    });
+    if edits.iter().filter(|edit| matches!(edit, Edit::Declare(_))).count() > 1 {
+        return None;
+    }
+    // The order of the statements is lost.
+    let sorted = |text: &str| {
+        let mut bytes = text.as_bytes().to_vec();
+        bytes.sort_unstable();
+        bytes
+    };
+    (sorted(&render(policy, &edits).ok()?) == sorted(text)).then_some(edits)
+}
+
+fn all_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
     let tree = YamlTree::read(text)?;
     let desired = resolve(parse::statements(&tree)?, policy, policy, tree.has_aliases())?;
     let privileges = |key: PermissionKey| Privileges {
@@ -130,10 +168,10 @@ pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, Policy
     });
     let permits = desired.permits.into_iter().map(|row| Edit::Permit(privileges(row.key)));
     let grants = desired.grants.into_iter().map(|row| Edit::Grant(member(row.key)));
-    let removals = desired.deletions.into_iter().filter_map(|deletion| match deletion {
-        Deletion::Record(_) => None,
-        Deletion::Membership(key) => Some(Edit::Revoke(member(key))),
-        Deletion::Permission(key) => Some(Edit::Deny(privileges(key))),
+    let removals = desired.deletions.into_iter().map(|deletion| match deletion {
+        Deletion::Record(id) => Edit::Delete(id),
+        Deletion::Membership(key) => Edit::Revoke(member(key)),
+        Deletion::Permission(key) => Edit::Deny(privileges(key)),
     });
     Ok(records.chain(permits).chain(grants).chain(removals).collect())
 }

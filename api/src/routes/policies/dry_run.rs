@@ -12,6 +12,7 @@ use conclave_api_core::ports::View;
 use conclave_api_core::request::budget::write_array;
 use conclave_api_core::wire::documents::dry_run_item;
 use conclave_api_core::wire::json;
+use conclave_api_types::policies::LoadImpact;
 use conclave_domain::access::rbac;
 use conclave_domain::journal::check_trash_size;
 use conclave_domain::model::event::Event;
@@ -30,6 +31,7 @@ use crate::routes::journal::unreadable;
 pub(super) fn response(
     view: &View<'_>,
     mut plan: Plan,
+    impact: Option<LoadImpact>,
     wants_access: bool,
     parent_branch: Option<&str>,
     actor: &VerifiedToken,
@@ -79,6 +81,10 @@ pub(super) fn response(
     section(r#"},"status":"Valid YAML","updated":{"after":{"items":"#, after, (true, true))?;
     section(r#"},"before":{"items":"#, before, (true, true))?;
     body.extend_from_slice(b"}}");
+    if let Some(impact) = impact {
+        body.extend_from_slice(b",\"impact\":");
+        json::write(&mut body, &impact);
+    }
     if let Some(branch) = parent_branch {
         body.extend_from_slice(b",\"parent_branch\":");
         json::write(&mut body, &branch);

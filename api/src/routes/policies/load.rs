@@ -14,7 +14,7 @@ use conclave_api_core::ports::View;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_types::policies::{CreatedRole, PolicyLoaded};
+use conclave_api_types::policies::{CreatedRole, LoadImpact, PolicyLoaded};
 use conclave_domain::access::rbac;
 use conclave_domain::model::command::{Actor, Command, LoadMode};
 use conclave_domain::model::outcome::{Outcome, Rejection};
@@ -25,6 +25,7 @@ use conclave_domain::types::digest::{hex, sha256};
 use conclave_domain::types::id::ResourceId;
 use conclave_domain::types::text;
 use conclave_domain::types::time::LogIndex;
+use conclave_policy::edit::generated_edits;
 use conclave_policy::{IgnoredChange, LoadRequest, ParseRejection, PolicyError, PolicyErrorCode};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
@@ -34,7 +35,9 @@ use super::{dry_run, undo_header};
 use crate::policy_load::attempts::attempts;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
+use crate::policy_load::file_warnings::file_warnings;
 use crate::policy_load::forecast::{Forecast, entry_events};
+use crate::policy_load::impact::impact;
 use crate::policy_load::overtaken::check_overtaken;
 use crate::policy_load::plan::{PlanError, plan_load};
 
@@ -98,27 +101,34 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let settings = call.services.settings();
         (settings.rules_for_policies(), settings.group_depth_max)
     };
-    let mut prepared = None;
-    let mut plan = |state: &State, caller: &VerifiedToken, budget: Budget<'_>| {
+    let (mut prepared, index) = (None, call.services.journal_index.clone());
+    let wants_access = dry && call.query.is_true("access");
+    // A command or form names its changes itself.
+    let wants_impact = (mode == LoadMode::Replace && (wants_access || !dry))
+        || (wants_access && generated_edits(&target, &text).is_none());
+    let mut plan = |view: &View<'_>, state: &State, caller: &VerifiedToken, budget: Budget<'_>| {
         // The log repeats this check.
         check_load_permission(&state.unrecorded(), caller, &target, mode)?;
         let request =
             LoadRequest { policy: &target, mode, text: &text, actor: caller.as_subject(), rules };
-        plan_load(state, &request, &mut prepared, depth_max, budget).map_err(|error| match error {
+        let plan = plan_load(state, &request, &mut prepared, depth_max, budget);
+        let mut plan = plan.map_err(|error| match error {
             PlanError::Policy(error) if dry => dry_run::invalid_policy(&error, &target),
             PlanError::Policy(error) => policy_error(&error),
             PlanError::Refused(refusal) => refusal,
-        })
+        })?;
+        plan.warnings.extend(file_warnings(view.state, &request));
+        let impact = wants_impact.then(|| impact(view, &index, &request, &plan.changes, budget));
+        Ok::<_, ApiError>((plan, impact.transpose()?.flatten()))
     };
     if dry {
         call.read_barrier().await?;
         call.refresh_view();
-        let wants_access = call.query.is_true("access");
         let body = call.scan(|view, caller, budget| {
-            let plan = plan(view.state, caller, budget)?;
+            let (plan, impact) = plan(view, view.state, caller, budget)?;
             let parent = wants_access
                 .then(|| conclave_policy::parent_branch(target.identifier(), text.as_bytes()));
-            dry_run::response(view, plan, wants_access, parent.flatten(), caller, budget)
+            dry_run::response(view, plan, impact, wants_access, parent.flatten(), caller, budget)
         });
         let body = body.await?.into();
         return Ok(ApiResponse::json_bytes(call.hold_response(body)?));
@@ -146,22 +156,22 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                 check_load_permission(view.state, caller, &target, mode)
             })?;
             let active_keys = call.valid_api_keys_of_command(&cipher, &command_id)?;
-            let answer = response(call, &active_keys, version, &[]);
+            let answer = response(call, &active_keys, version, &[], None);
             return Ok(undo_header::add(call, &command_id, answer).await);
         }
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
             let mut recording = view.state.recording();
             let versions = expected_version.and_then(|_| recording.policy_versions(&target));
             let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
-            let mut plan = plan(&recording, caller, budget)?;
+            let (mut plan, impact) = plan(view, &recording, caller, budget)?;
             check_overtaken(view, began, &plan)?;
             let (reads, since) = (recording.take_reads(), Some(view.applied));
             plan.set_precondition(view.state.precondition(target.account(), &reads, since));
-            Ok((plan, newest))
+            Ok((plan, impact, newest))
         };
         let lane = if text.len() <= SMALL_CHANGE_BYTES { Lane::SmallLoads } else { Lane::General };
         let turn = call.turn_in(lane).await?;
-        let (mut plan, newest) = off_runtime(|| call.with_budget(planning))?;
+        let (mut plan, impact, newest) = off_runtime(|| call.with_budget(planning))?;
         drop(turn);
         if let Some(expected) = expected_version.filter(|expected| *expected != newest) {
             let text = format!(
@@ -206,7 +216,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                         active_keys = call.valid_api_keys_of_command(&cipher, &command_id)?;
                     }
                 }
-                let mut answer = response(call, &active_keys, version, &warnings);
+                let mut answer = response(call, &active_keys, version, &warnings, impact);
                 if removes {
                     answer = undo_header::add(call, &command_id, answer).await;
                 }
@@ -324,13 +334,18 @@ fn response(
     keys: &[FreshKey],
     version: u32,
     warnings: &[String],
+    impact: Option<LoadImpact>,
 ) -> ApiResponse {
     let roles = keys.iter().map(|(role, key)| CreatedRole {
         id: role.to_string(),
         api_key: (!call.needs_reauthentication()).then(|| key.as_str().to_owned().into()),
     });
-    let loaded =
-        PolicyLoaded { created_roles: roles.collect(), version, warnings: warnings.to_vec() };
+    let loaded = PolicyLoaded {
+        created_roles: roles.collect(),
+        version,
+        warnings: warnings.to_vec(),
+        impact,
+    };
     ApiResponse::secret_json(&loaded).status(StatusCode::CREATED)
 }
 

@@ -279,7 +279,7 @@ const SINGLE_REQUEST_MAX: u32 = 1_000;
 const ATTEMPTS_MAX: u32 = 5;
 
 /// Lists up to `limit` resources (by default all) from an offset on, in several pages if necessary.
-async fn fetch_all(
+pub(crate) async fn fetch_all(
     api: &HttpsClient,
     token: &Token,
     ask: &ClientRequest,

@@ -97,6 +97,11 @@ pub(crate) fn created(preview: &Value) -> &[Value] {
     items(&preview["created"]["items"])
 }
 
+/// The records that the load would delete.
+pub(crate) fn deleted(preview: &Value) -> &[Value] {
+    items(&preview["deleted"]["items"])
+}
+
 fn record_rows(preview: &Value) -> Vec<Vec<String>> {
     let row = |action: &str, item: &Value, details: &str| {
         vec![action.to_owned(), id(&item["identifier"]), details.to_owned()]
@@ -105,7 +110,7 @@ fn record_rows(preview: &Value) -> Vec<Vec<String>> {
     let [before, after] = ["before", "after"].map(|key| items(&preview["updated"][key]["items"]));
     let updated =
         before.iter().zip(after).map(|(old, new)| row("update", new, &changed_fields(old, new)));
-    let deleted = items(&preview["deleted"]["items"]).iter().map(|item| {
+    let deleted = deleted(preview).iter().map(|item| {
         row("delete", item, if item["type"] == "variable" { "including all values" } else { "" })
     });
     created.chain(updated).chain(deleted).collect()

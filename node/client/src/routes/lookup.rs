@@ -115,6 +115,36 @@ pub(crate) async fn resolve(
     Ok(if is_literal { literal } else { full })
 }
 
+/// Resolves a role. A name without a kind stands for the one visible user, application, group or layer that has it.
+pub(crate) async fn role(session: &Session, text: &str) -> Result<Id, Failure> {
+    use ResourceKind::{Group, Host, Layer, User};
+    let account = session.api.account();
+    let failure = match ids::role(account, None, text) {
+        Err(failure) if !text.contains(':') => failure,
+        result => return result,
+    };
+    let mut found = Vec::new();
+    for kind in [User, Host, Group, Layer] {
+        let Ok(id) = ids::literal(account, kind, text) else { return Err(failure) };
+        if is_visible(session, &id).await? {
+            found.push(id);
+        }
+    }
+    let message = match found.as_slice() {
+        [id] => return Ok(id.clone()),
+        [] => format!(
+            "no user, application or group named {text:?} is visible to you; check the name with \
+             `conclave user list`, `conclave app list` or `conclave group list`, or specify KIND:ID \
+             for a role that you cannot see"
+        ),
+        several => {
+            let names: Vec<_> = several.iter().map(|id| shell_word(&ids::short(id))).collect();
+            format!("{text:?} is the name of several roles; specify {}", names.join(" or "))
+        }
+    };
+    Err(Failure::new(Exit::Usage, message))
+}
+
 /// Fetches a value. The server has one error for a missing variable, value and version, so this adds which it is.
 pub(crate) async fn value(
     session: &Session,

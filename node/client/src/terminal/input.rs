@@ -123,6 +123,11 @@ pub fn confirm_yes(yes: bool) -> Result<(), Failure> {
     Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
 }
 
+/// Whether someone can see a question and answer it.
+pub(crate) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
 /// Reads a text that contains secrets from a file (`-` for standard input), or else from a prompt without echo,
 /// where several lines can be pasted.
 ///

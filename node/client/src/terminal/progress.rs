@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use conclave_common::clock::monotonic;
+use conclave_common::text::Text;
 
 /// How often the line on a terminal is updated.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(100);
@@ -70,5 +71,24 @@ impl Progress {
             writeln!(err, "{text}")
         });
         drop(err.flush());
+    }
+}
+
+/// Shows on a terminal how long a request has been running, for work that the server does in one step.
+pub(crate) async fn while_waiting<T>(label: &str, work: impl Future<Output = T>) -> T {
+    if !std::io::stderr().is_terminal() {
+        return work.await;
+    }
+    let (mut work, mut seconds) = (std::pin::pin!(work), 0_u64);
+    let label = Text::line(label);
+    loop {
+        if let Ok(result) = tokio::time::timeout(Duration::from_secs(1), &mut work).await {
+            if seconds > 0 {
+                drop(write!(std::io::stderr(), "\r\x1b[K"));
+            }
+            return result;
+        }
+        seconds += 1;
+        drop(write!(std::io::stderr(), "\r{label} ({seconds} s)\x1b[K"));
     }
 }

@@ -1,4 +1,4 @@
-// Adding an application, running its examples, and rotating its API key. Requires curl, Go, and PyYAML in $PYTHON.
+// Adding an application, running its examples, rotating its API key, and retiring it. Requires curl, Go, and PyYAML in $PYTHON.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -85,6 +85,40 @@ await inBrowser(async (browser) => {
     if (user.mode === 'mouse') await browser.check(page, 'rotated key');
     await user.click(button(page, 'Done'));
   }, added);
+
+  await task('retire an application', 3, async (user) => {
+    const name = host.login.slice('host/'.length);
+    await page.context().close();
+    // The undo restores a credential, so the server first refuses it and asks for the password.
+    page = await browser.openAs(admin, '#/identities/host', { meetsErrors: true });
+    await user.click(link(page, name));
+    await user.click(button(page, 'Delete application'));
+    await sees(page, 'Deletes');
+    if (user.mode === 'mouse') await browser.check(page, 'delete application');
+    await user.click(button(page, 'Delete'));
+    await sees(page, `Deleted application ${name}.`);
+    await assert.rejects(fetchSecret(host), /: 401/);
+    assert.equal(await fetchSecret(admin), VALUE);
+
+    await button(page, 'Undo').click();
+    await button(page, 'Undo change').click();
+    await page.getByLabel('Your password').fill(admin.key);
+    await page.keyboard.press('Enter');
+    await sees(page, 'was undone');
+    assert.equal(await fetchSecret(host), VALUE);
+  }, added);
+
+  await test('an application that owns a secret is deleted only after its name is typed', async () => {
+    await load('[!host keeper, !variable {id: kept, owner: !host keeper}]');
+    await visit(page, 'identity/host/keeper');
+    await button(page, 'Delete application').click();
+    await sees(page, 'This also deletes 1 resource');
+    assert.ok(await button(page, 'Delete').isDisabled());
+    await page.getByLabel('to confirm').fill('keeper');
+    await button(page, 'Delete').click();
+    await sees(page, "of policy 'root' declares");
+    await sees(page, 'Deleted application keeper.');
+  });
   await page.context().close();
 
   await test('a branch owner recovers from a wrong password and a lost response', async () => {

@@ -48,6 +48,25 @@ await inBrowser(async (browser) => {
     assert.equal(await api('GET', secretPath('billing/db/password')), 'kept');
     assert.equal(await api('GET', `/public_keys/${account}/user/ann@billing-team`), 'ssh-ed25519 AAAA laptop\n');
   });
+  await test('a replacement names the roles that it deletes and the access that it restores', async () => {
+    const permit = '{role: !group /outside, privileges: [read], resource: !folder db}';
+    await load('- !policy drift');
+    await load(`- !permit ${permit}`, 'drift');
+    await api('PATCH', policyPath('drift'), `- !host extra\n- !deny ${permit}`);
+    await visit(page, 'policy/drift');
+    await field.fill(`- !permit ${permit}\n# edited\n`);
+    await mode.selectOption('Replace');
+    await button(page, 'Dry run').click();
+    const listed = (name) => page.getByRole('list', { name, exact: true }).textContent();
+    assert.match(await listed('Roles to be deleted'), /drift\/extra/);
+    assert.match(await listed('Revoked access to be restored'), /outside: read on .*drift\/db/);
+    await browser.check(page, 'impact of a replacement');
+    await button(page, 'Apply').click();
+    await page.getByLabel('to confirm').fill('drift');
+    await button(page, 'Delete').click();
+    assert.match(await listed('Roles that were deleted'), /drift\/extra/);
+    assert.match(await listed('Revoked access that was restored'), /outside: read on/);
+  });
   await test('a text that declares the branch itself causes a warning, and cannot replace it', async () => {
     await visit(page, 'policy/billing/prod');
     await field.fill(await api('GET', policyPath('billing/prod')));

@@ -21,13 +21,14 @@ const READ_PRIVILEGES: [&str; 2] = ["read", "execute"];
 /// Arguments of `grant` and `revoke`.
 #[derive(Debug, Args)]
 pub struct PrivilegeArgs {
-    /// Role, such as host:app/web, host/app/web, user:alice or group:ops.
+    /// Name of a user, application or group, or KIND:ID, such as user:alice, host:shop/web or group:ops.
     role: String,
-    /// ID of a variable, a folder with a trailing slash, or KIND:ID for any other resource.
+    /// ID of a secret, a folder with a trailing slash, or KIND:ID for any other resource.
     secret: String,
-    /// Comma-separated privileges. On a variable, read allows viewing metadata, execute allows fetching the value,
+    /// Comma-separated privileges. On a secret, read allows viewing metadata, execute allows fetching the value,
     /// and update allows setting it. On a folder, they apply to all secrets below it, and create allows adding one.
-    #[arg(short, long, value_delimiter = ',', default_value = "read,execute", value_parser = privilege)]
+    /// By default, `grant` adds read and execute, and `revoke` removes every privilege that the role was granted.
+    #[arg(short, long, value_delimiter = ',', value_parser = privilege)]
     privilege: Vec<String>,
     /// Read and write access: read, execute and update, and on a folder also create.
     #[arg(short, long, conflicts_with = "privilege")]
@@ -44,9 +45,17 @@ fn privilege(text: &str) -> Result<String, &'static str> {
 }
 
 impl PrivilegeArgs {
-    fn privileges(&self, account: &str) -> Result<Privileges, Failure> {
-        let role = ids::role(account, None, &self.role)?;
-        let resource = ids::resource_or_folder(account, &self.secret)?;
+    fn names_privileges(&self) -> bool {
+        self.write || !self.privilege.is_empty()
+    }
+
+    async fn privileges(&self, session: &Session) -> Result<Privileges, Failure> {
+        let resource = ids::resource_or_folder(session.api.account(), &self.secret)?;
+        let role = lookup::role(session, &self.role).await?;
+        if !self.names_privileges() {
+            let names = READ_PRIVILEGES.map(str::to_owned).into();
+            return Ok(Privileges { role, names, resource });
+        }
         if !self.write {
             return Ok(Privileges { role, names: self.privilege.clone(), resource });
         }
@@ -56,7 +65,7 @@ impl PrivilegeArgs {
             vec!["read", "execute", "update"]
         } else {
             let message = format!(
-                "--write applies only to variables and folders; use --privilege for {}",
+                "--write applies only to secrets and folders; use --privilege for {}",
                 short(&resource)
             );
             return Err(Failure::new(Exit::Usage, message));
@@ -68,7 +77,7 @@ impl PrivilegeArgs {
     fn command(&self, verb: &str, folder: &str) -> String {
         let privileges = if self.write {
             " --write".to_owned()
-        } else if self.privilege == READ_PRIVILEGES {
+        } else if self.privilege.is_empty() {
             String::new()
         } else {
             format!(" {}", remaining::privilege_option(&self.privilege))
@@ -97,14 +106,14 @@ async fn add_permit(
     args: &PrivilegeArgs,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let wanted = args.privileges(session.api.account())?;
+    let wanted = args.privileges(session).await?;
     let Privileges { role, names, resource } = &wanted;
     // The server warns about `create`, and about folders.
     if resource.kind() == ResourceKind::Variable {
         for name in names.iter().filter(|name| !folder::PRIVILEGES.contains(&name.as_str())) {
             print_note(format_args!(
                 "Warning: {name:?} is a custom privilege. The built-in privileges of a \
-                 variable are read, execute and update."
+                 secret are read, execute and update."
             ));
         }
     }
@@ -144,10 +153,16 @@ async fn remove_permit(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let account = session.api.account();
-    let unwanted = args.privileges(account)?;
+    let mut unwanted = args.privileges(session).await?;
     let (role, resource) = (short(&unwanted.role), short(&unwanted.resource));
     let before = lookup::resource(session, &unwanted.resource).await?;
     let before = before.ok_or_else(|| lookup::not_found(&unwanted.resource))?;
+    if !args.names_privileges() {
+        let granted = before.permissions.iter().filter(|row| row.role == unwanted.role);
+        let others = granted.filter(|row| !READ_PRIVILEGES.contains(&row.privilege.as_str()));
+        let others: Vec<_> = others.map(|row| row.privilege.clone()).collect();
+        unwanted.names.extend(others);
+    }
     let is_granted = |name: &&str| matching(&before, &unwanted).any(|row| row.privilege == *name);
     let revoked: Vec<_> = unwanted.names.iter().map(String::as_str).filter(is_granted).collect();
     if revoked.is_empty() {

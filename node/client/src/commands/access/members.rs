@@ -1,4 +1,4 @@
-//! `role add-member|remove-member`: change the members of a group or layer.
+//! `add-member` and `remove-member`, of `group` and of `role`: change the members of a group or layer.
 
 use std::time::Duration;
 
@@ -20,18 +20,19 @@ use crate::routes::lookup;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note, shell_word};
 
-/// Arguments of `role add-member` and `role remove-member`.
+/// Arguments of `add-member` and `remove-member`.
 #[derive(Debug, Args)]
 pub struct MemberArgs {
-    /// ID of a group, or KIND:ID for any other role, such as layer:app.
+    /// Name of the group, or KIND:ID for any other role, such as layer:app.
     group: String,
-    /// Member, such as user:alice, host:app/web or group:ops.
+    /// Name of a user, application or group, or KIND:ID, such as user:alice, host:shop/web or group:ops.
+    #[arg(value_name = "MEMBER")]
     role: String,
     #[command(flatten)]
     edit: EditArgs,
 }
 
-/// Arguments of `role add-member`.
+/// Arguments of `add-member`.
 #[derive(Debug, Args)]
 pub struct AddMemberArgs {
     #[command(flatten)]
@@ -45,10 +46,10 @@ pub struct AddMemberArgs {
 }
 
 impl MemberArgs {
-    fn member(&self, account: &str) -> Result<Member, Failure> {
+    async fn member(&self, session: &Session) -> Result<Member, Failure> {
         Ok(Member {
-            role: ids::role(account, Some("group"), &self.group)?,
-            member: ids::role(account, None, &self.role)?,
+            role: ids::role(session.api.account(), Some("group"), &self.group)?,
+            member: lookup::role(session, &self.role).await?,
         })
     }
 }
@@ -67,7 +68,7 @@ pub(crate) async fn add(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let grant = args.member(session.api.account())?;
+    let grant = args.member(&session).await?;
     if let Some(ttl) = ttl {
         let group = ids::of_kind(session.api.account(), ResourceKind::Group, &args.group)?;
         let request = requests::submit(
@@ -92,7 +93,7 @@ pub(crate) async fn add(
 
 pub(crate) async fn remove(args: MemberArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let grant = args.member(session.api.account())?;
+    let grant = args.member(&session).await?;
     let (group, member) = (short(&grant.role), short(&grant.member));
     let is_direct =
         |row: &Membership| row.member == grant.member && !row.ownership && row.request.is_none();

@@ -3,7 +3,7 @@
 //! The submodules have the commands that show roles, and that grant, request and revoke access.
 
 pub(crate) mod grants;
-mod members;
+pub(crate) mod members;
 mod remaining;
 pub(crate) mod requests;
 pub(crate) mod roles;

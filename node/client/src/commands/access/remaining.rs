@@ -127,7 +127,7 @@ fn explanation(account: &str, held: &Privileges, access: &RoleAccess) -> Text {
     {
         let (group, member) = (argument(account, &group), argument(account, role));
         remedies.push(format!(
-            "  To remove the membership, run: conclave role remove-member {group} {member}"
+            "  To remove the membership, run: conclave group remove-member {group} {member}"
         ));
     }
     if access.is_partly_hidden {

@@ -1,4 +1,4 @@
-//! `app add`: creates a host for an application and lets it read secrets.
+//! `conclave app`: the commands for applications, and the creation of their hosts.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +10,53 @@ use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Privileges};
 use serde::{Deserialize, Serialize};
 
+use super::hosts::{self, HostCommand};
+use super::lifecycle::{self, delete, list, show};
 use crate::api::{TrustedRoots, parse_response};
 use crate::args::ids;
 use crate::commands::policy::edits::EditArgs;
 use crate::config::settings::Settings;
 use crate::environment::ClientEnvironment;
-use crate::routes::{dry_run, id_hints};
+use crate::routes::id_hints;
 use crate::session::Session;
 use crate::terminal::output::{self, OutputFormat, shell_word};
 
-/// Manage the identities of applications.
+/// Manage applications. In policy and in the API, an application is a host.
 #[derive(Debug, Subcommand)]
 pub enum AppCommand {
-    /// Create a host for an application, grant it access to secrets, and print its API key.
+    /// List the applications that are visible to you.
+    List(list::ListArgs),
+    /// Show the state, groups and access of an application.
+    Show {
+        /// Name of the application.
+        name: String,
+    },
+    /// Create an application, grant it access to secrets, and print its API key.
     #[command(after_help = "\
 Examples:
-  conclave app add shop/web --secret shop/prod/    # all secrets in the folder, including later ones
-  conclave app add shop/web --secret shop/db/password --secret shop/db/url
-  conclave app add shop/web --secret shop/prod/ --print
+  conclave app create shop/web --secret shop/prod/    # all secrets in the folder, including later ones
+  conclave app create shop/web --secret shop/db/password --secret shop/db/url
+  conclave app create shop/web --secret shop/prod/ --print
 
 Standard output contains only the API key. Store the key securely, because it is not displayed again.")]
-    Add(AppAddArgs),
+    Create(AppAddArgs),
+    /// Delete applications with their API keys, permits and memberships. The secrets that they read are kept.
+    #[command(after_help = "\
+Examples:
+  conclave app delete shop/web --dry-run
+  conclave app delete shop/web shop/worker")]
+    Delete(delete::GuardedDeleteArgs),
+    /// The commands that `host` has too.
+    #[command(flatten)]
+    Host(HostCommand),
 }
 
-/// Arguments of `app add`.
+/// Arguments of `app create`.
 #[derive(Debug, Args)]
 pub struct AppAddArgs {
-    /// ID of the new host. The application logs in as host/NAME.
+    /// Name of the application. It logs in as host/NAME.
     name: String,
-    /// Existing variable, or folder with a trailing slash, that the application can read. Can be repeated.
+    /// Existing secret, or folder with a trailing slash, that the application can read. Can be repeated.
     #[arg(short, long, value_name = "ID")]
     secret: Vec<String>,
     #[command(flatten)]
@@ -48,7 +66,7 @@ pub struct AppAddArgs {
 impl AppAddArgs {
     /// The same command with `folder` in place of the secret `replaced`.
     fn command(&self, replaced: &str, folder: &str) -> String {
-        let mut command = format!("conclave app add {}", shell_word(&self.name));
+        let mut command = format!("conclave app create {}", shell_word(&self.name));
         for text in &self.secret {
             command.push_str(" --secret ");
             command.push_str(&if text == replaced { folder.to_owned() } else { shell_word(text) });
@@ -68,14 +86,23 @@ struct CreatedHost {
     api_key: SecretText,
 }
 
-/// `conclave app add`.
+/// `conclave app …`.
 ///
 /// # Errors
-/// When the host exists, or the server refuses.
+/// When the server refuses, or the application to create exists.
 pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failure> {
-    let AppCommand::Add(args) = command;
+    match command {
+        AppCommand::List(args) => list::list(ResourceKind::Host, args, output).await,
+        AppCommand::Show { name } => show::show(ResourceKind::Host, &name, output).await,
+        AppCommand::Create(args) => create(&args, output).await,
+        AppCommand::Delete(args) => delete::delete(ResourceKind::Host, &args, output).await,
+        AppCommand::Host(command) => hosts::host(command, output).await,
+    }
+}
+
+async fn create(args: &AppAddArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let Err(mut failure) = add(&session, &args, output).await else { return Ok(()) };
+    let Err(mut failure) = add(&session, args, output).await else { return Ok(()) };
     for text in &args.secret {
         let command = |folder: &str| args.command(text, folder);
         failure = id_hints::explain(&session, failure, text, command).await;
@@ -85,8 +112,7 @@ pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failur
 
 async fn add(session: &Session, args: &AppAddArgs, output: OutputFormat) -> Result<(), Failure> {
     let account = session.api.account();
-    let name = args.name.strip_prefix("host/").unwrap_or(&args.name);
-    let host = ids::of_kind(account, ResourceKind::Host, name)?;
+    let host = lifecycle::role_id(account, ResourceKind::Host, &args.name)?;
     let mut edits = vec![Edit::declare(host.clone())];
     for text in &args.secret {
         edits.push(Edit::Permit(Privileges {
@@ -95,16 +121,10 @@ async fn add(session: &Session, args: &AppAddArgs, output: OutputFormat) -> Resu
             resource: variable_or_folder(account, text)?,
         }));
     }
-    let load = args.edit.addition(session, &edits).await?;
-    let rotate = format!("conclave host rotate-api-key {}", shell_word(host.identifier()));
-    // Unlike a lookup, a dry run also detects a host that is hidden from the caller.
-    if !args.edit.print && dry_run::created(&load.dry_run(session).await?).is_empty() {
-        let message = format!(
-            "{host} already exists; use `conclave grant` to give it access, or `{rotate}` \
-             to replace its API key"
-        );
-        return Err(Failure::new(Exit::Refused, message));
-    }
+    let rotate = format!("conclave app rotate-api-key {}", shell_word(host.identifier()));
+    let remedy =
+        format!("use `conclave grant` to give it access, or `{rotate}` to replace its API key");
+    let load = args.edit.creation(session, &edits, &remedy).await?;
     for edit in &edits {
         id_hints::warn_if_empty(session, edit.target()).await;
     }
@@ -142,7 +162,7 @@ async fn add(session: &Session, args: &AppAddArgs, output: OutputFormat) -> Resu
         format!("  CONJUR_AUTHN_LOGIN={}", shell_word(&host.to_login())),
     ];
     output::print_note(Text::lines(settings.into_iter().chain(ca_setting)));
-    output::print_note(load.replacement_note("this host and its permits"));
+    output::print_note(load.replacement_note("this application and its permits"));
     output::print_note(
         "Set CONJUR_AUTHN_API_KEY to the new API key, which is displayed only once.",
     );

@@ -1,51 +1,81 @@
-//! `group create`: creates a group through a generated policy.
+//! `conclave group`: the commands for groups, and their creation.
 
 use clap::{Args, Subcommand};
-use conclave_common::exit::{Exit, Failure};
+use conclave_common::exit::Failure;
 use conclave_domain::types::id::ResourceKind;
 use conclave_policy::edit::Edit;
 use serde_json::json;
 
-use crate::args::ids::{self, short};
+use super::lifecycle::{self, delete, list, show};
+use crate::args::ids::short;
+use crate::commands::access::members::{self, AddMemberArgs, MemberArgs};
 use crate::commands::policy::edits::EditArgs;
-use crate::routes::dry_run;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note};
 
-/// Manage groups.
+/// Manage groups and their members.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
+    /// List the groups that are visible to you.
+    List(list::ListArgs),
+    /// Show the members and access of a group.
+    Show {
+        /// Name of the group.
+        name: String,
+    },
     /// Create a group.
     #[command(after_help = "\
 Examples:
   conclave group create developers
-  conclave grant group:developers shop/dev/ --write
-  conclave role add-member developers user:carol")]
+  conclave grant developers shop/dev/ --write
+  conclave group add-member developers carol")]
     Create(GroupCreateArgs),
+    /// Delete groups with their permits. Their members are kept, and lose the access that they had through them.
+    Delete(delete::GuardedDeleteArgs),
+    /// Add a user, an application or another group to a group.
+    #[command(after_help = "\
+Examples:
+  conclave group add-member developers alice
+  conclave group add-member readers shop/web
+  conclave group add-member on-call user:alice --ttl 8h")]
+    AddMember(AddMemberArgs),
+    /// Remove a member from a group.
+    #[command(after_help = "\
+Examples:
+  conclave group remove-member developers alice
+  conclave group remove-member readers shop/web --dry-run")]
+    RemoveMember(MemberArgs),
 }
 
 /// Arguments of `group create`.
 #[derive(Debug, Args)]
 pub struct GroupCreateArgs {
-    /// ID of the new group.
+    /// Name of the new group.
     name: String,
     #[command(flatten)]
     edit: EditArgs,
 }
 
-/// `conclave group create`.
+/// `conclave group …`.
 ///
 /// # Errors
-/// When the group exists, or the server refuses.
+/// When the server refuses, or the group to create exists.
 pub async fn group(command: GroupCommand, output: OutputFormat) -> Result<(), Failure> {
-    let GroupCommand::Create(args) = command;
-    let session = Session::open().await?;
-    let group = ids::of_kind(session.api.account(), ResourceKind::Group, &args.name)?;
-    let load = args.edit.addition(&session, &[Edit::declare(group.clone())]).await?;
-    if !args.edit.print && dry_run::created(&load.dry_run(&session).await?).is_empty() {
-        let message = format!("{} already exists; choose another name", short(&group));
-        return Err(Failure::new(Exit::Refused, message));
+    match command {
+        GroupCommand::List(args) => list::list(ResourceKind::Group, args, output).await,
+        GroupCommand::Show { name } => show::show(ResourceKind::Group, &name, output).await,
+        GroupCommand::Create(args) => create(&args, output).await,
+        GroupCommand::Delete(args) => delete::delete(ResourceKind::Group, &args, output).await,
+        GroupCommand::AddMember(args) => members::add(args, output).await,
+        GroupCommand::RemoveMember(args) => members::remove(args, output).await,
     }
+}
+
+async fn create(args: &GroupCreateArgs, output: OutputFormat) -> Result<(), Failure> {
+    let session = Session::open().await?;
+    let group = lifecycle::role_id(session.api.account(), ResourceKind::Group, &args.name)?;
+    let edits = [Edit::declare(group.clone())];
+    let load = args.edit.creation(&session, &edits, "choose another name").await?;
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }

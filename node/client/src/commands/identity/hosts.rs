@@ -12,15 +12,15 @@ use crate::terminal::output::OutputFormat;
 /// Manage hosts and their credentials.
 #[derive(Debug, Subcommand)]
 pub enum HostCommand {
-    /// Prevent a host from logging in, and revoke all of its tokens and database leases.
+    /// Prevent an application from logging in, and revoke all of its tokens and database leases.
     Disable(HostArg),
-    /// Let a disabled host log in again.
+    /// Let a disabled application log in again.
     Enable(HostArg),
     /// Rotate an API key. The old key stops working immediately.
     #[command(after_help = "\
 Examples:
-  conclave host rotate-api-key app/web-01 --key-file web-01.key
-  conclave host rotate-api-key                  # Rotate the key of the logged-in host")]
+  conclave app rotate-api-key app/web-01 --key-file web-01.key
+  conclave app rotate-api-key                   # Rotate the key of the logged-in application")]
     RotateApiKey(RotateArgs),
     /// Manage the secret IDs with which Vault clients log in through AppRole.
     #[command(subcommand)]
@@ -30,7 +30,8 @@ Examples:
 /// The host that a command applies to.
 #[derive(Debug, Args)]
 pub struct HostArg {
-    /// ID of the host.
+    /// Name of the application.
+    #[arg(value_name = "NAME")]
     id: String,
 }
 

@@ -6,5 +6,6 @@ pub(crate) mod groups;
 pub(crate) mod host_factories;
 pub(crate) mod hosts;
 pub(crate) mod ldap_sync;
+mod lifecycle;
 pub(crate) mod secret_ids;
 pub(crate) mod users;

@@ -29,14 +29,14 @@ pub enum SecretIdCommand {
     /// Register existing secret IDs, or generate a new one.
     #[command(after_help = "\
 Examples:
-  conclave host secret-id add shop --file secret-ids.txt    # One secret ID per line
-  conclave host secret-id add shop                          # Prompt, or read standard input
-  conclave host secret-id add shop --generate --ttl 30d")]
+  conclave app secret-id add shop --file secret-ids.txt    # One secret ID per line
+  conclave app secret-id add shop                          # Prompt, or read standard input
+  conclave app secret-id add shop --generate --ttl 30d")]
     Add(SecretIdAddArgs),
     /// List the accessors of a host's secret IDs.
     #[command(after_help = "\
 Example:
-  conclave host secret-id list shop")]
+  conclave app secret-id list shop")]
     List {
         /// ID of the host.
         host: String,
@@ -44,7 +44,7 @@ Example:
     /// Revoke a secret ID and the tokens that were obtained with it.
     #[command(after_help = "\
 Example:
-  conclave host secret-id revoke shop 5f0c1d6e8a7b49c2b3d4e5f60718293a")]
+  conclave app secret-id revoke shop 5f0c1d6e8a7b49c2b3d4e5f60718293a")]
     Revoke {
         /// ID of the host.
         host: String,
@@ -148,7 +148,7 @@ async fn list(host: &str, output: OutputFormat) -> Result<(), Failure> {
 async fn revoke(host: &str, accessor: &str, output: OutputFormat) -> Result<(), Failure> {
     // A secret ID that is given by mistake must reach neither a URL nor a message.
     if Accessor::parse(accessor).is_none() {
-        let text = "ACCESSOR must be 32 hexadecimal digits; run `conclave host secret-id list HOST` to find it";
+        let text = "ACCESSOR must be 32 hexadecimal digits; run `conclave app secret-id list HOST` to find it";
         return Err(Failure::new(Exit::Usage, text));
     }
     let session = Session::open().await?;

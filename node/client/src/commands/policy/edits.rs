@@ -1,5 +1,7 @@
 //! Prints, previews and loads the policy that commands such as `grant` generate.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -50,6 +52,43 @@ impl EditArgs {
         let print = if self.print { " --print" } else { "" };
         let dry_run = if self.dry_run { " --dry-run" } else { "" };
         format!("{}{print}{dry_run}", branch.unwrap_or_default())
+    }
+
+    /// Plans the load that declares a role with the first of `edits`. `remedy` is the advice if the role exists.
+    pub(crate) async fn creation(
+        &self,
+        session: &Session,
+        edits: &[Edit],
+        remedy: &str,
+    ) -> Result<Load, Failure> {
+        let load = self.addition(session, edits).await?;
+        // Unlike a lookup, a dry run also detects a role that is hidden from the caller.
+        if let Some(role) = edits.first().map(Edit::target).filter(|_| !self.print)
+            && dry_run::created(&load.dry_run(session).await?).is_empty()
+        {
+            let message = format!("{} already exists; {remedy}", ids::short(role));
+            return Err(Failure::new(Exit::Refused, message));
+        }
+        Ok(load)
+    }
+
+    /// Plans the deletion of records, each with its declaring policy, in one load for each policy.
+    pub(crate) async fn deletions(
+        &self,
+        session: &Session,
+        records: Vec<(Id, Option<Id>)>,
+    ) -> Result<Vec<Load>, Failure> {
+        let mut by_policy = BTreeMap::<_, Vec<_>>::new();
+        for (id, declaring) in records {
+            let edit = Edit::Delete(id);
+            // Any policy can delete a record on its path.
+            let policy = match self.policy(session)?.or(declaring) {
+                Some(policy) => policy,
+                None => nearest_policy(session, std::slice::from_ref(&edit)).await?,
+            };
+            by_policy.entry(policy).or_default().push(edit);
+        }
+        by_policy.into_iter().map(|(policy, edits)| Load::new(policy, &edits)).collect()
     }
 
     /// The policy given with `--branch`.

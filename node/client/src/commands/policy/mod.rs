@@ -3,7 +3,9 @@
 //! The submodules load the policies that other commands generate, and describe the errors and warnings of a load.
 
 pub(crate) mod edits;
+mod impact;
 mod load_error;
+mod load_result;
 pub(crate) mod load_warnings;
 
 use std::io::IsTerminal;
@@ -19,14 +21,13 @@ use reqwest::{Method, StatusCode};
 use zeroize::Zeroizing;
 
 use self::load_error::LoadError;
-use super::journal::undo;
 use super::resources::{FolderFilter, list_kind};
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::config::settings::replace_private_file;
-use crate::routes::{dry_run, lookup};
+use crate::routes::lookup;
 use crate::session::Session;
-use crate::terminal::input;
 use crate::terminal::output::{self, OutputFormat, shell_word};
+use crate::terminal::{input, progress};
 
 /// Load and inspect policies.
 #[derive(Debug, Subcommand)]
@@ -38,14 +39,16 @@ Examples:
   conclave policy load -b app -f - < app.yml
   conclave policy load root policy.yml --dry-run
 
-The output contains the API keys of new users and hosts. The keys are displayed only once.")]
+The output is a summary on a terminal, and JSON otherwise. It contains the API keys of new users and hosts, which are
+displayed only once.")]
     Load(PolicyLoadArgs),
     /// Add and update records, and apply !delete, !deny and !revoke statements.
     Update(PolicyLoadArgs),
     /// Replace the contents of a policy branch with a policy file.
     ///
-    /// Records that were loaded into the branch and are missing from the file are deleted, including their secret
-    /// values. Use --dry-run to preview the deletions, and `conclave undo` to revert them.
+    /// Whatever was loaded into the branch and is missing from the file is deleted, including secret values, and the
+    /// roles and permits that commands have added. Revoked access is restored if the file declares it. On a terminal,
+    /// the command asks before it does either. Use --dry-run to preview the changes, and `conclave undo` to revert them.
     Replace(PolicyReplaceArgs),
     /// List the policy branches that are visible to you.
     List(FolderFilter),
@@ -132,6 +135,9 @@ pub struct PolicyReplaceArgs {
     /// inside the branch, and everything else in the branch is deleted.
     #[arg(long)]
     force: bool,
+    /// Do not ask for confirmation on a terminal.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// Arguments of `policy show`.
@@ -159,7 +165,7 @@ pub async fn policy(command: PolicyCommand, output: OutputFormat) -> Result<(), 
         PolicyCommand::Load(args) => load(Mode::Append, args, output).await,
         PolicyCommand::Update(args) => load(Mode::Update, args, output).await,
         PolicyCommand::Replace(args) => {
-            load(Mode::Replace { force: args.force }, args.load, output).await
+            load(Mode::Replace { force: args.force, yes: args.yes }, args.load, output).await
         }
         PolicyCommand::List(filter) => list_kind(Some("policy"), filter.into(), output).await,
         PolicyCommand::Show(args) => show(args, output).await,
@@ -196,7 +202,7 @@ pub(crate) fn own_branch_error(file: &str, branch: &str, above: &str) -> String 
 enum Mode {
     Append,
     Update,
-    Replace { force: bool },
+    Replace { force: bool, yes: bool },
 }
 
 async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -204,7 +210,7 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
     let text = read_policy(file)?;
     let session = Session::open().await?;
     let branch = resolve_branch(&session, branch).await?;
-    if mode == (Mode::Replace { force: false })
+    if matches!(mode, Mode::Replace { force: false, .. })
         && let Some(above) = parent_branch(&branch, &text)
     {
         let reason = own_branch_error(&file.display().to_string(), &branch, above);
@@ -221,13 +227,22 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         Mode::Update => (Method::PATCH, "Updated"),
         Mode::Replace { .. } => (Method::PUT, "Replaced"),
     };
-    let send = |dry_run| {
-        session.api.load_policy(&session.token, method.clone(), &branch, text.clone(), dry_run)
+    let send = async |dry_run| {
+        let label = format!("{} policy '{branch}'", if dry_run { "Checking" } else { "Loading" });
+        let request =
+            session.api.load_policy(&session.token, method.clone(), &branch, text.clone(), dry_run);
+        progress::while_waiting(&label, request).await
     };
-    let is_summary = args.dry_run
-        && output == OutputFormat::Text
-        && (args.summary || std::io::stdout().is_terminal());
-    let response = send(args.dry_run).await?;
+    let is_summary =
+        output == OutputFormat::Text && (args.summary || std::io::stdout().is_terminal());
+    let asks = matches!(mode, Mode::Replace { yes: false, .. })
+        && !args.dry_run
+        && input::is_interactive();
+    let mut response = send(args.dry_run || asks).await?;
+    if asks && response.status.is_success() {
+        impact::confirm(&branch, &parse_response(&response.body)?)?;
+        response = send(false).await?;
+    }
     if response.status == StatusCode::UNPROCESSABLE_ENTITY {
         if args.dry_run && !is_summary {
             output::show_document(&response.body, output, output::pretty_json)?;
@@ -253,16 +268,9 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
     }
     let undo_index = response.undo_index;
     let body = response.success()?;
-    if !args.dry_run {
-        output::print_note(format_args!("{done} policy '{branch}'"));
-        undo::print_hint(undo_index);
-    }
-    load_warnings::print(&load_warnings::parse(&body));
-    if is_summary {
-        return output::show_document(&body, output, |preview| dry_run::summary(&branch, preview));
-    }
-    // Like Conjur's clients, always print the response: it contains new API keys.
-    output::show_document(&body, output, output::pretty_json)
+    let outcome =
+        load_result::Outcome { branch: &branch, done, is_dry_run: args.dry_run, undo_index };
+    outcome.show(parse_response(&body)?, &load_warnings::parse(&body), is_summary, output)
 }
 
 async fn show(args: PolicyShowArgs, output: OutputFormat) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! `user add`: creates a user through a generated policy, and invites them.
+//! `user create`: creates a user through a generated policy, and invites them.
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
@@ -8,11 +8,10 @@ use serde_json::json;
 use super::{invitation, route};
 use crate::args::ids::{self, short};
 use crate::commands::policy::edits::EditArgs;
-use crate::routes::dry_run;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 
-/// Arguments of `user add`.
+/// Arguments of `user create`.
 #[derive(Debug, Args)]
 pub struct AddArgs {
     /// Name with which the user logs in.
@@ -42,16 +41,11 @@ pub(super) async fn add(args: &AddArgs, output: OutputFormat) -> Result<(), Fail
         let role = ids::role(session.api.account(), Some("group"), group)?;
         edits.push(Edit::Grant(Member { role, member: user.clone() }));
     }
-    let load = args.edit.addition(&session, &edits).await?;
     let invite = format!("conclave user invite {}", shell_word(user.identifier()));
-    // Unlike a lookup, a dry run also detects a user who is hidden from the caller.
-    if !args.edit.print && dry_run::created(&load.dry_run(&session).await?).is_empty() {
-        let message = format!(
-            "{} already exists; use `conclave role add-member` to change the groups, or `{invite}` for a new invitation",
-            short(&user)
-        );
-        return Err(Failure::new(Exit::Refused, message));
-    }
+    let remedy = format!(
+        "use `conclave group add-member` to change the groups, or `{invite}` for a new invitation"
+    );
+    let load = args.edit.creation(&session, &edits, &remedy).await?;
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }

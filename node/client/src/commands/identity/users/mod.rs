@@ -1,7 +1,6 @@
 //! `conclave user`: adds and removes people, and changes their credentials.
 
 mod add;
-mod delete;
 pub(super) mod disable;
 mod invitation;
 mod mfa;
@@ -13,19 +12,24 @@ use conclave_common::exit::Failure;
 use conclave_domain::types::id::ResourceKind;
 
 use super::credentials::{self, ChangePasswordArgs, RotateArgs};
+use super::lifecycle::{delete, list, show};
 use crate::terminal::output::OutputFormat;
 
 /// Manage users and their credentials.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
+    /// List the users that are visible to you.
+    List(list::ListArgs),
+    /// Show the state, groups and access of a user.
+    Show(NameArg),
     /// Create a user, and print an invitation to set a password.
     #[command(after_help = "\
 Examples:
-  conclave user add carol --group developers
-  conclave user add dave --group developers --no-invitation    # Dave logs in with single sign-on
+  conclave user create carol --group developers
+  conclave user create dave --group developers --no-invitation    # Dave logs in with single sign-on
 
 Standard output contains only the invitation. It works once, and expires after 3 days.")]
-    Add(add::AddArgs),
+    Create(add::AddArgs),
     /// Print a new invitation for a user who has no password, or has forgotten it.
     ///
     /// This command also replaces the user's API key, and revokes any earlier invitation.
@@ -49,7 +53,9 @@ Examples:
 The list requires the read privilege on webservice:conjur/audit or, if that is not declared, the update
 privilege on policy:root.")]
     Offboard(offboard::OffboardArgs),
-    /// Delete a user and everything that they own, after a preview.
+    /// Delete users and everything that they own, after a preview.
+    ///
+    /// Without a terminal, this command requires --yes.
     Delete(delete::DeleteArgs),
     /// Add an authenticator app as your second factor, and log in.
     #[command(after_help = "\
@@ -93,7 +99,9 @@ pub struct NameArg {
 /// When the server refuses.
 pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
-        UserCommand::Add(args) => add::add(&args, output).await,
+        UserCommand::List(args) => list::list(ResourceKind::User, args, output).await,
+        UserCommand::Show(args) => show::show(ResourceKind::User, &args.name, output).await,
+        UserCommand::Create(args) => add::add(&args, output).await,
         UserCommand::Invite(args) => invitation::invite(&args, output).await,
         UserCommand::AcceptInvitation(args) => invitation::accept(&args, output).await,
         UserCommand::Disable(args) => {
@@ -103,7 +111,7 @@ pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Fail
             disable::run(ResourceKind::User, &args.name, false, output).await
         }
         UserCommand::Offboard(args) => offboard::offboard(&args, output).await,
-        UserCommand::Delete(args) => delete::delete(&args, output).await,
+        UserCommand::Delete(args) => delete::delete_users(&args, output).await,
         UserCommand::EnrollTotp(args) => mfa::enroll_totp(args, output).await,
         UserCommand::Factors(args) => mfa::list(&args.name, output).await,
         UserCommand::ResetMfa(args) => mfa::reset(&args.name, output).await,

@@ -1,0 +1,30 @@
+// The roles and secrets that a policy load deletes, and the access that it restores.
+
+import { counted, plainId, useFirst } from './parts.js';
+import { h, html } from './ui.js';
+
+/** @param {LoadImpact['restored_access'][0]} access */
+function restoredText({ role, resource, privileges, removed_by: change }) {
+  const what = privileges.length ? `${privileges.join(', ')} on` : 'membership in';
+  return `${plainId(role)}: ${what} ${plainId(resource)}${change ? ` (removed by change ${change})` : ''}`;
+}
+
+/** @param {{impact?: LoadImpact, isDone?: boolean}} props */
+export function Impact({ impact, isDone }) {
+  if (!impact) return null;
+  const [deleted, restored] = isDone ? ['that were deleted', 'that was restored'] : ['to be deleted', 'to be restored'];
+  return html`<div class="callout warn">
+    ${h(Section, { title: `Roles ${deleted}`, lines: impact.deleted_roles.map(plainId) })}
+    ${h(Section, { title: `Secrets ${deleted}`, lines: impact.deleted_secrets.map(plainId) })}
+    ${h(Section, { title: `Revoked access ${restored}`, lines: impact.restored_access.map(restoredText) })}
+    ${impact.unlisted > 0 && html`<p>Not listed: ${counted(impact.unlisted, 'more item')}.</p>`}
+    ${impact.is_incomplete && html`<p>The history is too long to search, so more access may be restored.</p>`}
+  </div>`;
+}
+
+/** @param {{title: string, lines: string[]}} props */
+function Section({ title, lines }) {
+  const { some, more } = useFirst(lines, 'items', 8);
+  if (!lines.length) return null;
+  return html`<p><strong>${title}</strong></p><ul class="list" aria-label=${title}>${some.map((line) => html`<li>${line}</li>`)}</ul>${more}`;
+}
