@@ -38,7 +38,8 @@ async fn readme_concepts_policy_and_team_examples_have_the_stated_effects() {
         include_str!("../../../README.md").split_once("## Store your first secret").unwrap();
     let concepts = include_str!("../../docs/start/concepts.md");
     let team = include_str!("../../docs/start/team-setup.md");
-    for page in [first_secret, concepts, include_str!("../../docs/access/policy.md"), team] {
+    let git = include_str!("../../docs/access/policy-in-git.md");
+    for page in [first_secret, concepts, include_str!("../../docs/access/policy.md"), team, git] {
         run_examples(&cluster, cluster.nodes()[0].name(), page).await;
     }
 }

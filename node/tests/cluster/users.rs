@@ -34,8 +34,13 @@ async fn secrets_to_rotate(cluster: &DevCluster) -> Vec<String> {
 #[tokio::test]
 async fn examples_of_the_manual_have_the_stated_effects() {
     let cluster = DevCluster::start().await;
-    run_examples(&cluster, cluster.nodes()[0].name(), include_str!("../../docs/access/users.md"))
-        .await;
+    for page in [
+        include_str!("../../docs/access/users.md"),
+        include_str!("../../docs/access/share.md"),
+        include_str!("../../docs/access/applications.md"),
+    ] {
+        run_examples(&cluster, cluster.nodes()[0].name(), page).await;
+    }
 }
 
 #[tokio::test]
