@@ -3,6 +3,7 @@
 use conclave_api_types::folders::{
     Folder, FolderChange, FolderChangeResult, FolderDiff, FolderExport,
 };
+use conclave_api_types::moves::{MoveRequest, MoveResult};
 
 use super::operation::BodyType::Json;
 use super::operation::ParameterType::{Number, Text, Texts};
@@ -22,9 +23,15 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(
                 200,
                 json::<FolderChangeResult>(),
-                "The result for each key. After a deletion, X-Conclave-Undo has the index to undo",
+                "The result for each key. If anything was written, X-Conclave-Undo has the index to undo",
             )
             .responds(409, Json("Error"), "A key already has a value, and `overwrite` is not set. With Retry-After, another request changed a key at the same time")
+            .errors([403, 404, 422]),
+        operation("folders.move", "Move a secret or a folder with all versions, in one atomic change")
+            .query("dryRun", Text, "If true, return the changes without applying them")
+            .accepts(json::<MoveRequest>(), "The old and the new ID")
+            .responds(200, json::<MoveResult>(), "The result. X-Conclave-Undo has the index to undo")
+            .responds(409, Json("Error"), "The destination exists. With Retry-After, another request changed a secret at the same time")
             .errors([403, 404, 422]),
         operation("folders.export", "Get the values of a folder and its subfolders as a file")
             .query("format", Text, "The format of the file: `dotenv` (the default) or `json`")

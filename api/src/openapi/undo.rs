@@ -9,7 +9,7 @@ use super::operation::{Operation, json, operation};
 pub(super) fn operations() -> Vec<Operation> {
     const LIMIT: &str = "The maximum number of items, from 1 to 1000. Defaults to 100";
     vec![
-        operation("undo.list", "List the policy changes that the caller may undo")
+        operation("undo.list", "List the changes that the caller may undo")
             .query(
                 "all",
                 Text,
@@ -19,13 +19,13 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("limit", Number, "The maximum number of changes, from 1 to 1000. Defaults to 20")
             .responds(200, json::<UndoList>(), "The changes, newest first")
             .errors([403, 422]),
-        operation("undo.show", "Get the rows of a policy change")
+        operation("undo.show", "Get the rows and secrets of a change")
             .query("limit", Number, LIMIT)
             .query("offset", Number, "The number of rows to skip")
             .responds(200, json::<UndoDetails>(), "The change and its rows")
             .responds(410, Json("Error"), "The change is no longer retained; see `oldest`")
             .errors([403, 404, 422]),
-        operation("undo.create", "Revert a policy change and restore the data that it deleted")
+        operation("undo.create", "Revert a change and restore the data that it deleted")
             .query("dryRun", Text, "If true, return the changes without applying them")
             .responds(200, json::<UndoResult>(), "The result of the undo or dry run")
             .responds(409, Json("Error"), "Later changes prevent the undo; see `conflicts`")

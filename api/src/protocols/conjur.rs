@@ -204,6 +204,7 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/folders/:account/*id", Token Scan, "list" "list", "folders.show" => routes::folders::list::show),
     route!(POST "/folders/:account/*id", Token Write, "update" "update", "folders.change"
         => routes::folders::change::create),
+    route!(POST "/moves/:account", Token Write, "update" "move", "folders.move" => routes::folders::moves::create),
     route!(GET "/folder-exports/:account/*id", Token Scan, "fetch" "fetch", "folders.export"
         => routes::folders::export::show),
     route!(GET "/folder-diffs/:account/*id", Token Scan, "list" "list", "folders.diff"

@@ -1,14 +1,19 @@
 //! What the routes that read the journal share.
 
+use std::collections::BTreeMap;
+
+use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::journal::{RowAttributes, RowDifference};
-use conclave_domain::journal::RowChange;
+use conclave_api_types::undo::{SecretAction, SecretChange};
 use conclave_domain::journal::rows::declaring_policy;
+use conclave_domain::journal::{self, RowChange, Source};
 use conclave_domain::model::effect::{Row, RowKey};
 use conclave_domain::model::feature_level;
 use conclave_domain::model::journal::Retention;
 use conclave_domain::state::State;
+use conclave_domain::types::id::ResourceId;
 use conclave_storage::StorageError;
 
 /// Fails with 503 until all members keep a journal.
@@ -57,6 +62,74 @@ pub(crate) fn row_document(change: &RowChange) -> Option<RowDifference> {
         before: change.before.as_deref().map(attributes),
         after: change.after.as_deref().map(attributes),
     })
+}
+
+/// A record under each ID, so that a search for either finds the move.
+pub(crate) fn move_events(user: &str, from: &ResourceId, to: &ResourceId) -> [AuditEvent; 2] {
+    let messages =
+        || ["moved", "tried to move"].map(|verb| format!("{user} {verb} {from} to {to}"));
+    let mut moved = secret_event(user, "move", from, messages());
+    // The constant lets one lookup in the audit index find all moves.
+    moved
+        .subject
+        .extend([("to".into(), to.to_text()), ("event".into(), "secret-moved".to_owned())]);
+    [moved, secret_event(user, "update", to, messages())]
+}
+
+/// A record with the message ID of `/secrets`, and the messages for success and failure.
+pub(crate) fn secret_event(
+    user: &str,
+    operation: &'static str,
+    id: &ResourceId,
+    [success_message, failure_message]: [String; 2],
+) -> AuditEvent {
+    AuditEvent {
+        message_id: "update",
+        operation: operation.into(),
+        user: Some(user.to_owned()),
+        subject: vec![("resource".into(), id.to_text())],
+        success_message,
+        failure_message,
+        ..AuditEvent::default()
+    }
+}
+
+/// Lists what a write to a folder, a move or the undo of either does, given its rows and its secrets.
+pub(crate) fn secret_documents<'a>(
+    changes: impl IntoIterator<Item = &'a RowChange>,
+    secrets: impl IntoIterator<Item = (&'a ResourceId, &'a journal::SecretChange)>,
+) -> Vec<SecretChange> {
+    let document = |id: &ResourceId, action| SecretChange {
+        id: id.to_string(),
+        action,
+        from: None,
+        previous_version: None,
+        version: None,
+    };
+    let mut documents = BTreeMap::new();
+    for change in changes {
+        if let RowKey::Resource(id) = &change.key
+            && change.rows().count() == 1
+        {
+            let is_added = change.before.is_none();
+            let action = if is_added { SecretAction::Added } else { SecretAction::Deleted };
+            documents.insert(id, document(id, action));
+        }
+    }
+    for (id, change) in secrets {
+        let version = change.newest.map(|(version, _)| version.0);
+        let (action, from, previous_version) = match &change.source {
+            Source::Replaced(None) => (SecretAction::Added, None, None),
+            Source::Replaced(Some(old)) => (SecretAction::Changed, None, Some(old.0)),
+            Source::Moved(from) => {
+                documents.remove(from);
+                (SecretAction::Moved, Some(from.to_string()), None)
+            }
+        };
+        documents
+            .insert(id, SecretChange { from, previous_version, version, ..document(id, action) });
+    }
+    documents.into_values().collect()
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "other rows have only a policy")]

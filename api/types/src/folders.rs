@@ -54,6 +54,9 @@ pub struct FolderChange {
     /// Whether `values` are encoded in standard Base64.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub base64: bool,
+    /// Descriptions of the secrets that `values` adds, by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub descriptions: Option<BTreeMap<String, String>>,
     /// A file to import.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<ImportedFile>,

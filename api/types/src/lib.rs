@@ -23,6 +23,7 @@ pub mod journal;
 pub mod ldap_sync;
 pub mod leases;
 pub mod mfa;
+pub mod moves;
 pub mod operator;
 pub mod policies;
 pub mod policy_edits;

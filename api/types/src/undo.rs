@@ -1,4 +1,4 @@
-//! Policy changes that can be undone, and deleted secrets.
+//! Changes that can be undone, and deleted secrets.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct UndoEntry {
     pub summary: Option<String>,
     /// The number of resources, memberships, permissions and annotations that were added.
     pub added: usize,
-    /// The number that were changed.
+    /// The number that were changed, and of the secrets that got another value.
     pub changed: usize,
     /// The number that were removed.
     pub removed: usize,
@@ -64,6 +64,38 @@ pub struct UndoDetails {
     pub rows: Vec<RowDifference>,
     /// The total number of rows across all pages.
     pub count: usize,
+    /// All secrets of an import, copy, move or deletion from a folder, sorted by ID. Empty for a policy change.
+    #[serde(default)]
+    pub secrets: Vec<SecretChange>,
+}
+
+/// What a change does to one secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretChange {
+    /// The full ID of the secret after the change.
+    pub id: String,
+    /// What happens to it.
+    pub action: SecretAction,
+    /// The full ID of a moved secret before the change.
+    pub from: Option<String>,
+    /// The version whose value a changed secret had before.
+    pub previous_version: Option<u32>,
+    /// The newest version after the change. Null for a secret that is deleted or restored, or has no version.
+    pub version: Option<u32>,
+}
+
+/// The kind of a [`SecretChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SecretAction {
+    /// The secret did not exist, or had no value.
+    Added,
+    /// Its value is replaced.
+    Changed,
+    /// It is deleted.
+    Deleted,
+    /// It gets another ID.
+    Moved,
 }
 
 /// The result of an undo or its dry run.
@@ -75,6 +107,9 @@ pub struct UndoResult {
     pub index: Option<u64>,
     /// The rows that the undo adds, changes or removes.
     pub rows: Vec<RowDifference>,
+    /// What the undo does to the secrets of an import, copy, move or deletion from a folder, sorted by ID.
+    #[serde(default)]
+    pub secrets: Vec<SecretChange>,
     /// The rows of the change that the undo leaves out.
     #[serde(default)]
     pub skipped: Vec<SkippedRow>,
@@ -121,7 +156,8 @@ pub struct TrashItem {
 /// A later change that prevents an undo.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UndoConflict {
-    /// The kind of conflict: `already-undone`, `nothing-to-undo`, `changed`, `missing`, `dependent` or `wider-access`.
+    /// The kind of conflict: `already-undone`, `nothing-to-undo`, `changed`, `missing`, `dependent`, `wider-access` or
+    /// `destroyed`.
     pub reason: String,
     /// The ID of the affected resource, if there is one and it is visible to the caller.
     pub resource: Option<String>,

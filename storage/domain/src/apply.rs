@@ -29,6 +29,7 @@ use crate::model::command::{Command, Envelope};
 use crate::model::effect::{Effect, Row};
 use crate::model::event::Event;
 use crate::model::feature_level;
+use crate::model::journal::JournalEvent;
 use crate::model::outcome::{self, Outcome, Rejection, Reply, reason};
 use crate::model::records::{Fingerprint, RequestId};
 use crate::rules::credentials::issuers;
@@ -67,7 +68,7 @@ pub fn apply<A: Archive>(
         return Ok((execution, Vec::new()));
     }
     let (_, command) = envelope.unwrapped();
-    let origin = command.origin();
+    let origin = journal::origin(state, command);
     let is_compared = state.retention().is_some() && (origin.is_some() || command.can_end_logins());
     let before = is_compared.then(|| state.clone());
     let reads_archive = journal::reads_archive(state, envelope);
@@ -189,9 +190,7 @@ impl<'a> Entry<'a> {
             self.extend(issuers::consequences(self.state, self.envelope.subject(), &self.events));
             self.extend(rules::effects_without_event(self.state, self.index, self.envelope));
         }
-        // The HTTP API plans a stale change again, with the same request ID.
-        let is_stale = matches!(self.reply, Err(Rejection::Stale { .. }));
-        if !is_stale && self.envelope.body.stores_reply() {
+        if !self.is_stale() && self.envelope.body.stores_reply() {
             self.store_reply();
         }
     }
@@ -202,8 +201,22 @@ impl<'a> Entry<'a> {
             (self.events, self.writes) = (events, writes);
             Outcome::Done
         });
-        self.store_reply();
+        if !self.is_stale() {
+            self.store_reply();
+        }
         self.consequences_of_writes();
+        // Whoever sets an authenticator's setting back has chosen it.
+        let values =
+            self.events.iter().filter(|one| matches!(one, Event::SecretVersionAdded { .. }));
+        let values: Vec<Event> = values.cloned().collect();
+        if self.state.feature_level() >= feature_level::SECRET_CHANGES {
+            self.extend(issuers::consequences(self.state, self.envelope.subject(), &values));
+        }
+    }
+
+    /// The HTTP API plans a stale change again, with the same request ID, so that reply is not stored.
+    fn is_stale(&self) -> bool {
+        matches!(self.reply, Err(Rejection::Stale { .. }))
     }
 
     fn consequences_of_writes(&mut self) {
@@ -268,10 +281,12 @@ impl<'a> Entry<'a> {
         origin: Origin,
     ) -> Result<Result<(), Rejection>, A::Error> {
         let (after, index, effects) = (&*self.state, self.index, &self.effects);
-        if origin != Origin::System {
+        let (events, envelope) = (&self.events, self.envelope);
+        let is_move = |event: &Event| matches!(event, Event::Journal(JournalEvent::Moved { .. }));
+        if origin != Origin::System && !events.iter().any(is_move) {
             self.trashed = kv_trash::added(before, after, index, effects);
         }
-        let applied = Applied { before, after, effects, index, envelope: self.envelope, origin };
+        let applied = Applied { before, after, events, effects, index, envelope, origin };
         Ok(applied.record(archive)?.map(|recorded| self.writes.extend(recorded)))
     }
 

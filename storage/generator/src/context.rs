@@ -32,6 +32,8 @@ pub(crate) struct Change {
     pub(crate) entry: LogIndex,
     pub(crate) actor: Actor,
     pub(crate) trash: Vec<Attachment>,
+    /// The variables to which it moved secrets.
+    pub(crate) moved: Vec<Id>,
 }
 
 pub(crate) struct Context<'a> {

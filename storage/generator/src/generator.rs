@@ -106,7 +106,8 @@ impl Generator {
                 .iter()
                 .filter_map(|row| rows::attachment(&row.key()))
                 .collect();
-            self.changes.push(Change { entry, actor, trash });
+            let moved = journal.delta(entry)?.moves().map(|(_, to)| to.clone()).collect();
+            self.changes.push(Change { entry, actor, trash, moved });
         }
         self.changes.drain(..self.changes.len().saturating_sub(CHANGES_KEPT));
         self.journal_read_through = self.journal_read_through.max(applied);

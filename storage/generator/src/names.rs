@@ -96,7 +96,7 @@ named!(KeyCommand:
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
     ReplaceRecoverySet, RemoveRecoverySet
 );
-named!(JournalCommand: Undo, Destroy, DestroyDeleted, Expire, Reseal);
+named!(JournalCommand: Undo, Destroy, DestroyDeleted, Expire, Reseal, Move, UndoMove);
 named!(KvCommand: Write, SetMetadata, Purge, Delete, ChangeVersions, ChangeMetadata, Configure);
 named!(LeaseCommand: Create, Renew, Revoke, Forget, Advance, ExtendToken);
 named!(SiteCommand: Name, Switch, SetLease, ResumeLease, Promote);

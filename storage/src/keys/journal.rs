@@ -20,6 +20,8 @@ const VERSION: u8 = 1;
 const SCOPED_SUMMARY_VERSION: u8 = 2;
 /// A summary that is followed by its scope, and by the time at which its staged change was decided.
 const STAGED_SUMMARY_VERSION: u8 = 3;
+/// A delta whose changes are followed by its secrets.
+const DELTA_WITH_SECRETS_VERSION: u8 = 2;
 const WHAT: &str = "a row of the journal";
 
 pub(crate) fn entry_key(table: Table, entry: LogIndex) -> Vec<u8> {
@@ -104,9 +106,10 @@ pub(crate) fn decode_summary(value: &[u8]) -> Result<Summary, StorageError> {
 }
 
 // version | count (u32) | for each change: key, value before, value after (empty if absent) | attachments
-// Each part is preceded by its length.
+// In version 2, the secrets precede the attachments. Each part is preceded by its length.
 fn put_delta(out: &mut Vec<u8>, delta: &Delta) -> Result<(), StorageError> {
-    out.push(VERSION);
+    let has_secrets = !delta.secrets.is_empty();
+    out.push(if has_secrets { DELTA_WITH_SECRETS_VERSION } else { VERSION });
     out.extend_from_slice(&len_u32(delta.changes.len()).to_be_bytes());
     let mut part = Vec::new();
     for change in &delta.changes {
@@ -116,6 +119,10 @@ fn put_delta(out: &mut Vec<u8>, delta: &Delta) -> Result<(), StorageError> {
             side.iter().try_for_each(|row| put_row_value(&mut part, row))?;
             put_bytes(out, part.drain(..).as_slice());
         }
+    }
+    if has_secrets {
+        put(&mut part, &delta.secrets)?;
+        put_bytes(out, part.drain(..).as_slice());
     }
     for attachment in &delta.attached {
         put(&mut part, attachment)?;
@@ -130,7 +137,7 @@ pub(crate) fn decode_delta(
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Delta, StorageError> {
     let (mut reader, mut delta) = (Reader::new(value, WHAT), Delta::default());
-    reader.version(VERSION)?;
+    let version = reader.version(DELTA_WITH_SECRETS_VERSION)?;
     for _ in 0..reader.u32()? {
         let (key, before, after) = (reader.bytes()?, reader.bytes()?, reader.bytes()?);
         if is_wanted(key) {
@@ -142,6 +149,9 @@ pub(crate) fn decode_delta(
             let key = row.ok_or_else(|| StorageError::corrupt(WHAT, "a change is empty"))?.key();
             delta.changes.push(RowChange { key, before, after });
         }
+    }
+    if version == DELTA_WITH_SECRETS_VERSION {
+        delta.secrets = decode_body(Table::Delta, reader.bytes()?)?;
     }
     while !reader.is_empty() {
         delta.attached.insert(decode_body(Table::Delta, reader.bytes()?)?);

@@ -4,9 +4,12 @@
 //! confined to the branch that holds them. Clippy forbids other modules of this crate to open anything.
 #![expect(clippy::disallowed_methods, reason = "this is the module that opens values")]
 
-use conclave_domain::access::rbac::Permit;
+use conclave_domain::access::rbac::{Permit, Subject, is_allowed};
+use conclave_domain::model::journal::{MovedValue, MovedValues};
 use conclave_domain::model::pki::records::LeafId;
-use conclave_domain::model::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
+use conclave_domain::model::records::{Digest, Fingerprint, IssuerKey, NewValue, Sealed, Version};
+use conclave_domain::rules::secret_move::Pair;
+use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
 use conclave_policy::dynamic::ISSUER_ANNOTATION;
 
@@ -18,6 +21,8 @@ use crate::wire::json::SecretJson;
 
 /// The branch whose variables configure authenticators and LDAP Sync.
 const SETTINGS_BRANCH: &str = "conjur/";
+/// Most bytes of ciphertext in one move. With the longest IDs, it still fits into a log entry.
+const MOVED_BYTES_MAX: usize = 8 << 20;
 
 /// A version of the permitted variable, or its newest; `None` when it does not exist.
 pub fn open_value(
@@ -159,6 +164,45 @@ pub fn seal_value(
         ApiError::Internal(format!("cannot encrypt the value of {resource}: {fault}"))
     })?;
     Ok((sealed, cipher.fingerprint(resource, secret)))
+}
+
+/// Seals all stored versions of secrets for the variables to which they move. The caller receives none of the values.
+pub fn seal_moved_values(
+    view: &View<'_>,
+    cipher: &Cipher,
+    caller: Subject<'_>,
+    pairs: &[Pair],
+    budget: Budget<'_>,
+) -> Result<MovedValues, ApiError> {
+    let (mut values, mut bytes) = (MovedValues::new(), 0);
+    for (from, to) in pairs {
+        require(is_allowed(view.state, caller, "execute", from), from)?;
+        let failed = |fault: &dyn std::fmt::Display| {
+            ApiError::Internal(format!("cannot read the value of {from}: {fault}"))
+        };
+        let moved = values.entry(from.clone()).or_default();
+        let versions = view.state.secret(from).into_iter().flat_map(|one| one.versions.iter());
+        for (&version, record) in versions {
+            budget.check()?;
+            let Some(old) = view.stored_value(from, version).map_err(|fault| failed(&fault))?
+            else {
+                continue;
+            };
+            bytes += old.0.len();
+            if bytes > MOVED_BYTES_MAX {
+                return Err(ApiError::Unprocessable(format!(
+                    "the secrets have more than {} MiB of values in all of their versions; move \
+                     fewer secrets at a time, or destroy old versions",
+                    MOVED_BYTES_MAX >> 20
+                )));
+            }
+            let secret = cipher.open(from, &old).map_err(|fault| failed(&fault))?;
+            let (sealed, fingerprint) = seal_value(cipher, to, &secret)?;
+            let value = NewValue { sealed, fingerprint };
+            moved.insert(version, MovedValue { read: record.fingerprint, value });
+        }
+    }
+    Ok(values)
 }
 
 /// A keyed digest that is the same for equal values, even of different variables; `None` if the value cannot be read.

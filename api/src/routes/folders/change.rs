@@ -40,7 +40,7 @@ async fn change(
     }
     let id = call.command_id(&[0; 32])?;
     let turn = call.scan_turn().await?;
-    let Plan { mut keys, write, warnings } =
+    let Plan { mut keys, write, descriptions, warnings } =
         off_runtime(|| prepare(call, folder, &body, &id, is_dry_run))?;
     drop((turn, body));
     if is_dry_run {
@@ -49,7 +49,7 @@ async fn change(
         }
     } else if !write.values.is_empty() {
         let actor = Actor::Role(call.caller()?.role.clone());
-        let reply = call.propose(id, actor, Command::WriteFolder(write)).await?;
+        let reply = call.propose(id, actor, Command::WriteFolder(write, descriptions)).await?;
         reply.map_err(|rejection| refusal(folder, rejection))?;
         // The change is made, so an error only omits the versions.
         let added =
@@ -61,10 +61,12 @@ async fn change(
             }
         }
     }
-    let has_deleted = !is_dry_run && keys.iter().any(|(_, key)| key.action == KeyAction::Deleted);
+    let is_written =
+        |action| matches!(action, KeyAction::Added | KeyAction::Changed | KeyAction::Deleted);
+    let has_written = !is_dry_run && keys.iter().any(|(_, key)| is_written(key.action));
     let keys = keys.into_iter().map(|(_, key)| key).collect();
     let response = ApiResponse::json(&FolderChangeResult { keys, warnings });
-    Ok(if has_deleted { undo_header::add(call, &id, response).await } else { response })
+    Ok(if has_written { undo_header::add_always(call, &id, response).await } else { response })
 }
 
 fn prepare(

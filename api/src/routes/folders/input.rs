@@ -10,6 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::folders::{FolderChange, ImportedFile, KeyAction, KeyChange};
 use conclave_domain::access::folder::covers;
+use conclave_domain::model::kv::Descriptions;
 use conclave_domain::rules::folder_write;
 use conclave_domain::rules::kv::KEYS_MAX;
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind};
@@ -18,6 +19,8 @@ use zeroize::Zeroizing;
 use super::names::{display, parse_folder, quoted};
 use super::reader::Value;
 use crate::secret_files::read::{format_of, location, read};
+
+const DESCRIPTION_BYTES_MAX: usize = 4096;
 
 pub(super) enum Request {
     Set(BTreeMap<String, Value>),
@@ -54,6 +57,7 @@ pub(super) struct Input {
     pub(super) request: Request,
     pub(super) existing: Existing,
     pub(super) notes: Notes,
+    pub(super) descriptions: Option<Descriptions>,
 }
 
 pub(super) fn parse(
@@ -72,6 +76,14 @@ pub(super) fn parse(
     };
     if change.base64 && change.values.is_none() {
         call.unread.add("base64");
+    }
+    let descriptions = change.descriptions.filter(|all| !all.is_empty());
+    let is_invalid = |text: &String| text.len() > DESCRIPTION_BYTES_MAX || text.contains('\0');
+    if let Some((name, _)) = descriptions.iter().flatten().find(|(_, text)| is_invalid(text)) {
+        return Err(invalid(format!(
+            "the description of {} must have at most {DESCRIPTION_BYTES_MAX} bytes, and no NUL character",
+            quoted(name)
+        )));
     }
     let (mut notes, bytes_max) = (Notes::default(), call.services.settings().body_bytes_max);
     let request = match (change.values, change.file, change.copy, change.copy_from, change.delete) {
@@ -123,7 +135,7 @@ pub(super) fn parse(
             ));
         }
     };
-    Ok(Input { request, existing, notes })
+    Ok(Input { request, existing, notes, descriptions })
 }
 
 fn import(

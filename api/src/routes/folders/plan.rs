@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_api_types::folders::{KeyAction, KeyChange};
+use conclave_domain::model::kv::Descriptions;
 use conclave_domain::model::outcome::Rejection;
 use conclave_domain::model::records::{NewValue, SecretVersion, Version};
 use conclave_domain::rules::folder_write::{self, FolderWrite};
@@ -26,6 +27,7 @@ pub(super) struct Plan {
     pub(super) keys: Vec<(ResourceId, KeyChange)>,
     /// It has no values if there is nothing to change.
     pub(super) write: FolderWrite,
+    pub(super) descriptions: Option<Descriptions>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -34,7 +36,7 @@ impl Plan {
         let (folder, overwrite) = (folder.clone(), existing == Existing::Overwrite);
         let write =
             FolderWrite { folder, values: BTreeMap::new(), overwrite, unchanged: BTreeMap::new() };
-        Self { keys: Vec::new(), write, warnings: Vec::new() }
+        Self { keys: Vec::new(), write, descriptions: None, warnings: Vec::new() }
     }
 
     pub(super) fn new(
@@ -43,8 +45,8 @@ impl Plan {
         input: Input,
         is_dry_run: bool,
     ) -> Result<Self, ApiError> {
-        let Input { request, existing, notes } = input;
-        let mut plan = Self::empty(folder, existing);
+        let Input { request, existing, notes, descriptions } = input;
+        let mut plan = Self { descriptions, ..Self::empty(folder, existing) };
         match request {
             Request::Set(by_name) => {
                 plan.set(reader, Values { by_name, warnings: Vec::new() }, existing, &notes)?;
@@ -74,7 +76,7 @@ impl Plan {
         input: Input,
         added: &AddedVersions,
     ) -> Result<Self, ApiError> {
-        let Input { request, existing, notes } = input;
+        let Input { request, existing, notes, .. } = input;
         let is_deletion = matches!(request, Request::Delete(_));
         let names: BTreeSet<String> = match request {
             Request::Set(values) => values.into_keys().collect(),
@@ -175,7 +177,12 @@ impl Plan {
                  existing values",
                 display(&self.write.folder)
             ))),
-            _ => Ok(()),
+            Some(_) => Ok(()),
+            None => {
+                let described = self.descriptions.as_ref();
+                described.map(|all| folder_write::describe(state, write, all)).transpose()?;
+                Ok(())
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tells the client of a change that deleted something which entry to undo. The body stays as Conjur defines it.
+//! Tells the client of a change which entry to undo. The body stays as Conjur defines it.
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -8,16 +8,27 @@ use http::HeaderName;
 
 const UNDO_HEADER: HeaderName = HeaderName::from_static("x-conclave-undo");
 
-/// The change has succeeded, so an error only omits the header.
+/// Adds the header if the change has deleted something.
 pub(crate) async fn add(
     call: &mut RequestContext,
     command: &RequestId,
     response: ApiResponse,
 ) -> ApiResponse {
-    match summary(call, command)
-        .await
-        .filter(|summary| summary.is_reversible && summary.removed > 0)
-    {
+    with_header(response, summary(call, command).await.filter(|summary| summary.removed > 0))
+}
+
+/// Adds the header whatever the change has done.
+pub(crate) async fn add_always(
+    call: &mut RequestContext,
+    command: &RequestId,
+    response: ApiResponse,
+) -> ApiResponse {
+    with_header(response, summary(call, command).await)
+}
+
+/// The change has succeeded, so an error only omits the header.
+fn with_header(response: ApiResponse, summary: Option<Summary>) -> ApiResponse {
+    match summary.filter(|summary| summary.is_reversible) {
         Some(summary) => response.header(UNDO_HEADER, summary.index.0.into()),
         None => response,
     }

@@ -6,6 +6,7 @@ use conclave_domain::access::rbac;
 use conclave_domain::journal::undo::{Conflict, Plan};
 use conclave_domain::model::effect::RowKey;
 use conclave_domain::model::journal::Attachment;
+use conclave_domain::model::records::Version;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceKind};
 
@@ -33,7 +34,9 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
     let has_new_owner = plan.conflicts.iter().any(|conflict| {
         matches!(conflict, Conflict::Replaced(RowKey::Resource(record), user) if user.kind() == ResourceKind::User && record != user)
     });
-    if let Some(first) = conflicts.first_mut().filter(|_| has_values && plan.effects.is_empty()) {
+    let is_recreated = plan.conflicts.iter().any(|one| matches!(one, Conflict::SecretChanged(_)));
+    let has_advice = has_values && plan.effects.is_empty() && !is_recreated;
+    if let Some(first) = conflicts.first_mut().filter(|_| has_advice) {
         first.message.push_str(if has_new_owner {
             " The deleted values are still in the trash, because the new user may be another person. \
              You can also restore them by declaring the records without an owner and repeating the undo."
@@ -54,12 +57,18 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
 }
 
 fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
-    let about = |key, problem: &str| {
+    let about = |key: &RowKey, problem: &str| {
         // What no longer exists was a part of the change, which the caller may see.
         let is_visible = |id: &Id| {
             let is_known = if id.kind() == ResourceKind::Folder {
                 // Only a permit that the caller governs is such a conflict.
-                matches!(conflict, Conflict::WiderAccess(_) | Conflict::Replaced(..))
+                matches!(
+                    conflict,
+                    Conflict::WiderAccess(_)
+                        | Conflict::Replaced(..)
+                        | Conflict::Revoked(_)
+                        | Conflict::Moved(..)
+                )
             } else {
                 viewer.state.resource(id).is_none()
             };
@@ -119,6 +128,37 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
             about(
                 key,
                 "was added later and would also be deleted. Undo the later change, or delete the resource instead.",
+            ),
+        ),
+        Conflict::SecretChanged(id) => (
+            "changed",
+            about(
+                &RowKey::SecretVersion(id.clone(), Version(0)),
+                "has changed since. Undo the later change, or return the secret to the state in which this change left it.",
+            ),
+        ),
+        Conflict::Destroyed(id) => (
+            "destroyed",
+            about(
+                &RowKey::SecretVersion(id.clone(), Version(0)),
+                "cannot be restored, because it was destroyed or is no longer kept. Set a new value for the secret, and repeat the undo.",
+            ),
+        ),
+        Conflict::Moved(key, later) => (
+            "changed",
+            about(
+                key,
+                &format!(
+                    "was affected by a later move. Undo change {} first, or make the correction under the new ID.",
+                    later.0
+                ),
+            ),
+        ),
+        Conflict::Revoked(key) => (
+            "changed",
+            about(
+                key,
+                "was revoked after the move, and the undo would grant it again under the old ID. Move the secrets back instead.",
             ),
         ),
         Conflict::WiderAccess(key) => (

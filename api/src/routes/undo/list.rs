@@ -1,4 +1,4 @@
-//! `GET /undo/{account}` and `GET /undo/{account}/{index}`: policy changes and their rows.
+//! `GET /undo/{account}` and `GET /undo/{account}/{index}`: changes with their rows and secrets.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -79,6 +79,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             entry: entry_document(&viewer, &summary, &visible),
             rows: visible.rows.iter().skip(offset).take(limit).filter_map(row_document).collect(),
             count: visible.rows.len(),
+            secrets: visible.secrets.clone(),
         }))
     })
 }

@@ -7,7 +7,7 @@ use conclave_api_core::ports::View;
 use conclave_api_types::undo::{TrashItem, UndoResult};
 use conclave_domain::journal::rows::{attachment, subject};
 use conclave_domain::journal::undo::Plan;
-use conclave_domain::journal::{Archive, PathChanges, PathPart, RowChange};
+use conclave_domain::journal::{Archive, PathChanges, PathPart, RowChange, SecretChange, Source};
 use conclave_domain::model::effect::{Effect, Row, RowKey};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::journal::Attachment;
@@ -19,7 +19,7 @@ use conclave_storage::StorageError;
 use super::skipped::Skipped;
 use super::viewer::Viewer;
 use crate::policy_load::audit_events::{events_for_rows, policy_event};
-use crate::routes::journal::row_document;
+use crate::routes::journal::{move_events, row_document, secret_documents, secret_event};
 
 /// Most items in each list of a response.
 const ITEMS_MAX: usize = 1000;
@@ -42,6 +42,8 @@ pub(super) struct Report {
     /// The entry of the undo itself, once it is committed.
     pub(super) index: Option<LogIndex>,
     changes: Vec<RowChange>,
+    secrets: BTreeMap<ResourceId, SecretChange>,
+    is_of_secrets: bool,
     skipped: Skipped,
     restored: BTreeSet<Attachment>,
     /// The users whose restored credentials include a password.
@@ -58,6 +60,8 @@ impl Report {
             entry,
             index: None,
             changes: Vec::new(),
+            secrets: BTreeMap::new(),
+            is_of_secrets: false,
             skipped: Skipped::default(),
             restored: BTreeSet::new(),
             passwords: BTreeSet::new(),
@@ -69,16 +73,30 @@ impl Report {
 
     pub(super) fn planned(viewer: &Viewer<'_>, plan: Plan) -> Self {
         let skipped = Skipped::of(viewer, &plan, ITEMS_MAX);
-        let Plan { summary, effects, changes, restored, superseded, paths, .. } = plan;
+        let is_move = !plan.moves().is_empty();
+        let Plan { summary, effects, changes, secrets, restored, superseded, paths, .. } = plan;
         let deleted = effects.iter().filter(|effect| matches!(effect, Effect::Delete(_)));
-        let trashed = values(deleted.map(Effect::key));
+        let mut trashed = values(deleted.map(Effect::key));
+        trashed.retain(|value| !is_move && !is_of_any(value, &secrets));
+        let is_of_secrets = summary.is_of_secrets(&secrets);
         let passwords = effects.iter().filter_map(|effect| {
             let Effect::Put(row) = effect else { return None };
             let Row::Credential(role, credential) = row.as_ref() else { return None };
             credential.password_hash.as_ref().map(|_| role.clone())
         });
         let (passwords, rest) = (passwords.collect(), Self::empty(viewer, summary.index));
-        Self { changes, skipped, restored, passwords, superseded, trashed, paths, ..rest }
+        Self {
+            changes,
+            secrets,
+            is_of_secrets,
+            skipped,
+            restored,
+            passwords,
+            superseded,
+            trashed,
+            paths,
+            ..rest
+        }
     }
 
     /// Replaces what was planned with what the log has done, which can differ if another change came first.
@@ -92,6 +110,7 @@ impl Report {
             return Ok(());
         };
         let (mut delta, trash) = (journal.delta(index)?, journal.trash(index)?);
+        delta.attached.retain(|attachment| !is_of_any(attachment, &delta.secrets));
         delta.attached.retain(|attachment| {
             let Attachment::Value(id, version) = attachment else { return true };
             let record = state.secret(id).and_then(|secret| secret.versions.get(version));
@@ -103,6 +122,8 @@ impl Report {
         });
         self.passwords = passwords.collect();
         self.trashed = values(trash.iter().map(Row::key));
+        self.is_of_secrets |= !delta.secrets.is_empty();
+        self.secrets = delta.secrets;
         (self.index, self.changes, self.restored) = (Some(index), delta.changes, delta.attached);
         Ok(())
     }
@@ -129,6 +150,11 @@ impl Report {
             undoes: self.entry.0,
             index: self.index.map(|index| index.0),
             rows,
+            secrets: if self.is_of_secrets {
+                secret_documents(&self.changes, &self.secrets)
+            } else {
+                Vec::new()
+            },
             skipped: self.skipped.rows,
             skipped_hidden: self.skipped.hidden,
             restored,
@@ -143,6 +169,15 @@ impl Report {
     pub(super) fn audit_events(&self, user: &str) -> Vec<AuditEvent> {
         let changes: Vec<_> = self.changes.iter().filter_map(load_event).collect();
         let mut events = events_for_rows(user, &changes);
+        for (id, change) in &self.secrets {
+            if let Source::Moved(from) = &change.source {
+                events.extend(move_events(user, from, id));
+            } else {
+                let messages =
+                    ["reverted", "tried to revert"].map(|verb| format!("{user} {verb} {id}"));
+                events.push(secret_event(user, "update", id, messages));
+            }
+        }
         for (operation, verb, moved) in
             [("restore", "restored", &self.restored), ("remove", "removed", &self.trashed)]
         {
@@ -167,6 +202,10 @@ fn load_event(change: &RowChange) -> Option<Event> {
         (Some(Row::Role(role, _)), None) => Some(Event::RoleRemoved { role: role.clone() }),
         _ => change.to_event(),
     }
+}
+
+fn is_of_any(attachment: &Attachment, secrets: &BTreeMap<ResourceId, SecretChange>) -> bool {
+    matches!(attachment, Attachment::Value(id, _) if secrets.contains_key(id))
 }
 
 fn values(keys: impl Iterator<Item = RowKey>) -> BTreeSet<Attachment> {

@@ -1,4 +1,4 @@
-//! `POST /undo/{account}/{index}`: reverts a policy change, or previews that. The plan that is made here explains
+//! `POST /undo/{account}/{index}`: reverts a change, or previews that. The plan that is made here explains
 //! refusals; the log makes its own.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::journal_index::JournalIndex;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::seal_moved_values;
 use conclave_api_types::undo::UndoResult;
 use conclave_domain::access::rbac;
 use conclave_domain::journal::undo::Plan;
@@ -59,7 +60,12 @@ async fn preview(call: &mut RequestContext, entry: LogIndex) -> Result<UndoResul
     with_plan(call, entry, |viewer, plan, budget| {
         let preview = Preview::of_effects(viewer.state, &plan.effects, budget)?
             .restoring(plan.restored_variables());
-        let access = Some(access_document(&preview.access_changes(viewer.subject, budget)?));
+        let moves = plan.moves();
+        let access = Some(access_document(&if moves.is_empty() {
+            preview.access_changes(viewer.subject, budget)?
+        } else {
+            preview.moved_access(&moves, viewer.subject, budget)?
+        }));
         Ok(UndoResult { access, ..Report::planned(viewer, plan).document() })
     })
     .await
@@ -71,17 +77,23 @@ async fn commit(call: &mut RequestContext, entry: LogIndex) -> Result<Report, Ap
         return repeated(call, entry, &command_id).await;
     }
     let needs_proof = call.needs_reauthentication();
-    let planned = with_plan(call, entry, |viewer, plan, _| {
+    let cipher = call.services.cipher();
+    let planned = with_plan(call, entry, |viewer, plan, budget| {
         if needs_proof && undo_changes_login(&plan) {
             return Err(ApiError::ReauthenticationRequired);
         }
-        Ok(Report::planned(viewer, plan))
+        let moves = plan.moves();
+        let command = if moves.is_empty() {
+            JournalCommand::Undo(entry)
+        } else {
+            let values = seal_moved_values(viewer.view, &*cipher?, viewer.subject, &moves, budget)?;
+            JournalCommand::UndoMove(entry, values)
+        };
+        Ok((Report::planned(viewer, plan), command))
     });
-    let mut planned = planned.await?;
+    let (mut planned, command) = planned.await?;
     let actor = Actor::Role(call.caller()?.role.clone());
-    if let Err(rejection) =
-        call.propose(command_id, actor, Command::Journal(JournalCommand::Undo(entry))).await?
-    {
+    if let Err(rejection) = call.propose(command_id, actor, Command::Journal(command)).await? {
         // Another change came first. A new plan has the details that the rejection lacks.
         call.wait_for_index(call.log_index).await?;
         return with_plan(call, entry, |_, _, _| Err(rejection.into())).await;
@@ -138,15 +150,18 @@ async fn with_plan<T>(
             {
                 return Err(only_deleters(&viewer, entry, &resource));
             }
-            Err(Rejection::Forbidden { resource, .. }) => {
-                let is_visible = rbac::is_visible(view.state, viewer.subject, &resource);
-                let policy = if is_visible {
+            Err(Rejection::Forbidden { resource, privilege, .. }) => {
+                let name = if rbac::is_visible(view.state, viewer.subject, &resource) {
                     resource.to_string()
+                } else if resource.kind() == ResourceKind::Variable {
+                    "a secret that it affects".to_owned()
                 } else {
                     "a policy that it affects".to_owned()
                 };
-                let text =
-                    format!("undoing change {} requires the update privilege on {policy}", entry.0);
+                let text = format!(
+                    "undoing change {} requires the {privilege} privilege on {name}",
+                    entry.0
+                );
                 return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
             }
             plan => plan?,

@@ -1,9 +1,9 @@
-//! Describes a policy change in one sentence, such as "Granted read, execute on shop/prod/ to host:shop".
+//! Describes a change in one sentence, such as "Granted read, execute on shop/prod/ to host:shop".
 
 use std::collections::BTreeSet;
 
 use conclave_domain::journal::rows::{declaring_policy, grantee, subject};
-use conclave_domain::journal::{Origin, RowChange, Summary};
+use conclave_domain::journal::{Origin, RowChange, SecretChange, Source, Summary};
 use conclave_domain::model::effect::Row;
 use conclave_domain::model::records::{MembershipKey, PermissionKey};
 use conclave_domain::types::id::{AccountName, Id, ResourceKind};
@@ -18,12 +18,54 @@ const STANDARD_PRIVILEGES: [&str; 4] = ["read", "execute", "update", "create"];
 
 /// Describes `changes`, which are those rows of the entry that the reader may see, in the order of its delta. `None`
 /// if one sentence cannot cover all of them.
-pub(super) fn describe(entry: &Summary, changes: &[&RowChange]) -> Option<String> {
-    let ([added, removed], account) = (sides(changes)?, &entry.account);
+pub(super) fn describe(
+    entry: &Summary,
+    changes: &[&RowChange],
+    secrets: &[(&Id, &SecretChange)],
+) -> Option<String> {
     let undone = if let Origin::Undo(index) = entry.origin { Some(index.0) } else { None };
+    let mut text = match moves(secrets) {
+        Some(text) => text,
+        None => clauses(&entry.account, changes, secrets, undone.is_some())?,
+    };
+    if let Some(index) = undone {
+        return Some(format!("Undid change {index}: {text}"));
+    }
+    text[..1].make_ascii_uppercase();
+    Some(text)
+}
+
+/// `None` if no secret has moved. The rows of a move only follow from it.
+fn moves(secrets: &[(&Id, &SecretChange)]) -> Option<String> {
+    let pairs = secrets.iter().filter_map(|(to, change)| {
+        let Source::Moved(from) = &change.source else { return None };
+        Some((from, *to))
+    });
+    let (from, to): (BTreeSet<&Id>, BTreeSet<&Id>) = pairs.unzip();
+    let (first_from, first_to) = (from.first()?.identifier(), to.first()?.identifier());
+    Some(match common_folder(&from).zip(common_folder(&to)) {
+        _ if from.len() == 1 => format!("moved {first_from} to {first_to}"),
+        Some((old, new)) => format!("moved {} secrets from {old} to {new}", from.len()),
+        None => format!("moved {} secrets", from.len()),
+    })
+}
+
+fn clauses(
+    account: &AccountName,
+    changes: &[&RowChange],
+    secrets: &[(&Id, &SecretChange)],
+    is_undo: bool,
+) -> Option<String> {
+    let [added, removed] = sides(changes)?;
     let mut clauses = Vec::new();
+    let rewritten = secrets.iter().map(|(id, _)| *id).filter(|id| !added.records.contains(id));
+    let rewritten: BTreeSet<&Id> = rewritten.collect();
+    if !rewritten.is_empty() {
+        let verb = if is_undo { "reverted" } else { "changed" };
+        clauses.push(format!("{verb} {}", records(account, &rewritten)?));
+    }
     if !added.records.is_empty() {
-        let verb = if undone.is_some() { "restored" } else { "added" };
+        let verb = if is_undo { "restored" } else { "added" };
         clauses.push(format!("{verb} {}", records(account, &added.records)?));
     }
     let is_new_role = |roles: &BTreeSet<&Id>| roles.len() == 1 && *roles == added.records;
@@ -52,12 +94,7 @@ pub(super) fn describe(entry: &Summary, changes: &[&RowChange]) -> Option<String
         let (members, roles) = memberships(account, &removed.memberships)?;
         clauses.push(format!("removed {} from {roles}", names(account, &members)?));
     }
-    let mut text = (1..=CLAUSES_MAX).contains(&clauses.len()).then(|| clauses.join(", and "))?;
-    if let Some(index) = undone {
-        return Some(format!("Undid change {index}: {text}"));
-    }
-    text[..1].make_ascii_uppercase();
-    Some(text)
+    (1..=CLAUSES_MAX).contains(&clauses.len()).then(|| clauses.join(", and "))
 }
 
 /// What a change has added, or what it has removed.
@@ -153,10 +190,7 @@ fn names(account: &AccountName, ids: &BTreeSet<&Id>) -> Option<String> {
         return ids.iter().all(|id| id.kind().is_role()).then(|| format!("{count} roles"));
     }
     if kind == ResourceKind::Variable {
-        // The IDs are sorted, so the first and the last share what all of them share.
-        let path = first.identifier();
-        let mut folders = path.rmatch_indices('/').map(|(slash, _)| &path[..=slash]);
-        return Some(match folders.find(|folder| last.identifier().starts_with(folder)) {
+        return Some(match common_folder(ids) {
             Some(folder) => format!("{count} secrets in {folder}"),
             None => format!("{count} secrets"),
         });
@@ -166,6 +200,14 @@ fn names(account: &AccountName, ids: &BTreeSet<&Id>) -> Option<String> {
         Some(stem) => format!("{count} {stem}ies"),
         None => format!("{count} {noun}s"),
     })
+}
+
+/// With its trailing slash. The IDs are sorted, so the first and the last share what all of them share.
+fn common_folder<'a>(ids: &BTreeSet<&'a Id>) -> Option<&'a str> {
+    let (first, last): (&'a Id, &'a Id) = (ids.first()?, ids.last()?);
+    let path = first.identifier();
+    let mut folders = path.rmatch_indices('/').map(|(slash, _)| &path[..=slash]);
+    folders.find(|folder| last.identifier().starts_with(folder))
 }
 
 /// An ID as the command line accepts it.

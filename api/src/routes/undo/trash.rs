@@ -66,6 +66,10 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 || Unfinished::read(&viewer, summary.index),
             )?;
             let (delta, authority) = (&found.delta, viewer.authority(summary));
+            if delta.moves().next().is_some() {
+                work += delta.changes.len();
+                return Ok(None);
+            }
             let skipped = if summary.index == through { first_row } else { 0 };
             for (row, change) in delta.changes.iter().enumerate().skip(skipped) {
                 if !is_variable(&change.key) {

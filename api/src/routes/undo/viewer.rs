@@ -60,7 +60,7 @@ pub(super) enum Wanted {
 
 /// A caller and the journal at one moment.
 pub(super) struct Viewer<'a> {
-    view: &'a View<'a>,
+    pub(super) view: &'a View<'a>,
     pub(super) state: &'a State,
     pub(super) journal: Journal<'a>,
     pub(super) retention: &'a Retention,

@@ -1,9 +1,10 @@
-//! The part of a policy change that a caller may see.
+//! The part of a change that a caller may see.
 
 use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::page_cache::Cacheable;
+use conclave_api_types::undo::SecretChange;
 use conclave_domain::journal::rows::subject;
 use conclave_domain::journal::{Archive, Basis, RowChange, Summary};
 use conclave_domain::model::effect::RowKey;
@@ -13,7 +14,7 @@ use conclave_domain::types::time::LogIndex;
 use super::sentence;
 use super::viewer::Viewer;
 use crate::footprint;
-use crate::routes::journal::unreadable;
+use crate::routes::journal::{secret_documents, unreadable};
 
 const RESOURCES_NAMED: usize = 3;
 
@@ -23,6 +24,8 @@ pub(super) struct VisibleChange {
     reader: Option<(RoleId, Basis)>,
     /// The significant changes.
     pub(super) rows: Vec<RowChange>,
+    /// Empty for a policy change.
+    pub(super) secrets: Vec<SecretChange>,
     pub(super) sentence: Option<String>,
     /// The first affected resources.
     pub(super) resources: Vec<String>,
@@ -47,17 +50,27 @@ impl VisibleChange {
             .iter()
             .filter(|change| matches!(change.key, RowKey::Resource(_)) && change.after.is_none());
         let mut seen = BTreeSet::new();
+        let secrets = delta.secrets.iter();
+        let secrets: Vec<_> = secrets
+            .filter(|(id, _)| viewer.is_auditor || authority.may_see_secret(&delta, id))
+            .collect();
         let affected = deleted.chain(&changes).flat_map(|change| change.rows()).filter_map(subject);
+        let affected = affected.chain(secrets.iter().map(|(id, _)| *id));
         let affected: Vec<_> = affected.filter(|id| seen.insert(*id)).collect();
         let role = viewer.subject.role;
         Ok(Self {
             entry: summary.index,
             reader: (!viewer.is_auditor).then(|| (role.clone(), authority.into_basis(&delta))),
-            sentence: sentence::describe(summary, &changes),
+            secrets: if summary.is_of_secrets(&delta.secrets) {
+                secret_documents(changes.iter().copied(), secrets.iter().copied())
+            } else {
+                Vec::new()
+            },
+            sentence: sentence::describe(summary, &changes, &secrets),
             resources: affected.iter().take(RESOURCES_NAMED).map(ToString::to_string).collect(),
             resource_count: affected.len(),
             rows: changes.into_iter().filter(|change| change.is_significant()).cloned().collect(),
-            work: delta.changes.len(),
+            work: delta.changes.len() + delta.secrets.len(),
         })
     }
 
@@ -78,7 +91,8 @@ impl Cacheable for VisibleChange {
     }
 
     fn bytes(&self) -> usize {
-        footprint::of_changes(&self.rows)
+        let ids = self.secrets.iter().flat_map(|one| one.from.iter().chain([&one.id]));
+        footprint::of_changes(&self.rows) + ids.map(String::len).sum::<usize>()
     }
 
     fn replaces(&self, earlier: &Self) -> bool {

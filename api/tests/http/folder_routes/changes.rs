@@ -59,12 +59,15 @@ async fn import_is_previewed_and_then_writes_all_or_nothing() {
 async fn import_writes_nothing_if_an_unchanged_key_changes_before_the_commit() {
     let shop = Shop::start().await;
     shop.set(DEV, json!({"A": "same", "B": "old"})).await;
-    let rival = Command::WriteFolder(FolderWrite {
-        folder: "demo:folder:shop/dev".parse().unwrap(),
-        values: [("A".to_owned(), None)].into(),
-        overwrite: true,
-        unchanged: [].into(),
-    });
+    let rival = Command::WriteFolder(
+        FolderWrite {
+            folder: "demo:folder:shop/dev".parse().unwrap(),
+            values: [("A".to_owned(), None)].into(),
+            overwrite: true,
+            unchanged: [].into(),
+        },
+        None,
+    );
     let rival = shop.server.envelope(Actor::Role("demo:user:admin".parse().unwrap()), rival);
     shop.server.consensus.commit_first.lock().unwrap().push(rival);
 

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_domain::types::id::AccountName;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -34,6 +35,7 @@ impl Shop {
     pub(super) async fn start() -> Self {
         let server = TestServer::with_settings(|settings| {
             settings.dynamic_secrets_enabled = true;
+            settings.vault_account = AccountName::new("demo").ok();
             settings.request_time_max = std::time::Duration::from_mins(1);
         });
         server.load_policy("demo", POLICY).await;
@@ -52,7 +54,7 @@ impl Shop {
         let headers = [&[("authorization", token.as_str())][..], headers].concat();
         let (records, index) = (server.spooled().len(), server.state.applied_index());
         let method = if body.is_some() { Method::POST } else { Method::GET };
-        let body = body.map(Value::to_string).unwrap_or_default();
+        let body = body.filter(|body| !body.is_null()).map(Value::to_string).unwrap_or_default();
         let reply = server.send(&method, uri, &headers, body).await;
         let records = server.audit_records_after(records);
         assert!(!format!("{records:?}").contains("s3cret"), "{records:?}");
@@ -82,6 +84,23 @@ impl Shop {
         reply.body
     }
 
+    /// The values of a folder and its subfolders, by name.
+    pub(super) async fn values(&self, folder: &str) -> Value {
+        let export = self.get("admin", &format!("/folder-exports/demo/{folder}?format=json")).await;
+        serde_json::from_str(export.ok()["content"].as_str().unwrap()).unwrap()
+    }
+
+    pub(super) async fn undo(&self, user: &str, uri: &str) -> Outcome {
+        self.send(user, uri, &[], Some(&Value::Null)).await
+    }
+
+    pub(super) async fn destroy(&self, id: &str, version: u32) {
+        let token = self.server.auth_header("demo/admin").await;
+        let uri = format!("/secrets/demo/variable/{id}?version={version}");
+        let reply = self.server.send(&Method::DELETE, &uri, &[("authorization", &token)], "").await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
+
     /// Asserts that a change and its dry run fail in the same way, and returns the message.
     pub(super) async fn refuses(&self, user: &str, uri: &str, body: Value, status: u16) -> String {
         let preview = self.post(user, &format!("{uri}?dryRun=true"), body.clone()).await;
@@ -109,12 +128,39 @@ impl Outcome {
     }
 
     #[track_caller]
+    pub(super) fn undo_uri(&self) -> String {
+        self.ok();
+        format!("/undo/demo/{}", self.reply.headers["x-conclave-undo"].to_str().unwrap())
+    }
+
+    /// The action, ID, previous version and version of each secret of a change.
+    #[track_caller]
+    pub(super) fn secrets(&self) -> Vec<String> {
+        summaries(&self.ok()["secrets"], &["action", "id", "previous_version", "version"])
+    }
+
+    /// The reason and resource of each conflict of an undo.
+    #[track_caller]
+    pub(super) fn conflicts(&self) -> Vec<String> {
+        self.error(409);
+        summaries(&self.reply.json()["conflicts"], &["reason", "resource"])
+    }
+
+    #[track_caller]
     pub(super) fn error(&self, status: u16) -> String {
         let text = self.reply.text();
         assert_eq!(self.reply.status, status, "{text}");
         assert!(!self.has_written && !text.contains("s3cret"), "{text}");
         self.reply.json()["error"]["message"].as_str().unwrap().to_owned()
     }
+}
+
+fn summaries(items: &Value, fields: &[&str]) -> Vec<String> {
+    let summary = |item: &Value| {
+        let parts: Vec<_> = fields.iter().map(|field| item[field].to_string()).collect();
+        parts.join(" ").replace('"', "").replace("demo:variable:", "")
+    };
+    items.as_array().unwrap().iter().map(summary).collect()
 }
 
 pub(super) fn file(name: &str, text: &str) -> Value {

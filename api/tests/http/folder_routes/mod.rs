@@ -2,4 +2,6 @@
 
 mod changes;
 mod fixture;
+mod moves;
 mod reads;
+mod undo;

@@ -172,7 +172,7 @@ impl Kv {
             .collect();
         let actor = Actor::Role(format!("demo:user:{user}").parse().unwrap());
         let write = FolderWrite { folder, values, overwrite: true, unchanged: [].into() };
-        self.propose(actor, Command::WriteFolder(write));
+        self.propose(actor, Command::WriteFolder(write, None));
         self.state.applied_index()
     }
 

@@ -13,12 +13,13 @@ async fn undo(kv: &Kv, user: &str, entry: u64) -> Reply {
     kv.conjur_as(user, &format!("POST /undo/demo/{entry}"), "").await
 }
 
-/// The changes that a user can undo, which must also be those that deleted the secrets in its trash.
+/// The deletions that a user can undo, which must also be those that deleted the secrets in its trash.
 async fn deletions(kv: &Kv, user: &str) -> Vec<u64> {
     let indexes = async |request: &str, list: &str| -> Vec<u64> {
         let page = kv.conjur_as(user, request, "").await.is(200).json();
         let index = |item: &Value| item["index"].as_u64().unwrap();
-        page[list].as_array().unwrap().iter().map(index).collect()
+        let items = page[list].as_array().unwrap().iter();
+        items.filter(|item| item["removed"] != 0).map(index).collect()
     };
     let entries = indexes("GET /undo/demo", "entries").await;
     assert_eq!(indexes("GET /trash/demo", "secrets").await, entries);
@@ -34,7 +35,7 @@ async fn only_those_who_could_delete_a_secret_then_and_now_can_undo_that() {
     kv.write_folder("stranger", "app/dev", &[("KEY", Some("1"))]);
     kv.write_folder("stranger", "app/dev", &[("KEY", Some("2"))]);
     let newest = kv.conjur("GET /undo/demo?limit=1", "").await.json();
-    assert_eq!(newest["entries"][0]["origin"], "load");
+    assert_eq!(newest["entries"][0]["summary"], "Changed secret app/dev/KEY");
     let direct =
         "- !permit {role: !user reader, privilege: update, resource: !variable app/dev/KEY}";
     kv.load_policy("demo", direct).await;
@@ -44,6 +45,8 @@ async fn only_those_who_could_delete_a_secret_then_and_now_can_undo_that() {
     kv.load_warnings("PATCH", &[later, second.replace("!permit", "!deny")].concat()).await;
     for user in ["partial", "viewer", "reader"] {
         assert!(deletions(&kv, user).await.is_empty(), "{user}");
+        let changes = kv.conjur_as(user, "GET /undo/demo", "").await.json();
+        assert_eq!(changes["entries"], Value::Array(Vec::new()), "{user}");
         let refusal = undo(&kv, user, deletion).await.is(403).text();
         assert_eq!(refusal.contains("app/dev/"), user == "viewer", "{refusal}");
     }

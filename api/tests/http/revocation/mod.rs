@@ -6,6 +6,7 @@
 
 mod credentials;
 mod model;
+mod moves;
 mod recovery;
 mod snapshot;
 mod steps;
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 
 use conclave_domain::model::derived::Kind;
 use conclave_domain::model::feature_level::{
-    DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, TEMPORARY_ACCESS, VAULT_MIGRATION,
+    DISABLED_USERS, FOLDERS, NEWEST, REVOCATION, SECRET_CHANGES, TEMPORARY_ACCESS, VAULT_MIGRATION,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -37,6 +38,7 @@ fn runtime() -> Runtime {
 async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
     let mut world = World::new(level).await;
     let steps = steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders());
+    let steps = steps.filter(|step| level >= SECRET_CHANGES || !step.needs_moves());
     let steps = steps.filter(|step| level >= DISABLED_USERS || !step.needs_disabled_users());
     let steps = steps.filter(|step| level >= TEMPORARY_ACCESS || !matches!(step, Step::Access(_)));
     for step in steps.filter(|step| level >= VAULT_MIGRATION || !step.needs_secret_ids()) {
@@ -94,6 +96,33 @@ fn deletion_in_a_folder_can_be_undone_until_the_permit_is_revoked() {
         ] {
             world.take(&step).await;
             assert_eq!(world.model.trash.len(), trashed, "{step:?}");
+        }
+        assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
+    });
+}
+
+/// A step that is always refused would check nothing.
+#[test]
+fn moves_and_their_undo_take_effect_in_the_model() {
+    let undo = |who| Step::Undo { who, branch: "a", age: 0, deletions: true };
+    let to_rival = |who| Step::Move { who, from: ("a", "d/"), to: ("b", "d/") };
+    let statement = Statement::PermitFolder { role: Grantee::Eve, is_whole: false };
+    let permit =
+        Step::Load { who: Who::Owner, branch: "a", into_root: false, method: "POST", statement };
+    runtime().block_on(async {
+        let mut world = World::new(NEWEST).await;
+        for (step, moves) in [
+            (permit, 0),
+            (Step::Move { who: Who::Eve, from: ("a", "x"), to: ("a", "d/v") }, 0),
+            (Step::Move { who: Who::Owner, from: ("a", "x"), to: ("a", "d/v") }, 1),
+            (to_rival(Who::Owner), 1),
+            (to_rival(Who::Admin), 2),
+            (undo(Who::Rival), 2),
+            (undo(Who::Eve), 2),
+            (undo(Who::Admin), 3),
+        ] {
+            world.take(&step).await;
+            assert_eq!(world.model.moves, moves, "{step:?}");
         }
         assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
     });

@@ -54,6 +54,7 @@ pub(super) enum Intent {
     Load(Id),
     /// Adds, changes or deletes variables in this folder.
     Folder(Id),
+    Move,
     Undo(u64),
     /// Destroys the values of this variable.
     Destroy(Id),
@@ -107,6 +108,8 @@ pub(super) struct Model {
     pub(super) violations: Vec<Violation>,
     pub(super) entries: Vec<Entry>,
     pub(super) trash: BTreeMap<Value, Deletion>,
+    /// How many secrets have moved.
+    pub(super) moves: usize,
     pub(super) needs_second_factor: Option<Id>,
     /// For each row, the entries that removed it and are not undone, with its parties at that time.
     removals: BTreeMap<RowKey, BTreeMap<u64, Vec<Incarnation>>>,
@@ -137,7 +140,8 @@ impl Model {
                 }
             }
         }
-        is_entry |= self.observe_values(change);
+        is_entry |= self.observe_moves(change) || self.observe_values(change);
+        is_entry |= self.observe_new_versions(change);
         if is_entry && change.account.as_str() == "demo" {
             let undoes = if let Intent::Undo(entry) = change.intent { Some(*entry) } else { None };
             self.entries.push(Entry { index, is_deletion, undoes });
@@ -210,6 +214,24 @@ impl Model {
     fn takes_back_addition(&self, index: u64, since: u64) -> bool {
         let undone = |index| self.entries.iter().find(|entry| entry.index == index)?.undoes;
         undone(index).is_some_and(|addition| addition > since && undone(addition).is_none())
+    }
+
+    /// Returns whether a write to a folder or an undo has given another value to a variable that had one.
+    fn observe_new_versions(&mut self, change: &Change<'_>) -> bool {
+        let Change { before, after, actor, .. } = *change;
+        let newest = |side: &Snapshot, id: &Id| {
+            side.state.secret(id)?.versions.last_key_value().map(|(version, _)| *version)
+        };
+        let written: BTreeSet<&Id> = (after.values.iter().map(|(id, _)| id))
+            .filter(|_| matches!(change.intent, Intent::Folder(_) | Intent::Undo(_)))
+            .filter(|id| newest(before, id).is_some_and(|old| Some(old) < newest(after, id)))
+            .collect();
+        for id in &written {
+            self.require(is_allowed(&before.state, actor, "update", id), Fault::Escalation, || {
+                format!("{actor} at {} has set {id}", change.index)
+            });
+        }
+        !written.is_empty()
     }
 
     /// Returns whether values were moved to or from the trash.

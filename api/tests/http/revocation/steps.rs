@@ -20,6 +20,8 @@ pub(super) const RECORDS: [(&str, &str); 7] = [
     ("variable", "d/v"),
 ];
 
+const MOVABLE: [&str; 5] = ["d/", "d/v", "x", "y", "kv/k"];
+
 pub(super) type Branch = &'static str;
 
 /// Who sends a request about a branch.
@@ -104,6 +106,12 @@ pub(super) enum Step {
     FolderDelete(Who, Branch),
     /// The owner permits `eve` the folder `d`, where she adds a value and deletes it again.
     EveDeletes(Branch),
+    /// Moves one of [`MOVABLE`] in a branch to one of the same kind in a branch.
+    Move {
+        who: Who,
+        from: (Branch, &'static str),
+        to: (Branch, &'static str),
+    },
     /// Undoes the policy change with this many newer ones. With `deletions`, only deletions count.
     Undo {
         who: Who,
@@ -169,6 +177,14 @@ fn load() -> impl Strategy<Value = Step> {
     })
 }
 
+fn movement() -> impl Strategy<Value = Step> {
+    let names = prop_oneof![Just(("d/", "d/")), (select(&MOVABLE[1..]), select(&MOVABLE[1..]))];
+    let who = prop_oneof![writer(), Just(Who::Admin)];
+    (who, branch(), select(&BRANCHES[..]), names).prop_map(|(who, old, new, (from, to))| {
+        Step::Move { who, from: (old, from), to: (new, to) }
+    })
+}
+
 fn access() -> impl Strategy<Value = AccessStep> {
     let approver = || prop_oneof![Just(APPROVERS[0]), select(&APPROVERS[..])];
     prop_oneof![
@@ -204,6 +220,7 @@ fn step() -> impl Strategy<Value = Step> {
         16 => (writer(), branch()).prop_map(|(who, branch)| Step::FolderWrite(who, branch)),
         10 => (writer(), branch()).prop_map(|(who, branch)| Step::FolderDelete(who, branch)),
         8 => branch().prop_map(Step::EveDeletes),
+        45 => movement(),
         55 => (select(revocable()), holder()).prop_map(|(kind, holder)| Step::Obtain(kind, holder)),
         12 => holder().prop_map(Step::RotateKey),
         1 => Just(Step::ChangePassword),
@@ -224,6 +241,10 @@ pub(super) fn sequence() -> impl Strategy<Value = Vec<Step>> {
 impl Step {
     pub(super) fn needs_secret_ids(&self) -> bool {
         matches!(self, Self::Obtain(Secret::Derived(Kind::SecretId), _))
+    }
+
+    pub(super) fn needs_moves(&self) -> bool {
+        matches!(self, Self::Move { .. })
     }
 
     pub(super) fn needs_disabled_users(&self) -> bool {

@@ -146,6 +146,13 @@ impl World {
                     self.change_folder(Who::Eve, branch, is_deletion).await;
                 }
             }
+            Step::Move { who, from, to } => {
+                let [old, new] = [from, to].map(|(branch, name)| format!("{branch}/{name}"));
+                let body = json!({"from": old, "to": new}).to_string();
+                let request =
+                    self.request(&self.who(who, from.0), "POST", "/moves/demo".into(), &body);
+                self.send(Request { intent: Intent::Move, ..request }).await;
+            }
             Step::Undo { who, branch, age, deletions } => {
                 let entries = self.model.entries.iter().rev();
                 let found =

@@ -84,6 +84,11 @@ fn costly_writes() -> Vec<(&'static str, String, String)> {
             "/folders/chaos/copy?dryRun=true".into(),
             r#"{"copy_from":"wide"}"#.into(),
         ),
+        (
+            "folders.move",
+            "/moves/chaos?dryRun=true".into(),
+            r#"{"from":"wide/","to":"moved/"}"#.into(),
+        ),
         ("secrets.set", "/secrets/chaos/variable/large".into(), "w".repeat(BODY_BYTES_MAX)),
         ("host_factories.create_tokens", format!("/host_factory_tokens?{tokens}"), String::new()),
     ]

@@ -55,7 +55,10 @@ impl Moment {
                     self.trash_after.max(self.deltas_after).max(trash_through.unwrap_or_default());
                 self.trash.retain(|_, (entry, _)| *entry > self.trash_after);
             }
-            JournalCommand::Undo(_) | JournalCommand::Reseal(_) => {}
+            JournalCommand::Undo(_)
+            | JournalCommand::Reseal(_)
+            | JournalCommand::Move(_)
+            | JournalCommand::UndoMove(..) => {}
         }
     }
 }

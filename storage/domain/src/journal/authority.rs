@@ -9,6 +9,7 @@ use super::rows::{declaring_policy, is_grant, subject};
 use crate::access::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
 use crate::model::effect::{Row, RowKey};
 use crate::model::feature_level::REVOCATION;
+use crate::model::kv::KvPath;
 use crate::model::records::Revision;
 use crate::rules::kv::place::may_restore;
 use crate::state::State;
@@ -19,7 +20,8 @@ pub struct Authority<'a> {
     state: &'a State,
     summary: &'a Summary,
     actor: Option<Subject<'a>>,
-    is_folder_deletion: bool,
+    /// Whether the entry is a write to a folder, a move, or the undo of either.
+    is_of_secrets: bool,
     /// Whether the actor governs a policy that the entry names. Large entries ask for the same few again and again.
     known: RefCell<BTreeMap<ResourceId, bool>>,
 }
@@ -42,8 +44,8 @@ impl Summary {
 impl<'a> Authority<'a> {
     /// `actor` is `None` for the operator.
     pub fn new(state: &'a State, summary: &'a Summary, actor: Option<Subject<'a>>) -> Self {
-        let is_folder_deletion = summary.folders().next().is_some();
-        Self { state, summary, actor, is_folder_deletion, known: RefCell::default() }
+        let is_of_secrets = summary.folders().next().is_some();
+        Self { state, summary, actor, is_of_secrets, known: RefCell::default() }
     }
 
     /// Whether the actor governs enough of the entry to see it. Below [`REVOCATION`], that is all of it.
@@ -94,7 +96,7 @@ impl<'a> Authority<'a> {
 
     /// Whether [`Self::governs`] would repeat the answers that the same role got for the same entry on this basis.
     pub fn agrees_with(&self, basis: &Basis) -> bool {
-        !self.is_folder_deletion
+        !self.is_of_secrets
             && basis.revision.is_none_or(|then| self.revision() == Some(then))
             && basis.policies.iter().all(|(policy, then)| self.governs_policy(policy) == *then)
     }
@@ -113,6 +115,15 @@ impl<'a> Authority<'a> {
         let policy = self.state.resource(id).and_then(|record| record.policy.clone());
         *id.account() == self.summary.account
             && self.governs_policy(&policy.unwrap_or_else(|| root_policy(id.account())))
+    }
+
+    /// Whether the actor may see what the entry has done to the value of a variable, which may no longer exist.
+    pub fn may_see_secret(&self, delta: &Delta, id: &ResourceId) -> bool {
+        let Some(actor) = self.actor else { return true };
+        let folder = KvPath::of(id).map(|(path, _)| path.folder());
+        is_allowed(self.state, actor, "update", id)
+            || folder.is_some_and(|folder| self.governs_policy(&folder))
+            || self.governs_record(delta, id)
     }
 
     /// The policy on which `update` is required today for a policy that the entry names.
@@ -149,7 +160,7 @@ impl<'a> Authority<'a> {
         let mut policies = BTreeSet::new();
         for change in changes {
             policies.extend(change.rows().flat_map(|row| self.governors(delta, change, row)));
-            if self.is_folder_deletion {
+            if self.is_of_secrets {
                 policies.extend(change.rows().flat_map(|row| deleters::of_row(delta, row)));
             }
         }
@@ -176,14 +187,14 @@ impl<'a> Authority<'a> {
     }
 
     fn could_delete(&self, delta: &Delta, row: &Row) -> bool {
-        let Some(actor) = self.actor.filter(|_| self.is_folder_deletion) else { return false };
+        let Some(actor) = self.actor.filter(|_| self.is_of_secrets) else { return false };
         deleters::of_row(delta, row).iter().any(|one| self.acts_for(one))
             && subject(row).is_some_and(|id| may_restore(self.state, actor, id))
     }
 
     /// Whether the actor has the authority of a policy, folder or role that the entry names.
     fn acts_for(&self, id: &Id) -> bool {
-        self.governs_policy(id) || self.is_folder_deletion && self.holds_recorded(id)
+        self.governs_policy(id) || self.is_of_secrets && self.holds_recorded(id)
     }
 
     /// Whether the actor holds a role that the entry has recorded, in the same incarnation.

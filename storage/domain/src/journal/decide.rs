@@ -3,12 +3,15 @@
 use super::archive::{Archive, Changes, Decision, Write};
 use super::rows::{ciphertext, key_of};
 use super::{destroy, undo};
+use crate::access::rbac::Subject;
 use crate::model::command::Envelope;
 use crate::model::effect::{Effect, Row};
-use crate::model::journal::{JournalCommand, Retention, TrashedValue};
+use crate::model::event::Event;
+use crate::model::journal::{JournalCommand, JournalEvent, Retention, SecretMove, TrashedValue};
 use crate::model::outcome::{Rejection, reason};
+use crate::rules::{evolve, secret_move};
 use crate::state::State;
-use crate::types::time::LogIndex;
+use crate::types::time::{LogIndex, Timestamp};
 
 pub(crate) fn decide<A: Archive>(
     state: &State,
@@ -24,7 +27,10 @@ pub(crate) fn decide<A: Archive>(
     let (state, actor, now) = (current.as_ref().unwrap_or(state), envelope.subject(), envelope.at);
     Ok(match command {
         JournalCommand::Undo(entry) => undo::plan(state, archive, *entry, actor, now)?
-            .and_then(|plan| plan.into_changes(index)),
+            .and_then(|plan| plan.into_changes(state, index, None)),
+        JournalCommand::UndoMove(entry, values) => undo::plan(state, archive, *entry, actor, now)?
+            .and_then(|plan| plan.into_changes(state, index, Some(values))),
+        JournalCommand::Move(command) => move_secrets(state, (index, now), actor, command),
         JournalCommand::Destroy(id, version) => destroy::live_values(state, actor, id, *version),
         JournalCommand::DestroyDeleted(id, entries) => {
             destroy::trashed_values(state, archive, actor, id, entries)?
@@ -41,6 +47,29 @@ pub(crate) fn decide<A: Archive>(
         }
         JournalCommand::Reseal(values) => Ok(reseal(archive, values)?),
     })
+}
+
+fn move_secrets(
+    state: &State,
+    (index, at): (LogIndex, Timestamp),
+    actor: Option<Subject<'_>>,
+    SecretMove { from, to, values, empties_folder }: &SecretMove,
+) -> Result<Changes, Rejection> {
+    let (actor, sources) = (actor.ok_or(Rejection::Unauthenticated)?, values.keys().collect());
+    let secret_move::Plan { pairs, mut events, .. } =
+        secret_move::plan(state, actor, (from, to), &sources)?;
+    if *empties_folder && !secret_move::is_emptied(state, from, &sources) {
+        return Err(Rejection::STALE);
+    }
+    let (mut next, mut effects) = (state.clone(), Vec::new());
+    for event in &events {
+        next.apply_all(evolve(&next, index, at, event), &mut effects);
+    }
+    effects.extend(secret_move::transfer(state, &pairs, values)?);
+    events.extend(
+        pairs.into_iter().map(|(from, to)| Event::Journal(JournalEvent::Moved { from, to })),
+    );
+    Ok(Changes { events, effects, writes: Vec::new() })
 }
 
 fn expire<A: Archive>(

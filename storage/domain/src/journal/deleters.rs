@@ -1,4 +1,4 @@
-//! Who could have deleted a variable with a write to its folder, and may therefore undo that deletion.
+//! Who could have deleted or changed a variable with a write to its folder, and may therefore undo that write.
 
 use super::delta::{Delta, RowChange};
 use super::rows::{declaring_policy, subject};
@@ -29,6 +29,14 @@ pub(super) fn of_row(delta: &Delta, row: &Row) -> Vec<Id> {
     });
     let roles = owner.into_iter().chain(writers.map(|(key, _)| &key.role));
     KvPath::of(id).map(|(path, _)| path.folder()).into_iter().chain(roles.cloned()).collect()
+}
+
+/// For a variable that exists: its folder, its owner, and the roles with a permit to update it.
+pub(super) fn of_variable(state: &State, id: &ResourceId) -> Vec<Id> {
+    let permits = state.permissions(id).into_iter().filter(|(key, _)| key.privilege == "update");
+    let folder = KvPath::of(id).map(|(path, _)| path.folder());
+    let owner = state.resource(id).map(|record| record.owner.clone());
+    folder.into_iter().chain(owner).chain(permits.map(|(key, _)| key.role)).collect()
 }
 
 /// The roles with a permit to update the variables of a folder.

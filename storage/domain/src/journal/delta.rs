@@ -1,4 +1,5 @@
-//! The records of the journal. [`Summary`] and [`Scope`] are stored as they are declared, so their fields never change.
+//! The records of the journal. [`Summary`], [`Scope`] and [`SecretChange`] are stored as they are declared, so their
+//! fields never change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use crate::model::event::Event;
 use crate::model::feature_level::REVOCATION;
 use crate::model::journal::Attachment;
 pub use crate::model::journal::Origin;
+use crate::model::records::Version;
 use crate::model::removal::removal_event;
 use crate::state::State;
 use crate::types::id::{AccountName, ResourceId, ResourceKind, RoleId};
@@ -32,12 +34,12 @@ pub struct Summary {
     pub origin: Origin,
     /// The account that it changed. A deletion can also cascade into others.
     pub account: AccountName,
-    /// The policies that govern the changed rows. After a deletion from a folder, also the folders and the roles
-    /// through which the variables could be deleted.
+    /// The policies that govern the changed rows. After a write to a folder or a move, also the folders and the
+    /// roles through which the variables could be written.
     pub policies: BTreeSet<ResourceId>,
     /// The number of resources, memberships, permissions and annotations that it added.
     pub added: usize,
-    /// The number of those that it changed.
+    /// The number of those that it changed, and of the secrets that a write to a folder gave another value.
     pub changed: usize,
     /// The number of those that it removed.
     pub removed: usize,
@@ -108,9 +110,14 @@ impl Summary {
         self.removed + self.trashed_secrets > 0
     }
 
-    /// The folders from which a write has deleted secrets. An undo of that write has the same ones.
+    /// The folders whose secrets a write or a move has changed. An undo of that change has the same ones.
     pub fn folders(&self) -> impl Iterator<Item = &ResourceId> {
         self.policies.iter().filter(|id| id.kind() == ResourceKind::Folder)
+    }
+
+    /// Whether the entry is a write to a folder, a move, or the undo of either, given its [`Delta::secrets`].
+    pub fn is_of_secrets(&self, secrets: &BTreeMap<ResourceId, SecretChange>) -> bool {
+        !secrets.is_empty() || self.folders().next().is_some()
     }
 
     /// The time from which the period for an undo is measured.
@@ -185,6 +192,40 @@ impl RowChange {
     }
 }
 
+/// What a write to a folder, a move, or the undo of either has done to the versions of one variable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretChange {
+    /// The newest version after the entry. Its date tells it from a version of a later variable with the same ID.
+    pub newest: Option<(Version, Timestamp)>,
+    /// What an undo goes back to.
+    pub source: Source,
+}
+
+/// What preceded a [`SecretChange`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    /// The version that was current; `None` if the variable had no value.
+    Replaced(Option<Version>),
+    /// The variable that had the versions.
+    Moved(ResourceId),
+}
+
+impl SecretChange {
+    /// Whether the variable has the value that the entry left, possibly as a later version.
+    pub(super) fn is_current(&self, state: &State, id: &ResourceId) -> bool {
+        let Some(versions) = state.secret(id).map(|secret| &secret.versions) else {
+            return self.newest.is_none() && state.resource(id).is_some();
+        };
+        self.newest.zip(versions.last_key_value()).is_some_and(|((left, at), (number, now))| {
+            versions.get(&left).is_some_and(|then| {
+                let is_same =
+                    !then.is_destroyed() && then.fingerprint.is_same_value(now.fingerprint);
+                then.created_at == at && (left == *number || is_same)
+            })
+        })
+    }
+}
+
 /// The rows of the policy that one entry changed, including those that a deletion cascaded to. It has no secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Delta {
@@ -192,9 +233,24 @@ pub struct Delta {
     pub changes: Vec<RowChange>,
     /// What the entry itself attached. An undo may remove these, but nothing that was attached later.
     pub attached: BTreeSet<Attachment>,
+    /// The variables that got a value or moved, by their ID after the entry. The old values are ordinary versions, so
+    /// none of them is in the trash.
+    pub secrets: BTreeMap<ResourceId, SecretChange>,
 }
 
 impl Delta {
+    /// The old and the new ID of each secret that the entry moved.
+    pub fn moves(&self) -> impl Iterator<Item = (&ResourceId, &ResourceId)> {
+        self.secrets.iter().filter_map(|(to, change)| {
+            if let Source::Moved(from) = &change.source { Some((from, to)) } else { None }
+        })
+    }
+
+    /// Whether the entry created a record.
+    pub fn has_created(&self, id: &ResourceId) -> bool {
+        self.find(&RowKey::Resource(id.clone())).is_some_and(|change| change.before.is_none())
+    }
+
     /// The change of a row.
     pub fn find(&self, key: &RowKey) -> Option<&RowChange> {
         self.changes.get(self.changes.binary_search_by(|change| change.key.cmp(key)).ok()?)

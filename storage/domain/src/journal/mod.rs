@@ -1,4 +1,4 @@
-//! The journal: what each log entry changed in the policy, so that the change can be reviewed and undone.
+//! The journal: what each log entry changed in the policy or in a folder, so that the change can be reviewed and undone.
 //!
 //! For each such entry, the journal has a [`Summary`] and a [`Delta`]. The values and credentials that the entry deleted
 //! are in its **trash**. All three are on disk only, and are read through an [`Archive`].
@@ -20,6 +20,7 @@ mod paths;
 mod readers;
 mod record;
 mod retention;
+mod reversal;
 pub mod rows;
 mod selection;
 pub mod undo;
@@ -28,9 +29,12 @@ pub(crate) use self::archive::Changes;
 pub use self::archive::{Archive, Excerpt, Write};
 pub use self::authority::{Authority, Basis};
 pub(crate) use self::decide::decide;
-pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
+pub use self::delta::{
+    Delta, Incarnation, Origin, RowChange, Scope, SecretChange, Source, Summary,
+};
 pub use self::memory::MemoryArchive;
 pub use self::paths::{PathChanges, PathPart};
+pub(crate) use self::readers::origin;
 pub use self::readers::reads_archive;
 pub(crate) use self::record::Applied;
 pub use self::record::{TRASH_BYTES_MAX, check_trash_size};

@@ -1,18 +1,20 @@
 //! Computes the delta, the trash and the summary of an entry from its effects.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::archive::{Archive, Decision, Write};
 use super::deleters;
-use super::delta::{Delta, Origin, RowChange, Scope, Summary};
+use super::delta::{Delta, Origin, RowChange, Scope, SecretChange, Source, Summary};
 use super::paths::path_row;
 use super::rows::{attached_row, attachment, policy_row, subject};
 use crate::model::command::{Actor, Command, Envelope};
 use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
-use crate::model::feature_level::REVOCATION;
+use crate::model::event::Event;
+use crate::model::feature_level::{REVOCATION, SECRET_CHANGES};
+use crate::model::journal::{JournalCommand, JournalEvent};
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
 use crate::model::records::SecretVersion;
@@ -52,6 +54,7 @@ fn trash_too_large() -> Rejection {
 pub(crate) struct Applied<'a> {
     pub(crate) before: &'a State,
     pub(crate) after: &'a State,
+    pub(crate) events: &'a [Event],
     pub(crate) effects: &'a [Effect],
     pub(crate) index: LogIndex,
     pub(crate) envelope: &'a Envelope,
@@ -65,20 +68,28 @@ impl Applied<'_> {
             Effect::Put(_) => None,
         });
         let deleted: BTreeSet<&RowKey> = deleted.collect();
-        let delta = self.delta(&deleted);
-        let is_folder_deletion = match self.origin {
-            Origin::Api => matches!(self.envelope.unwrapped().1, Command::WriteFolder(_)),
-            Origin::Undo(entry) => {
-                archive.summary(entry)?.is_some_and(|undone| undone.folders().next().is_some())
+        let is_of_secrets = match (&self.origin, self.envelope.unwrapped().1) {
+            (Origin::System, _) => false,
+            (
+                _,
+                Command::WriteFolder(..)
+                | Command::Journal(JournalCommand::Move(_) | JournalCommand::UndoMove(..)),
+            ) => true,
+            (Origin::Undo(entry), _) => {
+                archive.summary(*entry)?.is_some_and(|undone| undone.folders().next().is_some())
             }
-            Origin::Load(_) | Origin::System => false,
+            (Origin::Api | Origin::Load(_), _) => false,
         };
+        let has_secrets = is_of_secrets && self.after.feature_level() >= SECRET_CHANGES;
+        let delta =
+            self.delta(&deleted, if has_secrets { self.secrets() } else { BTreeMap::new() });
         let Some(mut summary) = self.summary(&delta) else { return Ok(Ok(Vec::new())) };
-        if is_folder_deletion {
+        if is_of_secrets {
             self.add_deleters(&mut summary, &delta);
         }
         let (mut writes, mut bytes, mut secrets) = (Vec::new(), 0, BTreeSet::new());
-        for key in deleted.iter().filter(|_| summary.is_reversible) {
+        let has_trash = summary.is_reversible && delta.moves().next().is_none();
+        for key in deleted.iter().filter(|key| has_trash && !is_changed(&delta.secrets, key)) {
             let row = if let RowKey::SecretValue(id, version) = key {
                 // The entry can drop the last version of a KV path that contains a value.
                 let record = self.after.secret(id).and_then(|one| one.versions.get(version));
@@ -107,7 +118,35 @@ impl Applied<'_> {
         Ok(Ok(writes))
     }
 
-    fn delta(&self, deleted: &BTreeSet<&RowKey>) -> Delta {
+    fn secrets(&self) -> BTreeMap<ResourceId, SecretChange> {
+        let mut secrets = BTreeMap::new();
+        for event in self.events {
+            let (id, source) = if let Event::Journal(JournalEvent::Moved { from, to }) = event {
+                (to, Source::Moved(from.clone()))
+            } else if let Event::SecretVersionAdded { resource, .. } = event {
+                let [old, new] = [self.before, self.after].map(|state| {
+                    let (version, record) = state.secret(resource)?.versions.last_key_value()?;
+                    record.has_value().then_some(*version)
+                });
+                if old.or(new).is_none() {
+                    continue;
+                }
+                (resource, Source::Replaced(old))
+            } else {
+                continue;
+            };
+            let newest = self.after.secret(id).and_then(|secret| secret.versions.last_key_value());
+            let newest = newest.map(|(version, record)| (*version, record.created_at));
+            secrets.entry(id.clone()).or_insert(SecretChange { newest, source });
+        }
+        secrets
+    }
+
+    fn delta(
+        &self,
+        deleted: &BTreeSet<&RowKey>,
+        secrets: BTreeMap<ResourceId, SecretChange>,
+    ) -> Delta {
         // Each key has the position of its effect, so that the last write to a row sorts first.
         let positions = (0..self.effects.len()).map(|at| Reverse(Some(at)));
         let mut writes: Vec<_> = self.effects.iter().map(Effect::key).zip(positions).collect();
@@ -117,7 +156,7 @@ impl Applied<'_> {
                 && (deleted.contains(key) || attached_row(self.before, key).is_none())
         };
         let attached = keys().filter(is_new).filter_map(attachment).collect();
-        let context = self.context(keys());
+        let context = self.context(keys().filter(|key| !is_changed(&secrets, key)));
         writes.extend(context.iter().map(|key| (key.clone(), Reverse(None))));
         writes.sort_unstable();
         writes.dedup_by(|(one, _), (other, _)| one == other);
@@ -136,7 +175,7 @@ impl Applied<'_> {
                 || before.is_some() && (deleted.contains(&key) || context.contains(&key));
             (before != after || is_context()).then_some(RowChange { key, before, after })
         });
-        Delta { changes: changes.collect(), attached }
+        Delta { changes: changes.collect(), attached, secrets }
     }
 
     /// An undo can move the values of a variable that stays. To move them back, the next undo must know who had
@@ -159,6 +198,8 @@ impl Applied<'_> {
     fn add_deleters(&self, summary: &mut Summary, delta: &Delta) {
         let rows = delta.changes.iter().flat_map(RowChange::rows);
         summary.policies.extend(rows.flat_map(|row| deleters::of_row(delta, row)));
+        let written = delta.secrets.keys().flat_map(|id| deleters::of_variable(self.after, id));
+        summary.policies.extend(written);
         let mut named = summary.policies.clone();
         named.extend(summary.folders().flat_map(|folder| deleters::of_folder(self.after, folder)));
         summary.scope = Scope::of(self.after, &named, None);
@@ -181,14 +222,14 @@ impl Applied<'_> {
         (owner.kind() == ResourceKind::Policy).then_some(owner)
     }
 
-    /// `None` if no row of the policy has changed.
+    /// `None` if the delta is empty.
     fn summary(&self, delta: &Delta) -> Option<Summary> {
         let rows = || delta.changes.iter().flat_map(RowChange::rows);
         let actor = match &self.envelope.actor {
             Actor::Role(role) => Some(role),
             Actor::Node => None,
         };
-        let first = rows().find_map(subject)?;
+        let first = rows().find_map(subject).or_else(|| delta.secrets.keys().next())?;
         let target = match &self.origin {
             Origin::Load(policy) => policy,
             Origin::Api | Origin::Undo(_) | Origin::System => {
@@ -204,6 +245,9 @@ impl Applied<'_> {
                 .filter(|change| (change.before.is_some(), change.after.is_some()) == sides)
                 .count()
         };
+        let replaced = delta.secrets.iter().filter(|(id, change)| {
+            matches!(change.source, Source::Replaced(_)) && !delta.has_created(id)
+        });
         let (policies, scope) = if self.after.feature_level() >= REVOCATION {
             let policies = delta.governors(self.after);
             let scope = Scope::of(self.after, &policies, self.branch());
@@ -220,7 +264,7 @@ impl Applied<'_> {
             account: target.account().clone(),
             policies,
             added: count((false, true)),
-            changed: count((true, true)),
+            changed: count((true, true)) + replaced.count(),
             removed: count((true, false)),
             trashed_secrets: 0,
             is_reversible: self.origin != Origin::System && self.after.retention()?.undo_days > 0,
@@ -229,4 +273,9 @@ impl Applied<'_> {
             decided_at: None,
         })
     }
+}
+
+/// Whether a row is a version of one of these secrets. If it is deleted, a newer version has evicted it.
+fn is_changed(secrets: &BTreeMap<ResourceId, SecretChange>, key: &RowKey) -> bool {
+    matches!(key, RowKey::SecretVersion(id, _) | RowKey::SecretValue(id, _) if secrets.contains_key(id))
 }

@@ -130,6 +130,11 @@ impl<'a> Selection<'a> {
         self.records.get(id)
     }
 
+    /// The later entry that has removed a row, unless an earlier undo of this entry has dealt with the row.
+    pub(super) fn removal(&self, key: &RowKey) -> Option<LogIndex> {
+        self.later.removal(key).filter(|_| !self.later.is_reverted(key))
+    }
+
     pub(super) fn of(&self, change: &RowChange) -> Verdict {
         let Some(row) = change.rows().next() else { return Verdict::Keep };
         let record = subject(row).and_then(|id| self.records.get(id));
@@ -232,11 +237,7 @@ impl<'a> Selection<'a> {
 
     /// Whether a record existed at or after the entry, and will not exist in that incarnation after the undo.
     fn is_gone(&self, id: &Id) -> bool {
-        let is_created_by_entry = self
-            .delta
-            .find(&RowKey::Resource(id.clone()))
-            .is_some_and(|change| change.before.is_none());
-        !is_created_by_entry && self.replacement(id).is_some()
+        !self.delta.has_created(id) && self.replacement(id).is_some()
     }
 
     /// Whether an owner was declared again for somebody else, or belongs to a policy that was.

@@ -3,6 +3,8 @@
 //! From [`REVOCATION`] on, an undo reverts the rows that its actor governs and that nobody has revoked since, and can
 //! be repeated for the others. Below that level, it reverts all rows or none.
 //!
+//! The secrets of a write to a folder or of a move are an exception: it reverts all of them, or none.
+//!
 //! An undo is a load of the old rows, and passes the checks of a load. The state cannot tell a mistaken removal from a
 //! later revocation, so the undo also reads the later deltas.
 
@@ -11,9 +13,10 @@ use std::sync::Arc;
 
 use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
-use super::delta::{Delta, RowChange, Summary};
+use super::delta::{Delta, RowChange, SecretChange, Source, Summary};
 use super::later::{Later, added_since};
 use super::paths::{Branch, Fate, PathChanges, TrashedPaths};
+use super::reversal::{self, Reversal};
 use super::rows::{
     anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
 };
@@ -23,14 +26,15 @@ use crate::access::rbac::{Subject, admin_role, is_allowed};
 use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
-use crate::model::feature_level::{REVOCATION, SECRET_IDS_END_WITH_HOST};
+use crate::model::feature_level::{REVOCATION, SECRET_CHANGES, SECRET_IDS_END_WITH_HOST};
 use crate::model::issuer::issuer_policy;
-use crate::model::journal::{Attachment, JournalEvent};
+use crate::model::journal::{Attachment, JournalEvent, MovedValues};
 use crate::model::kv::KvEvent;
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
 use crate::model::records::{Credential, Role};
 use crate::rules::policy::removal_effects;
+use crate::rules::secret_move::{self, Pair};
 use crate::rules::{lost_bindings, mfa};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
@@ -55,6 +59,14 @@ pub enum Conflict {
     Dependent(RowKey),
     /// This later permission would give access to restored values.
     WiderAccess(RowKey),
+    /// This secret has been set, deleted, moved or created again.
+    SecretChanged(ResourceId),
+    /// The earlier value of this secret can no longer be read.
+    Destroyed(ResourceId),
+    /// This permit has followed a move and was then revoked, so the one that it replaced must not return.
+    Revoked(RowKey),
+    /// The row lives on under another ID, to which this later entry has moved it.
+    Moved(RowKey, LogIndex),
 }
 
 /// What an undo would do. It is applied only if there are no conflicts.
@@ -68,6 +80,8 @@ pub struct Plan {
     pub changes: Vec<RowChange>,
     /// The changes of the entry that are not reverted.
     pub skipped: Vec<(RowChange, SkipReason)>,
+    /// The secrets that get an earlier value or move back.
+    pub secrets: BTreeMap<ResourceId, SecretChange>,
     /// What is taken out of the trash.
     pub restored: BTreeSet<Attachment>,
     /// What stays in the trash, because it was replaced, was deleted again, or may have been stolen.
@@ -77,6 +91,7 @@ pub struct Plan {
     /// What prevents the undo.
     pub conflicts: BTreeSet<Conflict>,
     taken_from_trash: Vec<RowKey>,
+    new_versions: Vec<Event>,
 }
 
 /// Plans the undo of an entry for a role, or for the operator if `actor` is `None`.
@@ -99,7 +114,12 @@ pub fn plan<A: Archive>(
     let authority = Authority::new(state, &summary, actor);
     let mut selection = None;
     if state.feature_level() >= REVOCATION {
-        if !delta.changes.iter().any(|change| authority.governs(&delta, change)) {
+        let is_governed = if delta.secrets.is_empty() {
+            delta.changes.iter().any(|change| authority.governs(&delta, change))
+        } else {
+            authority.governs_entry()
+        };
+        if !is_governed {
             return Ok(Err(refusal(state, &summary, &authority, actor)));
         }
         let later = Later::read(state, archive, entry, &delta)?;
@@ -114,8 +134,21 @@ pub fn plan<A: Archive>(
     } else {
         delta.changes.iter().for_each(|change| planner.revert(change, now));
         planner.check_references();
+        planner.refuse_moved_rows(archive)?;
+        // The first undo has reverted all secrets. A later one can only restore the permits that it has skipped.
+        let is_first = summary.undone_by.is_none();
+        if is_first && !delta.secrets.is_empty() {
+            let reversal = reversal::plan(state, archive, &delta, actor, now)?;
+            if let Err(rejection) = reversal.and_then(|one| planner.revert_secrets(one, actor)) {
+                return Ok(Err(rejection));
+            }
+        }
         planner.remove_attachments();
         planner.restore(trash);
+        if is_first && summary.folders().next().is_some() && state.feature_level() >= SECRET_CHANGES
+        {
+            planner.refuse_superseded_values();
+        }
         if state.retention().is_some_and(|row| entry < row.timeline_start) {
             // The lost part of the log may have undone this entry too.
             for hold in lost_bindings::holds(&planner.next, |id| state.resource(id).is_none()) {
@@ -210,14 +243,36 @@ impl Plan {
         })
     }
 
-    pub(super) fn into_changes(self, index: LogIndex) -> Result<Changes, Rejection> {
-        if !self.conflicts.is_empty() {
+    /// The secrets that move back, each with its current and its former ID.
+    pub fn moves(&self) -> Vec<Pair> {
+        let moves = self.secrets.iter().filter_map(|(to, change)| {
+            let Source::Moved(from) = &change.source else { return None };
+            Some((from.clone(), to.clone()))
+        });
+        moves.collect()
+    }
+
+    pub(super) fn into_changes(
+        mut self,
+        state: &State,
+        index: LogIndex,
+        values: Option<&MovedValues>,
+    ) -> Result<Changes, Rejection> {
+        let moves = self.moves();
+        if !self.conflicts.is_empty() || moves.is_empty() != values.is_none() {
             return Err(Rejection::UndoConflict);
+        }
+        if let Some(values) = values {
+            self.effects.extend(secret_move::transfer(state, &moves, values)?);
         }
         let entry = self.summary.index;
         let mut events =
             vec![Event::Journal(JournalEvent::Undone(self.summary.account.clone(), entry))];
         events.extend(self.changes.iter().filter_map(RowChange::to_event));
+        events.append(&mut self.new_versions);
+        events.extend(
+            moves.into_iter().map(|(from, to)| Event::Journal(JournalEvent::Moved { from, to })),
+        );
         let mut restored = self.restored.iter().peekable();
         while let Some(Attachment::Value(id, version)) = restored.next() {
             if !matches!(restored.peek(), Some(Attachment::Value(next, _)) if next == id) {
@@ -262,11 +317,13 @@ impl<'a> Planner<'a> {
             effects: Vec::new(),
             changes: Vec::new(),
             skipped: Vec::new(),
+            secrets: BTreeMap::new(),
             restored: BTreeSet::new(),
             superseded: BTreeSet::new(),
             paths: PathChanges::default(),
             conflicts: BTreeSet::new(),
             taken_from_trash: Vec::new(),
+            new_versions: Vec::new(),
         };
         let (next, policies) = (current.clone(), BTreeSet::new());
         Self { current, next, delta, authority, selection, policies, plan }
@@ -350,6 +407,80 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// A secret or permit that has moved looks as if it had been removed, but the undo would leave it in effect.
+    fn refuse_moved_rows<A: Archive>(&mut self, archive: &A) -> Result<(), A::Error> {
+        let has_moves = self.current.feature_level() >= SECRET_CHANGES;
+        let Some(selection) = self.selection.as_ref().filter(|_| has_moves) else { return Ok(()) };
+        let mut removals = BTreeMap::<LogIndex, Vec<&RowChange>>::new();
+        for change in self.delta.changes.iter().filter(|change| change.before.is_none()) {
+            if matches!(change.key, RowKey::Resource(_) | RowKey::Permission(_))
+                && let Some(entry) = selection.removal(&change.key)
+                && self.current.row(&change.key).is_none()
+                && self.authority.governs(self.delta, change)
+            {
+                removals.entry(entry).or_default().push(change);
+            }
+        }
+        for (entry, changes) in removals {
+            if archive.delta(entry)?.moves().next().is_some() {
+                let moved = changes.iter().map(|change| Conflict::Moved(change.key.clone(), entry));
+                self.plan.conflicts.extend(moved);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the writes for the secrets, and turns what would leave some of them or their readers behind into a refusal.
+    fn revert_secrets(
+        &mut self,
+        reversal: Reversal,
+        actor: Option<Subject<'_>>,
+    ) -> Result<(), Rejection> {
+        let Reversal { secrets, events, effects, mut changed, destroyed } = reversal;
+        for (change, reason) in &self.plan.skipped {
+            let is_record = matches!(change.key, RowKey::Resource(_));
+            let Some(row) = change.rows().next().filter(|_| is_record || change.after.is_some())
+            else {
+                continue;
+            };
+            if let (SkipReason::Forbidden, Some(actor)) = (reason, actor) {
+                let policy = self.delta.governor(self.current, row);
+                let resource = policy.unwrap_or_else(|| admin_role(&self.plan.summary.account));
+                let (role, privilege) = (actor.role.clone(), "update".to_owned());
+                return Err(Rejection::Forbidden { role, privilege, resource });
+            }
+            changed.extend(subject(row).cloned());
+        }
+        changed.extend(secrets.keys().filter(|id| self.next.resource(id).is_none()).cloned());
+        let is_move = self.delta.moves().next().is_some();
+        for change in self.delta.changes.iter().filter(|_| is_move && changed.is_empty()) {
+            if let (RowKey::Permission(key), None) = (&change.key, &change.before)
+                && self.current.row(&change.key).is_none()
+                && self.current.role(&key.role).is_some()
+            {
+                self.plan.conflicts.insert(Conflict::Revoked(change.key.clone()));
+            }
+        }
+        self.plan.conflicts.extend(changed.into_iter().map(Conflict::SecretChanged));
+        self.plan.conflicts.extend(destroyed.into_iter().map(Conflict::Destroyed));
+        for effect in effects {
+            self.write(effect);
+        }
+        (self.plan.secrets, self.plan.new_versions) = (secrets, events);
+        Ok(())
+    }
+
+    /// A deleted secret that has been created again with a value must not leave its folder with a mix of both.
+    fn refuse_superseded_values(&mut self) {
+        for attachment in &self.plan.superseded {
+            if let Attachment::Value(id, _) = attachment
+                && self.current.secret(id).is_some()
+            {
+                self.plan.conflicts.insert(Conflict::SecretChanged(id.clone()));
+            }
+        }
+    }
+
     /// Removes what the entry attached, and checks that the removed records leave nothing else behind.
     fn remove_attachments(&mut self) {
         let (current, attached) = (self.current, &self.delta.attached);
@@ -366,6 +497,7 @@ impl<'a> Planner<'a> {
         let mut keys = Vec::new();
         for attachment in attached {
             if let Attachment::Value(id, version) = attachment
+                && !self.delta.secrets.contains_key(id)
                 && let Some(secret) = current.secret(id).filter(|_| is_reverted(id))
                 && secret
                     .versions

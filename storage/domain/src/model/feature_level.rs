@@ -159,6 +159,9 @@ pub const AUDIT_COLLECTOR: u32 = 28;
 /// Members move audit segments into files, which snapshots and the state hash do not include.
 pub const SEALED_SEGMENTS: u32 = 28;
 
+/// Every write to a folder is a change that can be undone, and secrets can be moved.
+pub const SECRET_CHANGES: u32 = 28;
+
 /// The feature level from which a role can be disabled and enabled.
 pub fn of_disabling(role: &ResourceId) -> u32 {
     if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }

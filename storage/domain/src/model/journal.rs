@@ -1,4 +1,4 @@
-//! The row, commands and events of undo and destroy. These types are stored as they are declared, so fields never
+//! The row, commands and events of undo, destroy and move. These types are stored as they are declared, so fields never
 //! change and variants are only appended.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::records::{Availability, IssuerKey, Version};
+use crate::model::records::{Availability, Fingerprint, IssuerKey, NewValue, Version};
 use crate::model::secret_id::SecretIdKey;
 use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::sealed::Sealed;
@@ -79,6 +79,31 @@ pub struct TrashedValue {
     pub sealed: Sealed,
 }
 
+/// A version of a secret that moves. Ciphertext is bound to its variable, so the proposer seals the value again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedValue {
+    /// The fingerprint that the version had when the proposer read it.
+    pub read: Fingerprint,
+    /// The value for the new variable.
+    pub value: NewValue,
+}
+
+/// For each variable that moves, all of its versions that have a stored value.
+pub type MovedValues = BTreeMap<ResourceId, BTreeMap<Version, MovedValue>>;
+
+/// Gives secrets new IDs: all of them, or none. See [`crate::rules::secret_move`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretMove {
+    /// A variable or a folder.
+    pub from: ResourceId,
+    /// Its new ID, of the same kind.
+    pub to: ResourceId,
+    /// The variables that move, including those without a value.
+    pub values: MovedValues,
+    /// Whether these are all the variables of the folder. The move is stale if it has gained another one.
+    pub empties_folder: bool,
+}
+
 /// A command that [`crate::journal`] carries out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JournalCommand {
@@ -99,6 +124,10 @@ pub enum JournalCommand {
     },
     /// Replaces ciphertexts in the trash after a key rotation.
     Reseal(Vec<TrashedValue>),
+    /// Moves a secret, or the secrets of a folder.
+    Move(Box<SecretMove>),
+    /// As [`Self::Undo`], for an entry that has moved secrets, with the values that move back.
+    UndoMove(LogIndex, MovedValues),
 }
 
 /// What a [`JournalCommand`] has done.
@@ -114,6 +143,13 @@ pub enum JournalEvent {
     DeletedDestroyed(ResourceId, LogIndex),
     /// The versions of a KV path that contain this version of a secret were deleted or undeleted.
     AvailabilityChanged(ResourceId, Version, Availability),
+    /// The versions of a secret have passed to another variable.
+    Moved {
+        /// The variable that had them.
+        from: ResourceId,
+        /// The variable that has them now.
+        to: ResourceId,
+    },
 }
 
 impl JournalEvent {
@@ -124,7 +160,8 @@ impl JournalEvent {
             Self::Restored(id, _)
             | Self::Destroyed(id, _)
             | Self::DeletedDestroyed(id, _)
-            | Self::AvailabilityChanged(id, ..) => id.account(),
+            | Self::AvailabilityChanged(id, ..)
+            | Self::Moved { to: id, .. } => id.account(),
         }
     }
 }

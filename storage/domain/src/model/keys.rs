@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::records::{Credential, SigningKey, WrappedKeyring};
+use crate::model::records::{Credential, SigningKey, Version, WrappedKeyring};
 use crate::model::recovery_set::RecoveryRecord;
 use crate::types::digest::sha256;
-use crate::types::id::{AccountName, RoleId};
+use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::sealed::Sealed;
 use crate::types::time::{LogIndex, Timestamp};
 
@@ -83,6 +83,11 @@ impl Mark {
     pub fn of(bytes: &[u8]) -> Self {
         let digest = sha256(bytes);
         Self(std::array::from_fn(|index| digest[index]))
+    }
+
+    /// The mark of a version of a secret that has this date.
+    pub fn of_value(variable: &ResourceId, version: Version, date: Timestamp) -> Self {
+        Self::of(format!("{variable}\0{}\0{}", version.0, date.0).as_bytes())
     }
 
     /// The mark of a role's API key.

@@ -214,6 +214,9 @@ pub struct FolderWrite {
     pub unchanged: BTreeMap<String, Fingerprint>,
 }
 
+/// The descriptions of variables that a [`FolderWrite`] adds, by name.
+pub type Descriptions = BTreeMap<String, String>;
+
 /// What a [`KvCommand`] did to the path itself. Its variables have ordinary events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvEvent {

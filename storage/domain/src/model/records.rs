@@ -44,6 +44,16 @@ impl Fingerprint {
         self
     }
 
+    /// This fingerprint with the type and the availability of another one.
+    #[must_use]
+    pub(crate) fn marked_like(mut self, other: Self) -> Self {
+        if let Some((availability, is_json)) = other.mark() {
+            let mark = Self::mark_of(availability, is_json);
+            self.0[..mark.len()].copy_from_slice(mark);
+        }
+        self
+    }
+
     /// Whether both belong to the same value, whatever its availability is or was.
     pub fn is_same_value(self, other: Self) -> bool {
         let plain = |one: Self| one.with_availability(Availability::Available);

@@ -1,12 +1,13 @@
 //! Predicts the state after the events of a plan, and which roles gain or lose access by them.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use crate::access::folder::covers;
+use crate::access::folder::{ancestors, covers};
 use crate::access::rbac::{self, Subject};
 use crate::model::effect::{Effect, RowKey};
 use crate::model::event::Event;
 use crate::rules::evolve;
+use crate::rules::secret_move::Pair;
 use crate::state::slot_view::SlotView;
 use crate::state::{Handle, HandleSet, State};
 use crate::types::budget::{Budget, Exhausted};
@@ -195,6 +196,66 @@ impl<'a> Preview<'a> {
         Ok(result)
     }
 
+    /// Compares the access to secrets under their old IDs with that under their new ones. A change that applies to all of
+    /// several secrets is listed once, for their new folder.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn moved_access(
+        &self,
+        pairs: &[Pair],
+        viewer: Subject<'_>,
+        budget: Budget<'_>,
+    ) -> Result<AccessChanges, Exhausted> {
+        let states = [self.before, &self.after];
+        let mut groups = BTreeMap::<[Grants<'_>; 2], Vec<&ResourceId>>::new();
+        for (from, to) in pairs {
+            budget.check()?;
+            let grants = [(states[0], from), (states[1], to)].map(|(state, id)| {
+                let own = state.find(id).map(|handle| state.slot(handle));
+                grants_on(state, own.into_iter().chain(state.folders_above(id)))
+            });
+            groups.entry(grants).or_default().push(to);
+        }
+        let mut holders = Holders { states, by_role: HashMap::new(), steps: 0 };
+        let mut found = BTreeMap::<_, Vec<&[&ResourceId]>>::new();
+        for (grants, variables) in &groups {
+            budget.check()?;
+            for difference in holders.differences(grants) {
+                found.entry(difference).or_default().push(variables);
+            }
+        }
+        let folder = pairs.get(1).and_then(|(_, one)| {
+            ancestors(one).find(|folder| pairs.iter().all(|(_, to)| covers(folder, to)))
+        });
+        let mut result =
+            AccessChanges { is_truncated: holders.steps > STEPS_MAX, ..AccessChanges::default() };
+        let mut hidden_roles = HashSet::new();
+        for ((role, [before, after]), variables) in found {
+            if !states.iter().any(|state| rbac::is_visible(state, viewer, role))
+                && !rbac::holds(self.before, viewer, role)
+            {
+                hidden_roles.insert(role);
+                continue;
+            }
+            let resources = match &folder {
+                Some(folder) if variables.len() == groups.len() => vec![folder],
+                _ => variables.concat(),
+            };
+            let room = CHANGES_MAX - result.changes.len();
+            result.is_truncated |= resources.len() > room;
+            result.changes.extend(resources.into_iter().take(room).map(|resource| AccessChange {
+                role: role.clone(),
+                resource: resource.clone(),
+                before: before.clone(),
+                after: after.clone(),
+            }));
+        }
+        result.changes.sort_by(|one, other| one.resource.cmp(&other.resource));
+        result.hidden_roles = hidden_roles.len();
+        Ok(result)
+    }
+
     /// The changed resources, and those that a role with changed members can reach.
     fn affected_resources(&self) -> BTreeSet<&ResourceId> {
         let state = self.before;
@@ -291,6 +352,31 @@ impl<'a> Holders<'a> {
             }
         }
         changes
+    }
+
+    /// The roles to which two sets of grants give different privileges, with both. No membership may change between
+    /// the states. Incomplete once the steps exceed [`STEPS_MAX`].
+    fn differences(
+        &mut self,
+        grants: &[Grants<'a>; 2],
+    ) -> Vec<(&'a RoleId, [BTreeSet<String>; 2])> {
+        let mut candidates = BTreeSet::<&RoleId>::new();
+        for grant in grants.iter().flatten() {
+            if self.steps > STEPS_MAX {
+                return Vec::new();
+            }
+            self.find_members(grant.0);
+            if !grants.iter().all(|side| side.contains(grant)) {
+                let members = &self.by_role[grant.0].sides[1];
+                self.steps += members.len() * (grants[0].len() + grants[1].len());
+                candidates.extend(members);
+            }
+        }
+        let candidates = candidates
+            .into_iter()
+            .filter(|role| role.kind() != ResourceKind::Policy && self.steps <= STEPS_MAX);
+        let sides = |role| (role, [0, 1].map(|side| self.privileges(role, &grants[side], side)));
+        candidates.map(sides).filter(|(_, [before, after])| before != after).collect()
     }
 
     /// A gain of `execute` for each role that has it afterward, except for the viewer and `admin`.

@@ -9,14 +9,14 @@ use crate::access::rbac::{Denial, Subject, authorize};
 use crate::model::event::Event;
 use crate::model::feature_level::FOLDERS;
 pub use crate::model::kv::FolderWrite;
-use crate::model::kv::KvPath;
+use crate::model::kv::{Descriptions, KvPath};
 use crate::model::outcome::{Rejection, reason};
-use crate::model::records::NewValue;
+use crate::model::records::{Annotation, NewValue};
 use crate::rules::context::{Decision, DecisionContext, done};
 use crate::rules::kv::place::{Place, is_valid_key, set_value, shown};
 use crate::rules::kv::{self, KEY_BYTES_MAX, KEYS_MAX, convention};
 use crate::state::State;
-use crate::types::id::{IDENTIFIER_BYTES_MAX, Id, ResourceId, ResourceKind};
+use crate::types::id::{AccountName, IDENTIFIER_BYTES_MAX, Id, ResourceId, ResourceKind};
 
 /// Most segments in the ID of a variable. The log looks at every prefix of every name.
 pub const SEGMENTS_MAX: usize = 64;
@@ -26,11 +26,20 @@ type Change<'a> = (ResourceId, Option<&'a NewValue>);
 
 /// The variable for a name that is relative to a folder.
 pub fn variable(folder: &ResourceId, name: &str) -> Result<ResourceId, Rejection> {
+    variable_after(folder.account(), &[folder.identifier(), "/"].concat(), name)
+}
+
+/// The variable whose identifier is a valid prefix, followed by a name that a write may add.
+pub(super) fn variable_after(
+    account: &AccountName,
+    prefix: &str,
+    name: &str,
+) -> Result<ResourceId, Rejection> {
     if !name.split('/').all(is_valid_key) {
         return Err(Rejection::Invalid(reason::invalid_secret_name(shown(name), KEY_BYTES_MAX)));
     }
-    let identifier = [folder.identifier(), "/", name].concat();
-    let id = Id::new(folder.account().clone(), ResourceKind::Variable, &identifier).ok();
+    let identifier = [prefix, name].concat();
+    let id = Id::new(account.clone(), ResourceKind::Variable, &identifier).ok();
     id.filter(|_| identifier.split('/').count() <= SEGMENTS_MAX).ok_or_else(|| {
         let reason = reason::secret_id_too_long(shown(name), IDENTIFIER_BYTES_MAX, SEGMENTS_MAX);
         Rejection::Invalid(reason)
@@ -47,9 +56,35 @@ pub fn may_create(state: &State, subject: Subject<'_>, folder: &ResourceId) -> b
 }
 
 impl DecisionContext<'_> {
-    pub(crate) fn write_folder(&self, write: &FolderWrite) -> Decision {
-        decide(self.state, self.require_role()?, write).map(done)
+    pub(crate) fn write_folder(
+        &self,
+        write: &FolderWrite,
+        descriptions: Option<&Descriptions>,
+    ) -> Decision {
+        let mut events = decide(self.state, self.require_role()?, write)?;
+        if let Some(descriptions) = descriptions {
+            events.extend(describe(self.state, write, descriptions)?);
+        }
+        Ok(done(events))
     }
+}
+
+/// The events that describe the variables which an accepted write adds. Whoever may add a variable may describe it,
+/// because a description controls nothing.
+pub fn describe(
+    state: &State,
+    write: &FolderWrite,
+    descriptions: &Descriptions,
+) -> Result<Vec<Event>, Rejection> {
+    let events = descriptions.iter().map(|(name, text)| {
+        let resource = variable(&write.folder, name)?;
+        if !matches!(write.values.get(name), Some(Some(_))) || state.resource(&resource).is_some() {
+            return Err(Rejection::Invalid(reason::description_of_existing(shown(name))));
+        }
+        let annotation = Annotation { value: text.clone(), policy: None };
+        Ok(Event::AnnotationSet { resource, name: "description".to_owned(), annotation })
+    });
+    events.collect()
 }
 
 /// The events of a write. A rejection is the same for a variable that the actor cannot see as for one that does not

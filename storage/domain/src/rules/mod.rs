@@ -36,6 +36,7 @@ pub mod replies;
 mod retention;
 pub(crate) mod revisions;
 pub mod secret_id;
+pub mod secret_move;
 pub(crate) mod secrets;
 pub(crate) mod stages;
 pub mod unbound_users;
@@ -194,7 +195,9 @@ impl DecisionContext<'_> {
             Command::Keys(command) => self.change_keys(command),
             Command::RotateSecrets(values) => self.rotate_secrets(values),
             Command::Kv(command) => kv::decide(self.state, self.require_role()?, command),
-            Command::WriteFolder(write) => self.write_folder(write),
+            Command::WriteFolder(write, descriptions) => {
+                self.write_folder(write, descriptions.as_ref())
+            }
             Command::Lease { now, command } => self.change_leases(*now, command),
             Command::ServiceCa(command) => self.change_service_ca(command),
             Command::AsMember { .. } | Command::WithAudit { .. } => {

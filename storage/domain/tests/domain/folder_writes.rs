@@ -93,7 +93,7 @@ impl Fixture {
         folder: &str,
         values: &[(&str, Option<u8>)],
     ) -> Result<(), Rejection> {
-        self.run(user, Command::WriteFolder(write(folder, values)))
+        self.run(user, Command::WriteFolder(write(folder, values), None))
     }
 
     fn may_create(&self, folder: &str) -> bool {
@@ -191,10 +191,10 @@ fn each_privilege_allows_only_its_part_and_a_rejected_write_changes_nothing() {
     assert_invalid(&fixture.write("dev", "shop/b", &[("DECLARED", None)]), "variable_is_declared");
 
     let keeping = |name| {
-        Command::WriteFolder(FolderWrite {
-            overwrite: false,
-            ..write("shop/b", &[(name, Some(1))])
-        })
+        Command::WriteFolder(
+            FolderWrite { overwrite: false, ..write("shop/b", &[(name, Some(1))]) },
+            None,
+        )
     };
     assert!(matches!(fixture.run("dev", keeping("KEY")), Err(Rejection::Exists { .. })));
     fixture.run("dev", keeping("DECLARED")).unwrap();
@@ -204,10 +204,13 @@ fn each_privilege_allows_only_its_part_and_a_rejected_write_changes_nothing() {
 #[test]
 fn write_is_stale_if_a_key_that_it_found_unchanged_has_another_value() {
     let mut fixture = Fixture::new();
-    let import = Command::WriteFolder(FolderWrite {
-        unchanged: [("A".to_owned(), value(1).fingerprint)].into(),
-        ..write("shop", &[("B", Some(1))])
-    });
+    let import = Command::WriteFolder(
+        FolderWrite {
+            unchanged: [("A".to_owned(), value(1).fingerprint)].into(),
+            ..write("shop", &[("B", Some(1))])
+        },
+        None,
+    );
     fixture.write("admin", "shop", &[("A", Some(1))]).unwrap();
     // The key is changed, deleted, and added again.
     for byte in [Some(2), None, Some(3)] {
@@ -310,5 +313,5 @@ fn decisions_below_the_level_are_those_of_the_previous_release() {
         assert_eq!(fixture.may_create("secret/a"), !is_old);
         assert_eq!(fixture.write("dev", "secret/a", &[("key", Some(1))]).is_err(), is_old);
     }
-    assert_eq!(envelope(Command::WriteFolder(write("a", &[]))).required_level(), FOLDERS);
+    assert_eq!(envelope(Command::WriteFolder(write("a", &[]), None)).required_level(), FOLDERS);
 }

@@ -43,6 +43,7 @@ const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
 const INCARNATION_COMMAND: &str = "AsIncarnation";
 const LOAD_WITH_READS: &str = "LoadPolicyWithReads";
 const CHANGE_WITH_READS: &str = "ChangeAccountWithReads";
+const DESCRIBED_WRITE: &str = "WriteFolderWithDescriptions";
 const CA_RESEAL: &str = "ResealServiceCa";
 const TOTP_RESEAL: &str = "ResealTotpSeed";
 const ACCESS_EVENT: &str = "AccessChanged";
@@ -129,6 +130,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         LIMITED_COMMAND
     } else if matches!(body, Command::AsMember { incarnation: Some(_), .. }) {
         INCARNATION_COMMAND
+    } else if matches!(body, Command::WriteFolder(_, Some(_))) {
+        DESCRIBED_WRITE
     } else if body.precondition().is_some_and(|one| !one.queries().is_empty()) {
         if matches!(body, Command::LoadPolicy { .. }) { LOAD_WITH_READS } else { CHANGE_WITH_READS }
     } else if let Command::ServiceCa(CaCommand::Certificate(command)) = body {
@@ -232,6 +235,7 @@ fn command_format() -> GoldenFormat<command::Envelope> {
                 CA_RESEAL,
                 LOAD_WITH_READS,
                 CHANGE_WITH_READS,
+                DESCRIBED_WRITE,
             ],
         ),
         samples: envelopes().into_iter().map(|one| (golden_command_name(&one.body), one)).collect(),

@@ -75,11 +75,12 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
         .chain([Command::RotateSecrets([(id("variable:x"), rotated)].into())])
 }
 
-pub(super) fn folder_write() -> Command {
+pub(super) fn folder_write(description: Option<&str>) -> Command {
     let value = NewValue { sealed: Sealed(vec![4]), fingerprint: Fingerprint([5; 16]) };
     let values = [("a/b".into(), Some(value)), ("c".into(), None)].into();
     let (folder, unchanged) = (id("folder:shop/dev"), [("d".into(), Fingerprint([6; 16]))].into());
-    Command::WriteFolder(FolderWrite { folder, values, overwrite: true, unchanged })
+    let descriptions = description.map(|text| [("a/b".into(), text.into())].into());
+    Command::WriteFolder(FolderWrite { folder, values, overwrite: true, unchanged }, descriptions)
 }
 
 pub(super) fn events() -> [Event; 12] {

@@ -1,7 +1,11 @@
 //! One of every command and event of the journal.
 
-use conclave_domain::model::journal::{Attachment, JournalCommand, JournalEvent, TrashedValue};
-use conclave_domain::model::records::{Availability, IssuerKey, Sealed, Version};
+use conclave_domain::model::journal::{
+    Attachment, JournalCommand, JournalEvent, MovedValue, MovedValues, SecretMove, TrashedValue,
+};
+use conclave_domain::model::records::{
+    Availability, Fingerprint, IssuerKey, NewValue, Sealed, Version,
+};
 use conclave_domain::types::time::LogIndex;
 
 use super::{account, id};
@@ -26,12 +30,22 @@ pub(super) fn commands() -> [JournalCommand; 5] {
     ]
 }
 
-pub(super) fn events() -> [JournalEvent; 5] {
+pub(super) fn moves() -> [JournalCommand; 2] {
+    let value = NewValue { sealed: Sealed(vec![4]), fingerprint: Fingerprint([5; 16]) };
+    let moved = MovedValue { read: Fingerprint([6; 16]), value };
+    let values = MovedValues::from([(id("variable:a/x"), [(Version(2), moved)].into())]);
+    let (from, to) = (id("folder:a"), id("folder:b"));
+    let command = SecretMove { from, to, values: values.clone(), empties_folder: true };
+    [JournalCommand::Move(Box::new(command)), JournalCommand::UndoMove(ENTRY, values)]
+}
+
+pub(super) fn events() -> [JournalEvent; 6] {
     [
         JournalEvent::Undone(account("demo"), ENTRY),
         JournalEvent::Restored(id("variable:x"), Version(2)),
         JournalEvent::Destroyed(id("variable:x"), Version(2)),
         JournalEvent::DeletedDestroyed(id("variable:x"), ENTRY),
         JournalEvent::AvailabilityChanged(id("variable:x"), Version(2), Availability::Deleted),
+        JournalEvent::Moved { from: id("variable:x"), to: id("variable:y") },
     ]
 }

@@ -92,10 +92,10 @@ variants!(SITE_COMMANDS, site_command_name, SiteCommand, "Sites":
     Name, Switch, SetLease, ResumeLease, Promote,
 );
 variants!(JOURNAL_COMMANDS, journal_command_name, JournalCommand, "Journal":
-    Undo, Destroy, DestroyDeleted, Expire, Reseal,
+    Undo, Destroy, DestroyDeleted, Expire, Reseal, Move, UndoMove,
 );
 variants!(JOURNAL_EVENTS, journal_event_name, JournalEvent, "Journal":
-    Undone, Restored, Destroyed, DeletedDestroyed, AvailabilityChanged,
+    Undone, Restored, Destroyed, DeletedDestroyed, AvailabilityChanged, Moved,
 );
 variants!(KV_COMMANDS, kv_command_name, KvCommand, "Kv":
     Write, SetMetadata, Purge, Delete, ChangeVersions, ChangeMetadata, Configure,
@@ -433,7 +433,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(cluster::commands().map(Command::Cluster))
         .chain([Command::ExpireSecret { resource: id("variable:app/pw") }
             .with_claims(vec![id("group:eng")], Some(Timestamp(1_700_000_000_123)))])
-        .chain([delivery::folder_write()])
+        .chain([delivery::folder_write(None)])
         .chain([Command::AddSecretIds(new_secret_ids()), Command::RevokeSecretId(secret_id_key())])
         .chain([Command::RecordRejectedRotation(
             id("variable:app/pw"),
@@ -453,6 +453,8 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([access::confirmed_approval(), identities::confirmation()])
         .chain(preconditions::commands())
         .chain([Command::MarkAuditDelivered(300)])
+        .chain(journal::moves().map(Command::Journal))
+        .chain([delivery::folder_write(Some("text"))])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

@@ -23,11 +23,11 @@ pub(super) const WORKLOAD: Workload = Workload {
     ],
 };
 
-fn folder(cx: &Context<'_>) -> &'static str {
+pub(super) fn folder(cx: &Context<'_>) -> &'static str {
     cx.same(["shop", "team", "team/sub", "kv/app", "vault/db"])
 }
 
-fn permit(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn permit(cx: &Context<'_>) -> Option<Proposal> {
     let (folder, scope) = (folder(cx), cx.one_of(["", "", "/.", "/./*"]));
     let privileges = if cx.one_in(4) { "read, execute" } else { "read, update, create" };
     cx.update(&format!("- !permit {{role: !group staff, privileges: [{privileges}], resource: !folder '{folder}{scope}'}}"))
@@ -47,10 +47,10 @@ fn change(cx: &Context<'_>, names: &[&str], is_deletion: bool) -> Option<Proposa
             .into_iter()
             .collect(),
     };
-    cx.by(cx.same(["user:admin", "user:bob"]), Command::WriteFolder(write))
+    cx.by(cx.same(["user:admin", "user:bob"]), Command::WriteFolder(write, None))
 }
 
-fn write(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn write(cx: &Context<'_>) -> Option<Proposal> {
     change(cx, &["a", cx.one_of(["a", "b", "c", "deep/a"])], false)
 }
 

@@ -14,6 +14,7 @@ mod keys;
 mod kv;
 mod leases;
 mod members;
+mod moves;
 mod pki;
 pub(crate) mod policy;
 mod retention;
@@ -38,6 +39,7 @@ pub enum Feature {
     HostFactories,
     Kv,
     Folders,
+    Moves,
     Leases,
     Users,
     Identities,
@@ -61,13 +63,14 @@ pub enum Feature {
 
 impl Feature {
     /// The features that change only the generator's account.
-    pub const OF_ACCOUNT: [Self; 16] = [
+    pub const OF_ACCOUNT: [Self; 17] = [
         Self::Policy,
         Self::Secrets,
         Self::Credentials,
         Self::HostFactories,
         Self::Kv,
         Self::Folders,
+        Self::Moves,
         Self::Leases,
         Self::Users,
         Self::Identities,
@@ -110,6 +113,7 @@ impl Feature {
             Self::HostFactories => &host_factories::WORKLOAD,
             Self::Kv => &kv::WORKLOAD,
             Self::Folders => &folders::WORKLOAD,
+            Self::Moves => &moves::WORKLOAD,
             Self::Leases => &leases::WORKLOAD,
             Self::Users => &users::WORKLOAD,
             Self::Identities => &identities::WORKLOAD,

@@ -22,15 +22,12 @@ pub(super) fn marks_after(state: &State, now: Timestamp) -> Vec<Mark> {
         marks.extend(state.credential(id).filter(|key| key.rotated_at > now).map(Mark::of_api_key));
         let versions = state.secret(id).into_iter().flat_map(|secret| secret.versions.iter());
         let later = versions.filter(|(_, record)| record.created_at > now);
-        marks.extend(later.map(|(version, record)| mark_of_value(id, *version, record)));
+        marks
+            .extend(later.map(|(version, record)| Mark::of_value(id, *version, record.created_at)));
     }
     let leases = state.leases().all().filter(|(_, lease)| lease.issued_at > now);
     marks.extend(leases.map(|(_, lease)| lease::exposure_mark(lease)));
     marks
-}
-
-fn mark_of_value(variable: &ResourceId, version: Version, record: &SecretVersion) -> Mark {
-    Mark::of(format!("{variable}\0{}\0{}", version.0, record.created_at.0).as_bytes())
 }
 
 pub(super) fn api_keys(state: &State, compromise: &Compromise) -> impl Iterator<Item = Item> {
@@ -59,7 +56,8 @@ pub(super) fn variables(
         let Some(secret) = view.state.secret(id) else { continue };
         let Some((version, current)) = secret.versions.last_key_value() else { continue };
         let is_known = |version: &Version, record: &SecretVersion| {
-            compromise.has_exposed(record.created_at, || mark_of_value(id, *version, record))
+            compromise
+                .has_exposed(record.created_at, || Mark::of_value(id, *version, record.created_at))
         };
         let known = || secret.versions.iter().filter(|(version, old)| is_known(version, old));
         let mut is_exposed = is_known(version, current);
@@ -67,9 +65,13 @@ pub(super) fn variables(
             && known().next().is_some()
             && let Some(sealed) = view.stored_value(id, *version)?
         {
-            // Old versions have the fingerprints of old root keys. Computing those saves reading each version.
+            // Old versions have the fingerprints of old root keys, unless they have moved since. Computing those saves
+            // reading each version.
             let value = cipher.open(id, &sealed)?;
-            let mut fingerprints = retired.iter().map(|cipher| cipher.fingerprint(id, &value));
+            let mut fingerprints = retired
+                .iter()
+                .map(|cipher| cipher.fingerprint(id, &value))
+                .chain([cipher.fingerprint(id, &value)]);
             is_exposed = fingerprints
                 .any(|same| known().any(|(_, old)| old.fingerprint.is_same_value(same)));
         }

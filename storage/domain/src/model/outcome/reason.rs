@@ -261,6 +261,15 @@ reasons! {
     secret_id_too_long(shown, bytes, segments) =>
         "the ID of \"{shown}\" would have more than {bytes} bytes or {segments} segments; use a \
          shorter path";
+    variable_is_managed(variable, annotation) =>
+        "{variable} cannot be moved, because Conclave manages it through the annotation \
+         {annotation}; declare it under the new ID instead";
+    move_outside_source(variable, source) => "{variable} is not a secret of {source}";
+    move_into_itself(source) =>
+        "{source} cannot be moved into itself; specify a destination outside it";
+    description_of_existing(name) =>
+        "the change does not add the secret \"{name}\", so it cannot describe it; remove the \
+         description";
     variable_is_declared(variable, policy) =>
         "{variable} is declared in the policy {policy}; delete it from that policy instead";
 

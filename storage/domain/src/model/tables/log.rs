@@ -41,7 +41,7 @@ use crate::model::feature_level::{IDENTITIES, of_permit_on};
 use crate::model::identity::{Binding, IdentityCommand};
 use crate::model::journal::{JournalCommand, JournalEvent, Origin};
 use crate::model::keys::{KeyCommand, KeyEvent};
-use crate::model::kv::{FolderWrite, KvCommand, KvEvent};
+use crate::model::kv::{Descriptions, FolderWrite, KvCommand, KvEvent};
 use crate::model::lease::{LeaseCommand, LeaseEvent};
 use crate::model::pki::acme::command::{AcmeCommand, AcmeEvent, Nonce};
 use crate::model::pki::certificate_command::{CertificateCommand, CertificateEvent};
@@ -502,12 +502,21 @@ variants! {
             level: IMPORTED_VERSIONS, journal: None, ends_logins: false, stores_reply: true,
             site_lease: true, staging: false, reauthentication: ForRecord(resource),
         },
-        /// Undoes a change, destroys values, or maintains the trash.
+        /// Undoes a change, moves secrets, destroys values, or maintains the trash.
         38: Journal(command: JournalCommand) => match command {
             // An undo has only an index, so its route decides on reauthentication.
             JournalCommand::Undo(entry) => {
                 level: JOURNAL, journal: Some(Undo(*entry)), ends_logins: true, stores_reply: true,
                 site_lease: true, staging: true, reauthentication: Never,
+            },
+            JournalCommand::UndoMove(entry, _) => {
+                level: SECRET_CHANGES, journal: Some(Undo(*entry)), ends_logins: true, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Never,
+            },
+            // Nothing that configures logins can move.
+            JournalCommand::Move(_) => {
+                level: SECRET_CHANGES, journal: Some(Api), ends_logins: true, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Never,
             },
             JournalCommand::Destroy(..) | JournalCommand::DestroyDeleted(..) | JournalCommand::Expire { .. }
             | JournalCommand::Reseal(_) => {
@@ -586,8 +595,10 @@ variants! {
             },
         },
         /// Adds, changes and deletes secrets below a folder.
-        47: WriteFolder(write: FolderWrite) => {
-            level: FOLDERS, journal: Some(if write.values.values().any(Option::is_none) { Api } else { System }),
+        47 or 59: WriteFolder(write: FolderWrite, descriptions: Option<Descriptions> as Extension) => {
+            level: if descriptions.is_some() { SECRET_CHANGES } else { FOLDERS },
+            // From `SECRET_CHANGES` on, `journal::origin` makes it `Api` in every case.
+            journal: Some(if write.values.values().any(Option::is_none) { Api } else { System }),
             ends_logins: true, stores_reply: true,
             site_lease: true, staging: false, reauthentication: ForWrite(write),
         },
@@ -1056,6 +1067,10 @@ variants! {
             JournalEvent::Restored(resource, version) => {
                 name: "secret-restored", history: true, revokes: false, scope: Resource(resource),
                 shows: [resource, version],
+            },
+            JournalEvent::Moved { from, to } => {
+                name: "secret-moved", history: true, revokes: false, scope: Resource(to),
+                shows: [resource = to, from],
             },
             JournalEvent::Destroyed(resource, version) => {
                 name: "secret-destroyed", history: true, revokes: true, scope: Resource(resource),

@@ -113,6 +113,13 @@ fn changes<'a>(
                     changes.entry(path).or_default().restored.insert(key, undone);
                 }
             }
+            // Like a variable from the trash, it has earlier versions that no version of this path contains.
+            Event::Journal(JournalEvent::Moved { to, .. }) if state.secret(to).is_some() => {
+                replace(to, None);
+                if let Some((path, key)) = KvPath::of(to) {
+                    changes.entry(path).or_default().restored.insert(key, LogIndex::default());
+                }
+            }
             Event::Kv(KvEvent::Written(path, number)) => {
                 changes.entry(path.clone()).or_default().written = Some(*number);
             }

@@ -243,7 +243,11 @@ impl<'a> Place<'a> {
 }
 
 /// Whether a CA that the subject may not change takes its key or chain from a variable, which can be in any path.
-fn controls_foreign_ca(state: &State, subject: Subject<'_>, variable: &ResourceId) -> bool {
+pub(crate) fn controls_foreign_ca(
+    state: &State,
+    subject: Subject<'_>,
+    variable: &ResourceId,
+) -> bool {
     state
         .ids_with_prefix(variable.account(), ResourceKind::Webservice, SETTINGS_PREFIX)
         .filter(|id| CaId::of_webservice(id).is_some())
