@@ -29,7 +29,7 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
     error("variable create shop/ -v one", 2).await;
     assert!(error("variable create shop/pin -v one --print", 0).await.contains("Warning"));
     assert!(error("variable get shop/pin", 6).await.contains("does not exist"));
-    assert!(error("variable set shop/pin -v one", 6).await.contains("variable create shop/pin"));
+    assert!(error("variable set shop/pin -v one", 6).await.contains("secret create shop/pin"));
     ok("variable create shop/pin -v one").await;
     error("variable create shop/pin -v other", 7).await;
     assert_eq!(ok("variable set dev:variable:shop/pin -v two").await, "Value added\n");

@@ -56,6 +56,14 @@ impl<'a> Shell<'a> {
         result["keys"].as_array().unwrap().iter().map(|key| key[field].clone()).collect()
     }
 
+    /// Runs a change, and returns the arguments of the command that it names for the undo.
+    async fn change(&self, line: &str) -> String {
+        let output = self.pipe("", line).await;
+        output.assert_success();
+        let (_, rest) = output.stderr.split_once("run: conclave ").expect(&output.stderr);
+        rest.lines().next().unwrap().to_owned()
+    }
+
     async fn error(&self, line: &str, exit: Exit) -> String {
         let output = self.pipe("", line).await;
         output.assert_exit_code(exit as i32);
@@ -127,8 +135,79 @@ async fn folders_are_imported_exported_compared_and_copied() {
         admin.error(&format!("secret {line}"), Exit::NotFound).await;
     }
 
-    let page = include_str!("../../docs/secrets/folders.md").replace("shop/", "manual/");
-    run_examples(&cluster, cluster.nodes()[0].name(), &page).await;
+    for (folder, page) in [
+        ("folders/", include_str!("../../docs/secrets/folders.md")),
+        ("store/", include_str!("../../docs/secrets/store.md")),
+        ("compare/", include_str!("../../docs/secrets/compare.md")),
+    ] {
+        run_examples(&cluster, cluster.nodes()[0].name(), &page.replace("shop/", folder)).await;
+    }
+}
+
+#[tokio::test]
+async fn secrets_are_listed_with_their_versions_and_deleted_together() {
+    let cluster = DevCluster::start().await;
+    let (admin, dev) = Shell::open(&cluster).await;
+    cluster.write("dev.yml", "A: 1\nB: 2\nsub/C: 3");
+    admin.ok("secret import dev.yml shop/dev").await;
+    admin.ok("secret copy shop/dev/A shop/staging/").await;
+    let all = "dev:variable:shop/dev/A\ndev:variable:shop/dev/B\ndev:variable:shop/dev/sub/C\n";
+    for folder in ["shop/dev", "shop/dev/", "--under shop/dev"] {
+        assert_eq!(dev.ok(&format!("secret list {folder}")).await, all);
+    }
+    dev.error("secret list shop/*", Exit::Usage).await;
+
+    let set = |version: u32| format!("secret set shop/staging/A -v new --if-version {version}");
+    admin.error(&set(0), Exit::Refused).await;
+    dev.error(&set(1), Exit::Forbidden).await;
+    assert_eq!(admin.json(&set(1)).await["version"], 2);
+    admin.error("secret set shop/staging/A -v lost --if-version 1", Exit::Refused).await;
+    admin.error("secret set shop/staging/NONE -v x --if-version 1", Exit::NotFound).await;
+    assert_eq!(admin.ok("secret get shop/staging/A").await, "new");
+
+    // The developer can only see this secret.
+    admin.ok("secret destroy shop/staging/A --version 1").await;
+    let versions = dev.json("secret versions shop/staging/A").await;
+    assert_eq!([&versions[0]["state"], &versions[1]["state"]], ["current", "destroyed"]);
+    assert!(versions[0]["version"] == 2 && versions[0]["created_at"].is_string(), "{versions}");
+    assert_eq!(dev.json("secret show shop/staging/A").await["privileges"], json!(["read"]));
+    assert!(dev.ok("secret show shop/staging/A").await.contains("user:admin"));
+    dev.error("secret show shop/dev/", Exit::Usage).await;
+    let hint = dev.error("secret versions shop/dev", Exit::NotFound).await;
+    assert!(hint.contains("conclave secret list shop/dev/"), "{hint}");
+
+    dev.error("secret delete shop/dev/", Exit::Usage).await;
+    dev.error("secret delete shop/dev", Exit::NotFound).await;
+    dev.error("secret delete shop/dve/ --yes", Exit::NotFound).await;
+    dev.error("secret delete shop/dev/A shop/dev/NONE", Exit::NotFound).await;
+    let denied = dev.error("secret delete shop/dev/A shop/staging/A", Exit::Forbidden).await;
+    assert!(denied.contains("conclave grant host:dev shop/staging/ --write"), "{denied}");
+    let preview = dev.json("secret delete shop/dev/ --dry-run").await;
+    assert_eq!(preview["deleted"], json!(all.lines().collect::<Vec<_>>()));
+    assert_eq!(dev.ok("secret list shop/dev").await, all);
+    for (line, left) in [("shop/dev/A shop/dev/sub/C", 1), ("shop/dev/ --yes", 0)] {
+        let undo = dev.change(&format!("secret delete {line}")).await;
+        assert_eq!(dev.ok("secret list shop/dev").await.lines().count(), left);
+        dev.ok(&undo).await;
+        assert_eq!(dev.ok("secret list shop/dev").await, all);
+    }
+
+    admin.ok("secret create shop/dev/DECLARED -v x --branch root").await;
+    admin.ok("secret create other/D -v 4").await;
+    let declared = dev.error("secret delete shop/dev/ --yes", Exit::Forbidden).await;
+    assert!(declared.contains("shop/dev/DECLARED"), "{declared}");
+    let undo = admin.change("secret delete shop/dev/ other/D --yes").await;
+    assert_eq!(admin.ok("secret list shop/dev").await + &admin.ok("secret list other").await, "");
+    admin.ok(&undo).await;
+    assert_eq!(admin.ok("secret get other/D").await + &dev.ok("secret get shop/dev/B").await, "42");
+
+    for (input, line) in
+        [("x", "create shop/dev/E\u{a0}"), (r#"{" F": "x"}"#, "import - shop/dev --format json")]
+    {
+        let padded = dev.pipe(input, &format!("secret {line}")).await;
+        padded.assert_success();
+        assert!(padded.stderr.contains("whitespace"), "{line}");
+    }
 }
 
 #[tokio::test]

@@ -75,6 +75,18 @@ async fn no_prompt_leaves_a_paste_to_the_shell() {
     .await;
     assert_eq!(admin.secret("key").await, "kept");
 
+    admin.load_policy("- !variable old/A").await;
+    admin.set_secret("old/A", "x").await;
+    let (_, table) = start("secret list old").finish().await;
+    let cells: Vec<_> = table.split_whitespace().collect();
+    assert_eq!(cells[..5], ["ID", "VERSION", "UPDATED", "old/A", "1"]);
+    assert!(cells[5].starts_with("20") && cells[5].ends_with('Z'), "{table}");
+    let mut terminal = start("secret delete old/");
+    terminal.answer("type yes: ", "no\r").await;
+    let (status, screen) = terminal.finish().await;
+    assert!(status.code() == USAGE && screen.contains("old/A"), "{screen}");
+    assert_eq!(admin.secret("old/A").await, "x");
+
     let mut terminal = start("user delete leaver");
     terminal.answer("type yes: ", "yez").await;
     terminal.answer("yez", "\x7fs\r").await;

@@ -2,10 +2,11 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
-use conclave_common::exit::{Exit, Failure};
+use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::{Method, StatusCode};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
@@ -74,7 +75,7 @@ fn format_or_offset(text: &str) -> Result<FormatOrOffset, &'static str> {
 
 /// The options that `list`, `variable list` and `policy list` share.
 #[derive(Debug, Args)]
-pub struct ListFilter {
+pub(crate) struct ListFilter {
     /// Filter by full-text search.
     #[arg(short, long)]
     search: Option<String>,
@@ -203,7 +204,20 @@ pub async fn list(mut args: ListArgs, output: OutputFormat) -> Result<(), Failur
 /// Lists the resources of one kind, or of all kinds.
 pub(crate) async fn list_kind(
     kind: Option<&str>,
+    args: ListFilter,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    list_as(kind, args, None, output).await
+}
+
+/// Formats resources that were listed with their details.
+pub(crate) type ListTable = fn(&[Value]) -> Text;
+
+/// As [`list_kind`], with a table instead of the IDs.
+pub(crate) async fn list_as(
+    kind: Option<&str>,
     mut args: ListFilter,
+    table: Option<ListTable>,
     mut output: OutputFormat,
 ) -> Result<(), Failure> {
     for option in args.format_or_offset {
@@ -233,8 +247,12 @@ pub(crate) async fn list_kind(
         return output::show_document(&answer, output, |document| document["count"].to_string());
     }
     let offset = args.offset.unwrap_or(0);
+    let table = table.filter(|_| output == OutputFormat::Text && !args.inspect);
+    let ask = ask.query_opt("details", table.is_some().then_some(true));
     let documents = fetch_all(&api, &token, &ask, offset, args.limit).await?;
-    if args.inspect {
+    if let Some(table) = table.filter(|_| !documents.is_empty()) {
+        output::print(table(&documents))?;
+    } else if args.inspect {
         output.show(&documents, || output::pretty_json(&Value::Array(documents.clone())))?;
     } else {
         let ids: Vec<&str> =
@@ -242,9 +260,13 @@ pub(crate) async fn list_kind(
         output.show(&ids, || Text::lines(&ids))?;
     }
     if let Some(branch) = args.under.filter(|_| documents.is_empty() && offset == 0) {
+        let (what, remedy) = if kind == Some("variable") {
+            ("secrets", "`conclave secret list` to see all secrets")
+        } else {
+            ("resources", "`conclave policy list` to see the branches")
+        };
         output::print_note(format_args!(
-            "No matching resources are visible under {branch:?}. Run `conclave policy list` to \
-             see the branches."
+            "No matching {what} are visible under {branch:?}. Run {remedy}."
         ));
     }
     if let Some(limit) = args.limit.filter(|limit| *limit as usize == documents.len()) {
@@ -258,17 +280,24 @@ pub(crate) async fn list_kind(
     Ok(())
 }
 
-/// Whether a resource is visible, without sending its ID to the server.
-pub(crate) async fn is_listed_under(
+/// A variable in a list.
+#[derive(Deserialize)]
+pub(crate) struct ListedVariable {
+    pub(crate) id: Id,
+    /// The policy that declares it.
+    pub(crate) policy: Option<String>,
+}
+
+/// All visible variables at any depth below a path.
+pub(crate) async fn variables_under(
     session: &Session,
     path: Option<&str>,
-    id: &Id,
-) -> Result<bool, Failure> {
-    let route = format!("/resources/{}/{}", escape_segment(id.account().as_str()), id.kind());
+) -> Result<Vec<ListedVariable>, Failure> {
+    let route = format!("/resources/{}/variable", escape_segment(session.api.account()));
     let request = ClientRequest::new(Method::GET, route).query_opt("under", path);
     let documents = fetch_all(&session.api, &session.token, &request, 0, None).await?;
-    let id = id.to_string();
-    Ok(documents.iter().any(|document| document["id"] == id))
+    serde_json::from_value(Value::Array(documents))
+        .context(Exit::Failed, "invalid response from the server")
 }
 
 /// Page size for long lists. Servers with a lower limit still accept exactly this number.

@@ -35,10 +35,14 @@ pub(crate) struct Permission {
 }
 
 #[derive(Deserialize)]
-struct SecretVersion {
-    version: u32,
+pub(crate) struct SecretVersion {
+    pub(crate) version: u32,
+    pub(crate) created_at: Option<String>,
     #[serde(default)]
-    destroyed: bool,
+    pub(crate) destroyed: bool,
+    /// Whether it was deleted through Vault's API.
+    #[serde(default)]
+    pub(crate) deleted: bool,
 }
 
 impl Resource {
@@ -51,6 +55,14 @@ impl Resource {
 
 /// `None` if the resource does not exist or is not visible.
 pub(crate) async fn resource(session: &Session, id: &Id) -> Result<Option<Resource>, Failure> {
+    details(session, id).await
+}
+
+/// As [`resource`], for a caller that needs other fields.
+pub(crate) async fn details<T: DeserializeOwned>(
+    session: &Session,
+    id: &Id,
+) -> Result<Option<T>, Failure> {
     find(session, optional(Method::GET, &FullId::from(id)).query("details", "true")).await
 }
 
@@ -164,7 +176,7 @@ pub(crate) async fn value(
     let Ok(variable) = resource(session, id).await else { return Err(failure) };
     let mut versions = variable.iter().flat_map(|variable| &variable.secrets);
     let requested = versions.rfind(|one| version.is_none_or(|version| version == one.version));
-    if let Some(SecretVersion { version, destroyed: true }) = requested {
+    if let Some(SecretVersion { version, destroyed: true, .. }) = requested {
         return Err(with_hint(&failure, format!("Version {version} was destroyed.")));
     }
     // The server lists a deleted version, but withholds its value.
@@ -180,11 +192,11 @@ pub(crate) async fn value(
         (None, _) if id.identifier().starts_with('/') => {
             "Specify the ID without the leading slash.".to_owned()
         }
-        (None, _) => "The variable does not exist, or you have no privileges on it. Check the ID \
-                      with `conclave variable list`."
+        (None, _) => "The secret does not exist, or you have no privileges on it. Check the ID \
+                      with `conclave secret list`."
             .to_owned(),
         (Some(None), _) => format!(
-            "The variable exists but has no value. Set one with `conclave variable set {}`. \
+            "The secret exists but has no value. Set one with `conclave secret set {}`. \
              If it was deleted and declared again, use `conclave undo` instead to restore its values.",
             shell_word(id.identifier())
         ),
@@ -224,5 +236,10 @@ pub(crate) fn not_found(id: &Id) -> Failure {
     } else {
         (format!("{id} does not exist, or you have no privileges on it"), id.kind())
     };
-    Failure::new(Exit::NotFound, format!("{problem}; check the ID with `conclave list -k {kind}`"))
+    let list = if kind == ResourceKind::Variable {
+        "secret list".to_owned()
+    } else {
+        format!("list -k {kind}")
+    };
+    Failure::new(Exit::NotFound, format!("{problem}; check the ID with `conclave {list}`"))
 }

@@ -30,7 +30,7 @@ const OF_SERVER: [(&str, &str); 18] = [
 ];
 
 /// Words that name a task but no command, with the noun after which they have that meaning, if it matters.
-const GUESSES: [(Option<&str>, &[&str], &str); 11] = [
+const GUESSES: [(Option<&str>, &[&str], &str); 10] = [
     (None, &["share", "permit", "allow"], "to give access, run `conclave grant ROLE FOLDER/`"),
     (None, &["unshare"], "to remove access, run `conclave revoke ROLE FOLDER/`"),
     (None, &["revert"], "to list the changes that you can revert, run `conclave undo`"),
@@ -38,7 +38,6 @@ const GUESSES: [(Option<&str>, &[&str], &str); 11] = [
     (None, &["exec", "env"], "to pass secrets to a program, run `conclave run --from FOLDER CMD`"),
     (Some(""), &["kv", "folder"], "to work with secrets and folders, run `conclave secret`"),
     (Some("secret"), &["edit", "update", "write", "rotate"], "run `conclave secret set ID`"),
-    (Some("secret"), &["history"], "run `conclave secret versions ID` or `conclave history ID`"),
     (Some("policy"), &["apply"], "run `conclave policy load`, `update` or `replace`"),
     (
         Some("policy"),

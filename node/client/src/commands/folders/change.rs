@@ -1,15 +1,17 @@
-//! Applies or previews the change of `variable import` and `variable copy`, and shows what it does to each key.
+//! Applies or previews the change of `secret import` and `secret copy`, and shows what it does to each key.
 
 use clap::Args;
-use conclave_api_types::folders::{FolderChange, FolderChangeResult, KeyAction, KeyChange};
+use conclave_api_types::folders::{FolderChange, KeyAction, KeyChange};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::types::id::Id;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use super::route;
+use super::key::warn_of_whitespace;
+use super::route::{self, Outcome};
 use crate::args::ids;
+use crate::commands::journal::undo;
 use crate::routes::dry_run;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note};
@@ -34,7 +36,7 @@ impl ChangeArgs {
         session: &Session,
         folder: &Id,
         mut change: FolderChange,
-    ) -> Result<FolderChangeResult, Failure> {
+    ) -> Result<Outcome, Failure> {
         (change.overwrite, change.skip_existing) = (self.overwrite, self.skip_existing);
         let response = route::post(session, folder, &change, self.dry_run).await?;
         if response.status == StatusCode::PAYLOAD_TOO_LARGE
@@ -56,10 +58,14 @@ impl ChangeArgs {
     pub(super) fn show(
         &self,
         folder: &Id,
-        result: &FolderChangeResult,
+        result: &Outcome,
         output: OutputFormat,
     ) -> Result<(), Failure> {
-        for KeyChange { name, line, warning, .. } in &result.keys {
+        warn_of_whitespace(folder.identifier());
+        for KeyChange { name, action, line, warning, .. } in &result.keys {
+            if *action == KeyAction::Added {
+                warn_of_whitespace(name);
+            }
             let Some(warning) = warning else { continue };
             let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
             print_note(format_args!("Warning: {name}{line}: {warning}"));
@@ -71,6 +77,7 @@ impl ChangeArgs {
             "warnings": result.warnings,
         });
         output.show(&document, || self.text(folder, &result.keys))?;
+        undo::print_hint(result.undo_index);
         require_no_conflicts(folder, result)
     }
 
@@ -101,7 +108,7 @@ pub(super) fn tally<'a>(labels: impl Iterator<Item = &'a str>) -> String {
     counts.collect::<Vec<_>>().join(", ")
 }
 
-fn require_no_conflicts(folder: &Id, result: &FolderChangeResult) -> Result<(), Failure> {
+fn require_no_conflicts(folder: &Id, result: &Outcome) -> Result<(), Failure> {
     let conflicts = result.keys.iter().filter(|key| matches!(key.action, KeyAction::Conflict));
     let names: Vec<_> = conflicts.map(|key| key.name.as_str()).collect();
     if names.is_empty() {

@@ -1,4 +1,4 @@
-//! `variable copy`: copies a secret or a folder on the server, so that no value passes through the client.
+//! `secret copy`: copies a secret or a folder on the server, so that no value passes through the client.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::routes::lookup;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, shell_word, with_hint};
 
-/// Arguments of `variable copy`.
+/// Arguments of `secret copy`.
 #[derive(Debug, Args)]
 pub struct CopyArgs {
     /// ID of a secret, or a folder with a trailing slash.
@@ -83,10 +83,7 @@ async fn destination(session: &Session, source: &Id, text: &str) -> Result<(Id, 
     };
     let key = Key::of(&id).ok_or_else(|| usage("is not in a folder"))?;
     // A forgotten slash would create a variable beside the folder, which its permits do not cover.
-    let namesake = route::listing(session, &route::parse(session, id.identifier())?, None).await?;
-    if namesake.is_some_and(|folder| folder.count > 0 || !folder.folders.is_empty())
-        && !lookup::is_visible(session, &id).await?
-    {
+    if route::namesake(session, &id).await?.is_some() {
         return Err(usage("is a folder"));
     }
     Ok((key.folder, key.name.to_owned()))

@@ -14,8 +14,9 @@ use serde_json::json;
 
 use super::route;
 use crate::args::ids;
+use crate::commands::journal::undo;
 use crate::session::Session;
-use crate::terminal::output::OutputFormat;
+use crate::terminal::output::{OutputFormat, print_note};
 
 /// A variable as a name in the folder that directly contains it.
 pub(crate) struct Key<'a> {
@@ -86,6 +87,9 @@ impl<'a> Key<'a> {
     ) -> Result<KeyChange, Failure> {
         let response = route::post(session, &self.folder, change, is_dry_run).await?;
         let mut result = route::result(session, &self.folder, response).await?;
+        if change.delete.is_some() {
+            undo::print_hint(result.undo_index);
+        }
         result.keys.pop().ok_or_else(|| Failure::new(Exit::Failed, "the server reported no change"))
     }
 
@@ -106,6 +110,16 @@ impl<'a> Key<'a> {
             Text::line("Dry run. No changes were applied.")
                 .then(format!("{} would be {action}.", ids::short(self.variable)))
         })
+    }
+}
+
+/// Such a name looks like the one without the whitespace, in every list and message.
+pub(crate) fn warn_of_whitespace(name: &str) {
+    if let Some(padded) = name.split('/').find(|segment| segment.trim() != *segment) {
+        print_note(format_args!(
+            "Warning: the name {padded:?} begins or ends with whitespace, which becomes part of \
+             the ID. If that is a mistake, correct it with `conclave secret move`."
+        ));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The `variable` commands that work on a whole folder, and the client of the folder routes.
+//! The `secret` commands that work on a whole folder, and the client of the folder routes.
 
 mod change;
 pub(crate) mod copy;

@@ -1,9 +1,9 @@
 //! Sends requests to the folder routes, and explains their failures.
 
-use conclave_api_types::folders::{Folder, FolderChange, FolderChangeResult};
+use conclave_api_types::folders::{Folder, FolderChange, FolderChangeResult, KeyChange};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::access::folder;
-use conclave_domain::types::id::{AccountName, Id};
+use conclave_domain::types::id::{AccountName, Id, ResourceKind};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -11,7 +11,6 @@ use zeroize::Zeroizing;
 use crate::api::retry::Retry;
 use crate::api::{Caller, ClientRequest, ClientResponse, escape_segment, parse_response};
 use crate::args::ids;
-use crate::commands::journal::undo;
 use crate::routes::lookup;
 use crate::session::Session;
 use crate::terminal::output::{print_note, shell_word, with_hint};
@@ -26,6 +25,31 @@ pub(super) fn parse(session: &Session, text: &str) -> Result<Id, Failure> {
         let message = format!("invalid folder {text:?}; specify a path such as shop/dev");
         Failure::new(Exit::Usage, message)
     })
+}
+
+/// Parses an argument that is a folder if it ends with a slash, unless a secret has exactly that ID.
+pub(crate) async fn secret_or_folder(session: &Session, text: &str) -> Result<Id, Failure> {
+    let secret = lookup::resolve(session, ResourceKind::Variable, text).await?;
+    let is_folder = ids::resource_or_folder(session.api.account(), text)
+        .map_or(text.ends_with('/'), |id| id.kind() == ResourceKind::Folder);
+    if is_folder && !lookup::is_visible(session, &secret).await? {
+        return parse(session, text);
+    }
+    Ok(secret)
+}
+
+/// The folder that has the path of `secret`, if it has contents and no such secret is visible.
+pub(super) async fn namesake(session: &Session, secret: &Id) -> Result<Option<Id>, Failure> {
+    let Ok(folder) = parse(session, secret.identifier()) else { return Ok(None) };
+    let contents = listing(session, &folder, None).await?;
+    let is_meant = contents.is_some_and(|found| found.count > 0 || !found.folders.is_empty())
+        && !lookup::is_visible(session, secret).await?;
+    Ok(is_meant.then_some(folder))
+}
+
+/// Such as "1 secret" or "3 secrets".
+pub(crate) fn secrets(count: usize) -> String {
+    format!("{count} secret{}", if count == 1 { "" } else { "s" })
 }
 
 /// A request for a folder below a route such as `folders`.
@@ -58,7 +82,7 @@ pub(super) async fn send(
 }
 
 /// Sends a change, and returns the response, whatever its status.
-pub(super) async fn post(
+pub(crate) async fn post(
     session: &Session,
     folder: &Id,
     change: &FolderChange,
@@ -72,19 +96,26 @@ pub(super) async fn post(
     send(session, folder, request).await
 }
 
-/// Reads the response to a change, and prints its warnings and the command that undoes it.
-pub(super) async fn result(
+/// The result of a change.
+pub(crate) struct Outcome {
+    pub(super) keys: Vec<KeyChange>,
+    pub(super) warnings: Vec<String>,
+    pub(crate) undo_index: Option<u64>,
+}
+
+/// Reads the response to a change, and prints its warnings.
+pub(crate) async fn result(
     session: &Session,
     folder: &Id,
     response: ClientResponse,
-) -> Result<FolderChangeResult, Failure> {
+) -> Result<Outcome, Failure> {
     if response.status == StatusCode::FORBIDDEN && lacks_write_access(session, folder).await {
         return Err(with_hint(&response.to_failure(), write_access_hint(session, folder).await));
     }
-    undo::print_hint(response.undo_index);
-    let result: FolderChangeResult = parse_response(&response.success()?)?;
-    print_warnings(&result.warnings);
-    Ok(result)
+    let undo_index = response.undo_index;
+    let FolderChangeResult { keys, warnings } = parse_response(&response.success()?)?;
+    print_warnings(&warnings);
+    Ok(Outcome { keys, warnings, undo_index })
 }
 
 /// A copy can also be refused because of its source.
@@ -120,7 +151,7 @@ pub(crate) async fn caller(session: &Session, account: &AccountName) -> Result<I
 pub(super) fn no_secrets(folder: &Id) -> Failure {
     let message = format!(
         "{} has no secrets with a value, or you have no privileges on them; check the path with \
-         `conclave variable list`",
+         `conclave secret list`",
         ids::short(folder)
     );
     Failure::new(Exit::NotFound, message)

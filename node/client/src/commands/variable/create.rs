@@ -1,4 +1,4 @@
-//! `variable create`: adds a secret to its folder, or declares it in a policy where that is not possible.
+//! `secret create`: adds a secret to its folder, or declares it in a policy where that is not possible.
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
@@ -9,14 +9,15 @@ use zeroize::Zeroizing;
 
 use super::writes::{SetArgs, describe, store};
 use crate::args::ids;
-use crate::commands::folders::key::Key;
+use crate::commands::folders::key::{Key, warn_of_whitespace};
 use crate::commands::folders::route;
 use crate::commands::policy::edits::{EditArgs, Load};
 use crate::routes::{dry_run, lookup};
 use crate::session::Session;
+use crate::terminal::labels::label;
 use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 
-/// Arguments of `variable create`.
+/// Arguments of `secret create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
     #[command(flatten)]
@@ -47,11 +48,12 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
             format!("the ID {:?} ends with a slash; add the name of the secret", id.identifier());
         return Err(Failure::new(Exit::Usage, message));
     }
+    warn_of_whitespace(id.identifier());
     if args.edit.print {
         if args.set.has_value() {
             print_note(format_args!(
                 "Warning: --print does not store a value. After you load the policy, run \
-                 `conclave variable set {}`.",
+                 `conclave secret set {}`.",
                 shell_word(id.identifier())
             ));
         }
@@ -100,7 +102,8 @@ async fn add_to_folder(
 
 fn show_first_value(id: &Id, version: Option<u32>, output: OutputFormat) -> Result<(), Failure> {
     output.show(&json!({ "id": id.identifier(), "created": false, "version": version }), || {
-        format!("Set the first value of the existing variable {}", describe(id, version))
+        let noun = label("secret", "variable");
+        format!("Set the first value of the existing {noun} {}", describe(id, version))
     })
 }
 
@@ -154,7 +157,7 @@ async fn store_first(session: &Session, id: &Id, value: &[u8]) -> Result<Option<
         return Err(Failure::new(Exit::Forbidden, message));
     }
     store(session, id, value).await.map_err(|failure| {
-        with_hint(&failure, "The variable is declared. Run the command again to set its value.")
+        with_hint(&failure, "The secret is declared. Run the command again to set its value.")
     })
 }
 
@@ -163,7 +166,7 @@ async fn exists_without_value(session: &Session, id: &Id) -> Result<bool, Failur
     let Some(variable) = lookup::resource(session, id).await? else { return Ok(false) };
     if variable.versions().is_some() {
         let message = format!(
-            "{id} already exists; to set a new value, run `conclave variable set {}`",
+            "{id} already exists; to set a new value, run `conclave secret set {}`",
             shell_word(id.identifier())
         );
         return Err(Failure::new(Exit::Refused, message));

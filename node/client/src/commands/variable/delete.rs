@@ -1,4 +1,4 @@
-//! `variable delete`: deletes a secret from its folder or, if a policy declares it, by a generated policy.
+//! `secret delete`: deletes a secret from its folder or, if a policy declares it, by a generated policy.
 
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
@@ -6,6 +6,7 @@ use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::Edit;
 use serde_json::json;
 
+use super::delete_many;
 use crate::args::ids::{self, short, without_account};
 use crate::commands::folders::key::Key;
 use crate::commands::folders::route;
@@ -14,20 +15,31 @@ use crate::routes::lookup;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, with_hint};
 
-/// Arguments of `variable delete`.
+/// Arguments of `secret delete`.
 #[derive(Debug, Args)]
 pub struct DeleteArgs {
-    /// ID of the variable.
-    id: String,
+    /// IDs of secrets, or folders with a trailing slash.
+    #[arg(required = true, value_name = "ID")]
+    targets: Vec<String>,
+    /// Delete a folder without asking for confirmation.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     edit: EditArgs,
 }
 
 pub(crate) async fn delete(args: DeleteArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let id = lookup::resolve(&session, ResourceKind::Variable, &args.id).await?;
+    let mut targets = Vec::new();
+    for text in &args.targets {
+        targets.push(route::secret_or_folder(&session, text).await?);
+    }
+    let id = match &targets[..] {
+        [id] if id.kind() == ResourceKind::Variable => id.clone(),
+        _ => return delete_many::delete(&session, &args.edit, &targets, args.yes, output).await,
+    };
     if !lookup::is_visible(&session, &id).await? {
-        return Err(lookup::not_found(&id));
+        return Err(delete_many::missing(&session, &id).await);
     }
     let wants_policy = args.edit.print || args.edit.policy(&session)?.is_some();
     if let Some(key) = Key::of(&id).filter(|_| !wants_policy)

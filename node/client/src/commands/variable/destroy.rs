@@ -1,4 +1,4 @@
-//! `variable destroy`: removes values permanently, and waits until no member has them on disk.
+//! `secret destroy`: removes values permanently, and waits until no member has them on disk.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -23,16 +23,16 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Shorter than the default lifetime of an access token.
 const WAIT_MAX: Duration = Duration::from_mins(5);
 
-/// Arguments of `variable destroy`.
+/// Arguments of `secret destroy`.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct DestroyArgs {
-    /// ID of the variable.
+    /// ID of the secret.
     id: String,
     /// Destroy only this version. By default, all versions are destroyed.
     #[arg(long, conflicts_with_all = ["deleted", "status"])]
     version: Option<u32>,
-    /// Destroy the values of a deleted variable, which are in the trash.
+    /// Destroy the values of a deleted secret, which are in the trash.
     #[arg(long, conflicts_with = "status")]
     deleted: bool,
     /// Wait until all members have removed the values from their files.
@@ -52,7 +52,7 @@ pub(crate) async fn destroy(args: DestroyArgs, output: OutputFormat) -> Result<(
     if !args.status {
         send_destroy(&session, &id, &args).await?;
     }
-    let check = format!("conclave variable destroy {} --status", shell_word(id.identifier()));
+    let check = format!("conclave secret destroy {} --status", shell_word(id.identifier()));
     if !args.wait && !args.status {
         return output.show(&json!({ "id": id }), || {
             format!("Running members start to remove the data from their files within 30 minutes. To verify, run: {check}")
@@ -91,7 +91,7 @@ async fn send_destroy(session: &Session, id: &Id, args: &DestroyArgs) -> Result<
     let body = session.api.send(Caller::Token(&session.token), request).await?.success().map_err(
         |failure| {
             if failure.exit == Exit::NotFound && !args.deleted && args.version.is_none() {
-                with_hint(&failure, "If the variable was deleted, specify --deleted.")
+                with_hint(&failure, "If the secret was deleted, specify --deleted.")
             } else {
                 failure
             }
@@ -100,7 +100,7 @@ async fn send_destroy(session: &Session, id: &Id, args: &DestroyArgs) -> Result<
     print_note(format_args!("Destroyed {what}. Earlier backups still contain the data."));
     if parse_response::<Destroyed>(&body)?.has_deleted_values {
         print_note(
-            "Warning: the trash contains values of a deleted variable with this ID. To destroy them, specify --deleted.",
+            "Warning: the trash contains values of a deleted secret with this ID. To destroy them, specify --deleted.",
         );
     }
     Ok(())

@@ -1,8 +1,10 @@
-//! Defines the `variable` commands, and implements `variable get`.
+//! Defines the `secret` commands, and implements `secret get`.
 
 mod create;
 mod delete;
+mod delete_many;
 mod destroy;
+mod metadata;
 mod writes;
 
 use std::io::IsTerminal;
@@ -18,12 +20,13 @@ use zeroize::Zeroizing;
 use self::create::CreateArgs;
 use self::delete::DeleteArgs;
 use self::destroy::DestroyArgs;
-use self::writes::{RestoreArgs, SetArgs};
+use self::metadata::ShowSecretArgs;
+use self::writes::{RestoreArgs, UpdateArgs};
 use super::folders::copy::{CopyArgs, copy};
 use super::folders::diff::{DiffFoldersArgs, diff};
 use super::folders::export::{ExportFolderArgs, export};
 use super::folders::import::{ImportFolderArgs, import};
-use super::resources::{ListFilter, list_kind};
+use super::resources::FolderFilter;
 use crate::routes::{batch, lookup};
 use crate::session::Session;
 use crate::terminal::output::{self, OutputFormat};
@@ -31,89 +34,112 @@ use crate::terminal::output::{self, OutputFormat};
 /// Create, read and update secrets.
 #[derive(Debug, Subcommand)]
 pub enum VariableCommand {
+    /// List the secrets that are visible to you.
+    ///
+    /// On a terminal, the list has the current version of each secret and its time. Otherwise, it has one full ID per
+    /// line.
+    #[command(after_help = "\
+Examples:
+  conclave secret list
+  conclave secret list shop/prod")]
+    List(FolderFilter),
+    /// Show the version, owner and annotations of a secret, without its value.
+    #[command(after_help = "\
+Example:
+  conclave secret show app/db/password")]
+    Show(ShowSecretArgs),
     /// Print the value of a secret, or the values of several secrets as JSON.
     #[command(after_help = "\
 Examples:
-  conclave variable get app/db/password
-  conclave variable get app/db/password --version 3
-  conclave variable get app/db/url app/db/password
+  conclave secret get app/db/password
+  conclave secret get app/db/password --version 3
+  conclave secret get app/db/url app/db/password
 
 When you request several secrets, binary values are printed as {\"base64\": …}, which `conclave import` accepts.")]
     Get(VariableGetArgs),
     /// Set the value of an existing secret.
     #[command(after_help = "\
 Examples:
-  conclave variable set app/db/password               # Prompt for the value
-  conclave variable set app/tls/key -f key.pem        # Store the exact contents of a file
-  conclave variable set app/db/password --generate    # Generate a random value")]
-    Set(SetArgs),
-    /// List the secrets that are visible to you.
-    List(ListFilter),
+  conclave secret set app/db/password                 # Prompt for the value
+  conclave secret set app/tls/key -f key.pem          # Store the exact contents of a file
+  conclave secret set app/db/password --generate      # Generate a random value
+  conclave secret set app/db/password --if-version 3  # Fail if someone else has changed it")]
+    Set(UpdateArgs),
     /// Create a secret and set its first value. Fails if the secret already has a value.
     ///
     /// The secret is added to its folder, which requires write access to that folder. With --branch or --print, or if
     /// its ID contains no slash, it is declared in a policy instead.
     #[command(after_help = "\
 Examples:
-  conclave variable create shop/db/password               # Prompt for the value
-  conclave variable create shop/db/password --generate    # Generate a random value
-  conclave variable create shop/db/password --print       # Print the policy only")]
+  conclave secret create shop/db/password               # Prompt for the value
+  conclave secret create shop/db/password --generate    # Generate a random value
+  conclave secret create shop/db/password --print       # Print the policy only")]
     Create(CreateArgs),
+    /// List the versions of a secret, newest first, without their values.
+    #[command(
+        alias = "history",
+        after_help = "\
+Example:
+  conclave secret versions app/db/password"
+    )]
+    Versions(ShowSecretArgs),
     /// Restore an earlier value by saving it as a new version.
     #[command(
         visible_alias = "rollback",
         after_help = "\
 Example:
-  conclave variable restore app/db/password --version 3"
+  conclave secret restore app/db/password --version 3"
     )]
     Restore(RestoreArgs),
-    /// Delete a secret, including its values and permissions.
+    /// Delete secrets or a whole folder, including their values and permissions.
     ///
-    /// You can restore it with `conclave undo` for the period set by history.undo_days (7 days by default).
+    /// The deletion is one change. You can revert it with `conclave undo` for the period set by history.undo_days (7
+    /// days by default).
     #[command(after_help = "\
 Examples:
-  conclave variable delete app/db/password --dry-run
-  conclave variable delete app/db/password")]
+  conclave secret delete app/db/password
+  conclave secret delete shop/dev/OLD_KEY shop/dev/OLD_URL
+  conclave secret delete shop/dev/ --dry-run    # Preview the deletion of a folder")]
     Delete(DeleteArgs),
     /// Permanently remove secret values from all members. This cannot be undone.
     #[command(after_help = "\
 Examples:
-  conclave variable destroy app/db/password --version 3 --wait
-  conclave variable destroy app/old-token --deleted
-  conclave variable destroy app/db/password --status")]
+  conclave secret destroy app/db/password --version 3 --wait
+  conclave secret destroy app/old-token --deleted
+  conclave secret destroy app/db/password --status")]
     Destroy(DestroyArgs),
     /// Import a dotenv, JSON or YAML file into a folder. Either all keys are written, or none.
     #[command(after_help = "\
 Examples:
-  conclave variable import .env shop/dev
-  conclave variable import .env shop/dev --overwrite --dry-run
-  conclave variable import - shop/dev --format json < secrets.json")]
+  conclave secret import .env shop/dev
+  conclave secret import .env shop/dev --overwrite --dry-run
+  conclave secret import - shop/dev --format json < secrets.json")]
     Import(ImportFolderArgs),
     /// Export the secrets of a folder as dotenv or JSON.
     #[command(after_help = "\
 Examples:
-  conclave variable export shop/dev --out .env
-  conclave variable export shop/dev --format json")]
+  conclave secret export shop/dev --out .env
+  conclave secret export shop/dev --format json")]
     Export(ExportFolderArgs),
     /// Compare two folders, without showing their values.
     #[command(after_help = "\
 Examples:
-  conclave variable diff shop/dev shop/prod
-  conclave variable diff shop/staging shop/prod --exit-code")]
+  conclave secret diff shop/dev shop/prod
+  conclave secret diff shop/staging shop/prod --exit-code")]
     Diff(DiffFoldersArgs),
     /// Copy a secret, or all secrets of a folder.
     #[command(after_help = "\
 Examples:
-  conclave variable copy shop/dev/API_KEY shop/prod/              # Keep the name
-  conclave variable copy shop/dev/API_KEY shop/dev/OLD_API_KEY    # Use another name
-  conclave variable copy shop/dev/ shop/staging/ --skip-existing  # Copy what is missing")]
+  conclave secret copy shop/dev/API_KEY shop/prod/              # Keep the name
+  conclave secret copy shop/dev/API_KEY shop/dev/OLD_API_KEY    # Use another name
+  conclave secret copy shop/dev/ shop/staging/ --skip-existing  # Copy what is missing")]
     Copy(CopyArgs),
 }
 
-/// Arguments of `variable get`.
+/// Arguments of `secret get`.
 #[derive(Debug, Args)]
 pub struct VariableGetArgs {
-    /// IDs of the variables, separated by spaces or commas. If a comma-separated list is not found, it is treated as
+    /// IDs of the secrets, separated by spaces or commas. If a comma-separated list is not found, it is treated as
     /// a single ID.
     #[arg(required_unless_present = "id_option")]
     id: Vec<String>,
@@ -128,7 +154,7 @@ pub struct VariableGetArgs {
     version: Option<u32>,
 }
 
-/// `conclave variable …`.
+/// `conclave secret …`.
 ///
 /// # Errors
 /// When the server refuses.
@@ -136,7 +162,9 @@ pub async fn variable(command: VariableCommand, output: OutputFormat) -> Result<
     match command {
         VariableCommand::Get(args) => get(&args, output).await,
         VariableCommand::Set(args) => writes::set(args, output).await,
-        VariableCommand::List(filter) => list_kind(Some("variable"), filter, output).await,
+        VariableCommand::List(args) => metadata::list(args, output).await,
+        VariableCommand::Show(args) => metadata::show(args, output).await,
+        VariableCommand::Versions(args) => metadata::versions(args, output).await,
         VariableCommand::Create(args) => create::create(args, output).await,
         VariableCommand::Restore(args) => writes::restore(args, output).await,
         VariableCommand::Destroy(args) => destroy::destroy(args, output).await,

@@ -1,4 +1,4 @@
-//! `variable set|restore`: write the values of existing secrets.
+//! `secret set|restore`: write the values of existing secrets.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -8,9 +8,12 @@ use conclave_api_types::folders::KeyAction;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::types::digest::hex;
 use conclave_domain::types::id::{Id, ResourceKind};
+use reqwest::{Method, StatusCode};
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use crate::api::retry::Retry;
+use crate::api::{Caller, ClientRequest};
 use crate::args::ids;
 use crate::args::ids::RequiredId;
 use crate::commands::folders::key::Key;
@@ -23,9 +26,19 @@ use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 const ASSIGNMENT_REMEDY: &str = "The form KEY=VALUE is not supported: specify only the ID, and provide \
     the value at the prompt or with --file. If \"=\" is part of the ID, use --id ID.";
 
-/// Arguments of `variable set`.
+/// Arguments of `secret set`.
 #[derive(Debug, Args)]
-pub struct SetArgs {
+pub struct UpdateArgs {
+    #[command(flatten)]
+    set: SetArgs,
+    /// Store the value only if this is still the current version. Use 0 for a secret that has no value yet.
+    #[arg(long, value_name = "N")]
+    if_version: Option<u32>,
+}
+
+/// The ID and the value, for `secret set` and `secret create`.
+#[derive(Debug, Args)]
+pub(super) struct SetArgs {
     #[command(flatten)]
     pub(crate) id: RequiredId,
     /// Value to store. Arguments are visible in the process list, so prefer --file or the prompt.
@@ -106,7 +119,7 @@ impl SetArgs {
     }
 }
 
-/// Arguments of `variable restore`.
+/// Arguments of `secret restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
@@ -116,18 +129,22 @@ pub struct RestoreArgs {
     version: u32,
 }
 
-pub(crate) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), Failure> {
+pub(crate) async fn set(args: UpdateArgs, output: OutputFormat) -> Result<(), Failure> {
+    let UpdateArgs { set: mut args, if_version } = args;
     args.refuse_assignment()?;
     // Standard input may have been meant for another command, such as the `read` of a loop.
     let may_be_assignment = args.piped.is_some();
     let value = args.take_value()?;
     let session = Session::open().await?;
     if may_be_assignment && !is_listed(&session, args.id.text()).await? {
-        let message = format!("the variable was not found. {ASSIGNMENT_REMEDY}");
+        let message = format!("the secret was not found. {ASSIGNMENT_REMEDY}");
         return Err(Failure::new(Exit::NotFound, message));
     }
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
-    let (version, is_changed) = update(&session, &id, &value).await?;
+    let (version, is_changed) = match if_version {
+        Some(expected) => replace(&session, &id, expected, &value).await?,
+        None => update(&session, &id, &value).await?,
+    };
     let document =
         json!({ "id": args.id.text(), "set": true, "version": version, "changed": is_changed });
     output.show(&document, || {
@@ -153,7 +170,7 @@ async fn is_listed(session: &Session, text: &str) -> Result<bool, Failure> {
     for id in meanings.into_iter().flatten() {
         let key = id.identifier().split('=').next().unwrap_or_default();
         let folder = key.rsplit_once('/').map(|(folder, _)| folder);
-        if resources::is_listed_under(session, folder, &id).await? {
+        if resources::variables_under(session, folder).await?.iter().any(|listed| listed.id == id) {
             return Ok(true);
         }
     }
@@ -198,29 +215,57 @@ async fn update(session: &Session, id: &Id, value: &[u8]) -> Result<(Option<u32>
     Ok((version, version.is_none() || version != before))
 }
 
+/// As [`update`], but only if `expected` is the current version.
+async fn replace(
+    session: &Session,
+    id: &Id,
+    expected: u32,
+    value: &[u8],
+) -> Result<(Option<u32>, bool), Failure> {
+    // A server of release 0.2.0 ignores the condition, so it is checked here as well.
+    if current_version(session, id).await?.unwrap_or(0) == expected {
+        let request = ClientRequest::new(Method::POST, lookup::path("secrets", id))
+            .query("expected_version", &expected.to_string())
+            .bytes(Zeroizing::new(value.to_vec()))
+            .retry(Retry::WithIdempotencyKey);
+        let response = session.api.send(Caller::Token(&session.token), request).await?;
+        if response.status != StatusCode::CONFLICT {
+            response.success().map_err(|failure| explain(id, failure))?;
+            let version = current_version(session, id).await.ok().flatten();
+            return Ok((version, version != Some(expected)));
+        }
+    }
+    let secret = lookup::resource(session, id).await?.ok_or_else(|| lookup::not_found(id))?;
+    let message = format!(
+        "nothing was written, because {} is at version {}, not {expected}; review the change with \
+         `conclave secret versions {}`",
+        id.identifier(),
+        secret.versions().map_or(0, |(_, current)| current),
+        shell_word(id.identifier())
+    );
+    Err(Failure::new(Exit::Refused, message))
+}
+
 /// Sets a value and returns the current version. The write has succeeded even if that cannot be looked up.
 pub(crate) async fn store(
     session: &Session,
     id: &Id,
     value: &[u8],
 ) -> Result<Option<u32>, Failure> {
-    match session.api.set_secret(&session.token, id.identifier(), value).await {
-        Err(failure) if failure.exit == Exit::NotFound => {
-            let hint = format!(
-                "To create the variable, run `conclave variable create {}`.",
-                shell_word(id.identifier())
-            );
-            return Err(with_hint(&failure, hint));
-        }
-        Err(failure) if failure.exit == Exit::Forbidden => {
-            return Err(with_hint(
-                &failure,
-                format!("Setting the value requires the update privilege on {id}."),
-            ));
-        }
-        result => result?,
-    }
+    let result = session.api.set_secret(&session.token, id.identifier(), value).await;
+    result.map_err(|failure| explain(id, failure))?;
     Ok(current_version(session, id).await.ok().flatten())
+}
+
+fn explain(id: &Id, failure: Failure) -> Failure {
+    if failure.exit == Exit::NotFound {
+        let create = format!("conclave secret create {}", shell_word(id.identifier()));
+        with_hint(&failure, format!("To create the secret, run `{create}`."))
+    } else if failure.exit == Exit::Forbidden {
+        with_hint(&failure, format!("Setting the value requires the update privilege on {id}."))
+    } else {
+        failure
+    }
 }
 
 async fn current_version(session: &Session, id: &Id) -> Result<Option<u32>, Failure> {
