@@ -116,10 +116,11 @@ Examples:
   conclave policy resource list -r group:app/operators -i      # show details of the resources visible to a role
   conclave policy resource list -k host --count")]
     List(client::ListArgs),
-    /// List recent policy changes, or revert one and restore what it deleted.
+    /// List recent changes to secrets and policies, or revert one.
     #[command(after_help = "\
 Examples:
   conclave undo                # list the changes that you can undo
+  conclave undo 42 --show      # show all keys and records of change 42
   conclave undo 42 --dry-run   # preview the undo of change 42
   conclave undo 42")]
     Undo(client::UndoArgs),

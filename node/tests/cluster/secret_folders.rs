@@ -139,6 +139,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
         ("folders/", include_str!("../../docs/secrets/folders.md")),
         ("store/", include_str!("../../docs/secrets/store.md")),
         ("compare/", include_str!("../../docs/secrets/compare.md")),
+        ("move/", include_str!("../../docs/secrets/move.md")),
     ] {
         run_examples(&cluster, cluster.nodes()[0].name(), &page.replace("shop/", folder)).await;
     }
@@ -208,6 +209,77 @@ async fn secrets_are_listed_with_their_versions_and_deleted_together() {
         padded.assert_success();
         assert!(padded.stderr.contains("whitespace"), "{line}");
     }
+}
+
+#[tokio::test]
+async fn imports_copies_and_moves_are_each_undone_by_one_command() {
+    let cluster = DevCluster::start().await;
+    let (admin, dev) = Shell::open(&cluster).await;
+    let values = async |folder: &str| -> Value {
+        serde_json::from_str(&admin.ok(&format!("secret export {folder} --format json")).await)
+            .unwrap()
+    };
+    let actions = |result: Value| -> Value {
+        result["secrets"].as_array().unwrap().iter().map(|one| one["action"].clone()).collect()
+    };
+    dev.pipe("A=1\nB=2\nSAME=3", "secret import - shop/dev").await.assert_success();
+    let before = values("shop/dev").await;
+
+    cluster.write("wrong.env", "A=x\nB=y\nDEBUG=1\nSAME=3");
+    let undo = dev.change("secret import wrong.env shop/dev --overwrite").await;
+    assert_eq!(
+        actions(dev.json(&format!("{undo} --show")).await),
+        json!(["changed", "changed", "added"])
+    );
+    for option in ["--show", "--dry-run"] {
+        let text = dev.ok(&format!("{undo} {option}")).await;
+        assert!(
+            ["A", "B", "DEBUG"].iter().all(|key| text.contains(&format!("shop/dev/{key}"))),
+            "{text}"
+        );
+    }
+    assert_eq!(actions(dev.json(&undo).await), json!(["changed", "changed", "deleted"]));
+    assert_eq!(values("shop/dev").await, before);
+
+    let undo = dev.change("secret copy shop/dev/A shop/dev/B --overwrite").await;
+    admin.ok("secret set shop/dev/B -v later").await;
+    assert!(dev.error(&undo, Exit::Refused).await.contains("shop/dev/B"));
+    assert_eq!(dev.ok("secret get shop/dev/B").await, "later");
+
+    let (before, versions) =
+        (values("shop/dev").await, dev.json("secret versions shop/dev/A").await);
+    let renamed = dev.json("secret move shop/dev/A shop/dev/NEW").await;
+    assert_eq!(renamed["access"]["changes"], json!([]));
+    assert_eq!(dev.json("secret versions shop/dev/NEW").await, versions);
+    dev.error("secret get shop/dev/A", Exit::NotFound).await;
+    dev.ok(&format!("undo {}", renamed["undo"])).await;
+    for (line, exit) in [
+        ("shop/dev/A shop/dev/B", Exit::Refused),
+        ("shop/dev/A NEW", Exit::Usage),
+        ("shop/dev/A shop/dev", Exit::Usage),
+        ("shop/dev/NONE shop/dev/NEW", Exit::NotFound),
+        ("shop/dve/ shop/dev/sub/", Exit::NotFound),
+        ("shop/dev/A shop/staging/", Exit::Forbidden),
+    ] {
+        dev.error(&format!("secret move {line}"), exit).await;
+    }
+
+    for id in ["notes/added", "notes/declared --branch root"] {
+        admin.ok(&format!("secret create {id} -v x --description rotated-yearly")).await;
+    }
+    admin.ok("secret move notes/ memos/").await;
+    for id in ["memos/added", "memos/declared"] {
+        assert!(admin.ok(&format!("secret show {id}")).await.contains("rotated-yearly"), "{id}");
+    }
+
+    let preview = admin.ok("secret move shop/dev/A shop/prod/ --dry-run").await;
+    assert!(preview.contains("shop/prod/A") && preview.contains("host:dev"), "{preview}");
+    let undo = admin.change("secret move shop/dev shop/development").await;
+    assert_eq!(values("shop/development").await, before);
+    assert_eq!(admin.ok("secret list shop/dev").await, "");
+    admin.ok(&undo).await;
+    assert_eq!(values("shop/dev").await, before);
+    assert_eq!(dev.json("secret versions shop/dev/A").await, versions);
 }
 
 #[tokio::test]

@@ -87,6 +87,19 @@ async fn no_prompt_leaves_a_paste_to_the_shell() {
     assert!(status.code() == USAGE && screen.contains("old/A"), "{screen}");
     assert_eq!(admin.secret("old/A").await, "x");
 
+    admin
+        .load_policy("- !permit {role: !user leaver, privilege: execute, resource: !folder shared}")
+        .await;
+    let (status, screen) = start("secret move old/A old/C").finish().await;
+    assert!(status.success(), "a move that changes no access needs no confirmation: {screen}");
+    for (answer, id) in [("no\r", "old/C"), ("yes\r", "shared/C")] {
+        let mut terminal = start("secret move old/C shared/");
+        terminal.answer("type yes: ", answer).await;
+        let (_, screen) = terminal.finish().await;
+        assert!(screen.contains("user:leaver"), "{screen}");
+        assert_eq!(admin.secret(id).await, "x");
+    }
+
     let mut terminal = start("user delete leaver");
     terminal.answer("type yes: ", "yez").await;
     terminal.answer("yez", "\x7fs\r").await;

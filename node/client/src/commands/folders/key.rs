@@ -39,12 +39,18 @@ impl<'a> Key<'a> {
         route::listing(session, &self.folder, Some(self.name)).await
     }
 
-    pub(crate) async fn add(&self, session: &Session, value: &[u8]) -> Result<KeyChange, Failure> {
-        self.send(session, &self.addition(value), false).await
+    pub(crate) async fn add(
+        &self,
+        session: &Session,
+        value: &[u8],
+        description: Option<String>,
+    ) -> Result<KeyChange, Failure> {
+        self.send(session, &self.addition(value, description), false).await
     }
 
     pub(crate) async fn set(&self, session: &Session, value: &[u8]) -> Result<KeyChange, Failure> {
-        self.send(session, &FolderChange { overwrite: true, ..self.addition(value) }, false).await
+        self.send(session, &FolderChange { overwrite: true, ..self.addition(value, None) }, false)
+            .await
     }
 
     pub(crate) async fn delete(&self, session: &Session) -> Result<(), Failure> {
@@ -55,9 +61,10 @@ impl<'a> Key<'a> {
     pub(crate) async fn preview_addition(
         &self,
         session: &Session,
+        description: Option<String>,
         output: OutputFormat,
     ) -> Result<(), Failure> {
-        self.send(session, &self.addition(b"placeholder"), true).await?;
+        self.send(session, &self.addition(b"placeholder", description), true).await?;
         self.show_preview("created", output)
     }
 
@@ -70,9 +77,10 @@ impl<'a> Key<'a> {
         self.show_preview("deleted", output)
     }
 
-    fn addition(&self, value: &[u8]) -> FolderChange {
+    fn addition(&self, value: &[u8], description: Option<String>) -> FolderChange {
         let values = BTreeMap::from([(self.name.to_owned(), STANDARD.encode(value).into())]);
-        FolderChange { values: Some(values), base64: true, ..FolderChange::default() }
+        let descriptions = description.map(|text| BTreeMap::from([(self.name.to_owned(), text)]));
+        FolderChange { values: Some(values), base64: true, descriptions, ..FolderChange::default() }
     }
 
     fn deletion(&self) -> FolderChange {

@@ -6,4 +6,5 @@ pub(crate) mod diff;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod key;
+pub(crate) mod moves;
 pub(crate) mod route;

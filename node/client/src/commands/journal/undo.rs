@@ -1,13 +1,16 @@
-//! `undo`: lists recent policy changes, and reverts one.
+//! `undo`: lists recent changes to secrets and policies, and reverts one.
 
 use clap::Args;
-use conclave_api_types::undo::{TrashItem, UndoConflict, UndoEntry, UndoList, UndoResult};
+use conclave_api_types::journal::RowDifference;
+use conclave_api_types::undo::{
+    SecretChange, TrashItem, UndoConflict, UndoDetails, UndoEntry, UndoList, UndoResult,
+};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::row_differences;
+use super::{row_differences, secret_changes};
 use crate::api::retry::Retry;
 use crate::api::{Caller, ClientRequest, LARGE_CHANGE_DEADLINE, escape_segment, parse_response};
 use crate::args::ids::{label, without_account};
@@ -23,6 +26,9 @@ pub struct UndoArgs {
     /// Preview the undo without applying it.
     #[arg(long, requires = "index")]
     dry_run: bool,
+    /// Show all secrets and records of the change, without undoing it.
+    #[arg(long, requires = "index", conflicts_with = "dry_run")]
+    show: bool,
     /// Maximum number of changes to list.
     #[arg(short, long, default_value_t = 20, conflicts_with = "index", value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -38,6 +44,9 @@ pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
     let Some(index) = args.index else {
         return list(&session, &path, args.limit as usize, output).await;
     };
+    if args.show {
+        return show(&session, &format!("{path}/{index}"), output).await;
+    }
     let request = ClientRequest::new(Method::POST, format!("{path}/{index}"))
         .query_opt("dryRun", args.dry_run.then_some(true))
         .timeout(LARGE_CHANGE_DEADLINE)
@@ -50,7 +59,7 @@ pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
     show_typed(&parse_response(&response.success()?)?, output, |result| result_text(&result))
 }
 
-/// Prints the command that reverts a load, if the load has deleted something.
+/// Prints the command that reverts a change, if the server has named one.
 pub(crate) fn print_hint(index: Option<u64>) {
     if let Some(index) = index {
         print_note(format_args!("To revert this change, run: conclave undo {index}"));
@@ -96,16 +105,57 @@ async fn list(
     } else if before.is_some() {
         print_note("To list older changes, increase --limit.");
     }
+    if entries.iter().any(|entry| entry.resource_count > entry.resources.len()) {
+        print_note("To see all resources of a change, run: conclave undo INDEX --show");
+    }
     Ok(())
 }
 
-fn entry_row(entry: &UndoEntry) -> Vec<String> {
-    let action = match (&entry.summary, &entry.policy, entry.undoes) {
+async fn show(session: &Session, path: &str, output: OutputFormat) -> Result<(), Failure> {
+    let page = async |offset: usize| -> Result<UndoDetails, Failure> {
+        let request = ClientRequest::new(Method::GET, path)
+            .query("limit", "1000")
+            .query("offset", &offset.to_string());
+        parse_response(&session.api.send(Caller::Token(&session.token), request).await?.success()?)
+    };
+    let mut details = page(0).await?;
+    for offset in (1000..details.count).step_by(1000) {
+        details.rows.extend(page(offset).await?.rows);
+    }
+    output.show(&details, || {
+        let UndoDetails { entry, secrets, rows, .. } = &details;
+        let actor = entry.actor.as_deref().map_or("the system", without_account);
+        Text::line(format_args!("Change {} by {actor} at {}", entry.index, entry.at))
+            .then(action(entry))
+            .then(contents(secrets, secret_changes::done, rows))
+    })
+}
+
+/// The table of secrets, if the change has one, replaces the rows of their resources.
+fn contents(
+    secrets: &[SecretChange],
+    table: fn(&[SecretChange]) -> Text,
+    rows: &[RowDifference],
+) -> Text {
+    let mut text = Text::default();
+    if !secrets.is_empty() {
+        text = text.then("").then(table(secrets));
+    }
+    let rows = rows.iter().filter(|row| secrets.is_empty() || row.kind != "resource");
+    let rows: Vec<_> = rows.cloned().collect();
+    if rows.is_empty() { text } else { text.then("").then(row_differences::table(&rows)) }
+}
+
+fn action(entry: &UndoEntry) -> String {
+    match (&entry.summary, &entry.policy, entry.undoes) {
         (Some(summary), ..) => summary.clone(),
         (None, Some(policy), _) => format!("Loaded {}", without_account(policy)),
         (None, None, Some(index)) => format!("Undid change {index}"),
         (None, None, None) => "API request".to_owned(),
-    };
+    }
+}
+
+fn entry_row(entry: &UndoEntry) -> Vec<String> {
     let named: Vec<_> = entry.resources.iter().map(|id| label(id)).collect();
     let resources = match entry.resource_count.saturating_sub(named.len()) {
         0 => named.join(", "),
@@ -118,7 +168,7 @@ fn entry_row(entry: &UndoEntry) -> Vec<String> {
         entry.index.to_string(),
         entry.at.clone(),
         actor,
-        action,
+        action(entry),
         added,
         changed,
         removed,
@@ -134,9 +184,7 @@ fn result_text(result: &UndoResult) -> Text {
         }
         None => format!("Dry run for undoing change {entry}. No changes were applied."),
     });
-    if !result.rows.is_empty() {
-        text = text.then("").then(row_differences::table(&result.rows));
-    }
+    text = text.then(contents(&result.secrets, secret_changes::reverted, &result.rows));
     if !result.skipped.is_empty() {
         text = text.then("").then("Not reverted:").then(row_differences::skipped(&result.skipped));
     }

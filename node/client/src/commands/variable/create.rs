@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::id::{Id, ResourceKind};
-use conclave_policy::edit::Edit;
+use conclave_policy::edit::{Declaration, Edit};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -22,11 +22,20 @@ use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 pub struct CreateArgs {
     #[command(flatten)]
     set: SetArgs,
+    /// Description of the secret. Everyone who can see the secret can read it.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
     #[command(flatten)]
     edit: EditArgs,
 }
 
 impl CreateArgs {
+    fn declare(&self, id: &Id) -> Edit {
+        let description = self.description.clone().map(|text| ("description".to_owned(), text));
+        let annotations = description.into_iter().collect();
+        Edit::Declare(Declaration { id: id.clone(), annotations, body: Vec::new() })
+    }
+
     fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let value = self.set.take_value()?;
         if value.trim_ascii().is_empty() {
@@ -57,11 +66,18 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
                 shell_word(id.identifier())
             ));
         }
-        return preview_declaration(&session, &args.edit, &id, output).await;
+        return preview_declaration(&session, &args, &id, output).await;
     }
     if exists_without_value(&session, &id).await? {
+        if args.description.is_some() {
+            let message = format!(
+                "{} is already declared; omit --description, and add the annotation to its policy",
+                id.identifier()
+            );
+            return Err(Failure::new(Exit::Refused, message));
+        }
         if args.edit.is_preview() {
-            return preview_declaration(&session, &args.edit, &id, output).await;
+            return preview_declaration(&session, &args, &id, output).await;
         }
         let version = store_first(&session, &id, &args.take_value()?).await?;
         return show_first_value(&id, version, output);
@@ -73,7 +89,7 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
     {
         return add_to_folder(&session, args, &id, &key, output).await;
     }
-    let load = declaration(&session, &args.edit, &id).await?;
+    let load = declaration(&session, &args, &id).await?;
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }
@@ -93,9 +109,10 @@ async fn add_to_folder(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     if args.edit.is_preview() {
-        return key.preview_addition(session, output).await;
+        return key.preview_addition(session, args.description, output).await;
     }
-    let added = key.add(session, &args.take_value()?).await?;
+    let value = args.take_value()?;
+    let added = key.add(session, &value, args.description).await?;
     let document = json!({ "id": id.identifier(), "created": true, "version": added.version });
     output.show(&document, || format!("Created {}", describe(id, added.version)))
 }
@@ -109,17 +126,17 @@ fn show_first_value(id: &Id, version: Option<u32>, output: OutputFormat) -> Resu
 
 async fn preview_declaration(
     session: &Session,
-    edit: &EditArgs,
+    args: &CreateArgs,
     id: &Id,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let load = edit.addition(session, &[Edit::declare(id.clone())]).await?;
-    edit.preview(session, &[load], output).await
+    let load = args.edit.addition(session, &[args.declare(id)]).await?;
+    args.edit.preview(session, &[load], output).await
 }
 
 /// Plans the load that declares the variable. Fails if the caller could not set its value afterward.
-async fn declaration(session: &Session, edit: &EditArgs, id: &Id) -> Result<Load, Failure> {
-    let load = edit.addition(session, &[Edit::declare(id.clone())]).await?;
+async fn declaration(session: &Session, args: &CreateArgs, id: &Id) -> Result<Load, Failure> {
+    let load = args.edit.addition(session, &[args.declare(id)]).await?;
     if may_set_afterward(session, id, &load.dry_run(session).await?).await? {
         return Ok(load);
     }

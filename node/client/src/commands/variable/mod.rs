@@ -26,6 +26,7 @@ use super::folders::copy::{CopyArgs, copy};
 use super::folders::diff::{DiffFoldersArgs, diff};
 use super::folders::export::{ExportFolderArgs, export};
 use super::folders::import::{ImportFolderArgs, import};
+use super::folders::moves::{MoveArgs, move_secrets};
 use super::resources::FolderFilter;
 use crate::routes::{batch, lookup};
 use crate::session::Session;
@@ -134,6 +135,15 @@ Examples:
   conclave secret copy shop/dev/API_KEY shop/dev/OLD_API_KEY    # Use another name
   conclave secret copy shop/dev/ shop/staging/ --skip-existing  # Copy what is missing")]
     Copy(CopyArgs),
+    /// Rename a secret, or move a secret or a folder, with all versions.
+    ///
+    /// The command shows who gains and loses access. You can revert the move with `conclave undo`.
+    #[command(after_help = "\
+Examples:
+  conclave secret move shop/dev/DB_PASS shop/dev/DB_PASSWORD  # Rename a secret
+  conclave secret move shop/dev/API_KEY shop/common/          # Keep the name
+  conclave secret move shop/stage/ shop/staging/ --dry-run    # Preview the move of a folder")]
+    Move(MoveArgs),
 }
 
 /// Arguments of `secret get`.
@@ -173,6 +183,7 @@ pub async fn variable(command: VariableCommand, output: OutputFormat) -> Result<
         VariableCommand::Export(args) => export(args, output).await,
         VariableCommand::Diff(args) => diff(args, output).await,
         VariableCommand::Copy(args) => copy(args, output).await,
+        VariableCommand::Move(args) => move_secrets(args, output).await,
     }
 }
 
