@@ -13,8 +13,9 @@ import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState }
 /** @typedef {(props: PageProps) => import('./lib/ui.js').Children} Page */
 
 /**
- * A page with an `icon` is in the menu, if the user sees what it `needs`. `of` is the menu entry that a page belongs to.
- * @type {{name: string, title?: string, icon?: import('./lib/layout.js').IconName, needs?: keyof Session['sees'], of?: string,
+ * A page with an `icon` is in the menu, if the user sees what it `needs`, or if it `isForWriters` and the user can add secrets
+ * to a folder. `of` is the menu entry that a page belongs to.
+ * @type {{name: string, title?: string, icon?: import('./lib/layout.js').IconName, needs?: keyof Session['sees'], isForWriters?: boolean, of?: string,
  *   load: () => Promise<Page>}[]}
  */
 const PAGES = [
@@ -29,7 +30,7 @@ const PAGES = [
   { name: 'request', title: 'Access request', of: 'requests', load: async () => (await import('./pages/requests.js')).Request },
   { name: 'policies', title: 'Policy', icon: 'policy', needs: 'policies', load: async () => (await import('./pages/policy.js')).Policies },
   { name: 'policy', of: 'policies', load: async () => (await import('./pages/policy.js')).Policy },
-  { name: 'history', title: 'History', icon: 'clock', needs: 'policies', load: async () => (await import('./pages/history.js')).History },
+  { name: 'history', title: 'History', icon: 'clock', needs: 'policies', isForWriters: true, load: async () => (await import('./pages/history.js')).History },
   { name: 'audit', title: 'Audit', icon: 'audit', needs: 'audit', load: async () => (await import('./pages/audit.js')).Audit },
   { name: 'cluster', title: 'Cluster', icon: 'cluster', needs: 'cluster', load: async () => (await import('./pages/cluster.js')).Cluster },
   { name: 'leases', title: 'Leases', icon: 'server', needs: 'leases', load: async () => (await import('./pages/leases.js')).Leases },
@@ -161,7 +162,8 @@ function Navigation() {
   const item = ({ name, title, icon }) => html`<li>
     <a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${icon && h(Icon, { name: icon })}${title}</a>
   </li>`;
-  const offered = PAGES.filter(({ icon, needs }) => icon && (!needs || session.value?.sees[needs]));
+  const isWriter = session.value?.folders?.some((folder) => folder.can_create);
+  const offered = PAGES.filter(({ icon, needs, isForWriters }) => icon && (!needs || session.value?.sees[needs] || (isForWriters && isWriter)));
   const operations = offered.filter(({ name }) => OPERATIONS.includes(name));
   return html`<nav id="menu" class=${isMenuOpen.value ? 'sidebar open' : 'sidebar'} aria-label="Pages"><div>
     <ul>${offered.filter((page) => !operations.includes(page)).map(item)}</ul>

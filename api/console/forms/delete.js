@@ -39,14 +39,10 @@ function DeleteDialog({ id, needsLoad, close }) {
   // The page behind the dialog can learn of the deletion before the response arrives, and would show "not found".
   usePausedRefreshes();
   async function submit() {
-    if (needsLoad) {
-      await change.apply();
-      go(list);
-    } else {
-      const { index } = await changeFolder(parentOf(name), { delete: [baseName(name)] });
-      notice.value = { path: parentOf(name), text: `Deleted ${baseName(name)}.`, index };
-      go(folderLink(parentOf(name)));
-    }
+    const index = needsLoad ? (await change.apply())[0].undoIndex : (await changeFolder(parentOf(name), { delete: [baseName(name)] })).index;
+    if (kind !== 'variable' || !isFolderPath(parentOf(name))) return go(list);
+    notice.value = { path: parentOf(name), text: `Deleted ${baseName(name)}.`, index };
+    return go(folderLink(parentOf(name)));
   }
   // A name can contain a newline, which cannot be typed into the field.
   const isConfirmed = typed.replace(/\s/g, '') === name.replace(/\s/g, '');

@@ -1,7 +1,7 @@
 // Previews and applies an import or a copy. The server parses the input and decides what happens to each key.
 
 import { get, useLoaded } from '../lib/api.js';
-import { changeFolder, folderRoute, getFolder } from '../lib/folders.js';
+import { changeFolder, folderRoute, requireWriteAccess } from '../lib/folders.js';
 import { formError, useDebounced } from '../lib/form.js';
 import { Tag, Trouble, Waiting, counted, useFirst } from '../lib/parts.js';
 import { h, html, useMemo, useState } from '../lib/ui.js';
@@ -25,9 +25,7 @@ export function useFolderChange(path, change) {
   const preview = useLoaded(settled, async (signal) => {
     if (!settled) return { request: '' };
     const [target, body] = JSON.parse(settled);
-    // Otherwise every incomplete path would leave a failure in the audit trail.
-    const folder = await getFolder(target, { signal });
-    if (!folder.can_create && !folder.keys.some((key) => key.can_update)) throw formError(`You need write access to ${target}/ to add secrets to it.`);
+    await requireWriteAccess(target, signal);
     return { request: settled, result: await dryRun(target, body, signal) };
   });
   const [overwrite, setOverwrite] = useState(false);

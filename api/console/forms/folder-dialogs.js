@@ -56,7 +56,7 @@ export function CopySecrets({ path, names, siblings, done, close }) {
   const change = useFolderChange(target, useMemo(() => ({ copy: Object.fromEntries(names.map((name) => [name, join(path, name)])) }), []));
   async function submit() {
     const result = await change.apply();
-    notice.value = { path, text: summarize('Copied', result, ` to ${target}/`), warnings: result.warnings };
+    notice.value = { path, text: summarize('Copied', result, ` to ${target}/`), warnings: result.warnings, index: result.index };
     done();
   }
   const suggestions = siblings.filter((other) => other !== path && (other.startsWith(target) || siblings.includes(target))).slice(0, 6).map((other) => html`<li key=${other}>
@@ -80,9 +80,9 @@ export function DeleteSecrets({ path, keys: selected, done, close }) {
   async function submit() {
     const text = `Deleted ${counted(names.length, 'secret')}.`;
     if (needsLoad) {
-      await change.apply();
+      const loads = await change.apply();
       changes.values.value += 1;
-      notice.value = { path, text };
+      notice.value = { path, text, index: loads.length === 1 ? loads[0].undoIndex : 0 };
     } else {
       const { index, warnings } = await changeFolder(path, { delete: names });
       notice.value = { path, text, index, warnings };

@@ -10,6 +10,7 @@ import { fetchVersion, readText, valueBody } from '../lib/secrets.js';
 import { addsSecrets, stage } from '../lib/session.js';
 import { h, html, useLayoutEffect, useRef, useState } from '../lib/ui.js';
 import { CopySecrets, DeleteSecrets } from './folder-dialogs.js';
+import { Move } from './move.js';
 import { ValueField, useValueDraft } from './secret-fields.js';
 
 /** @param {FolderKey} key */
@@ -20,10 +21,12 @@ export function FolderKeys({ path, folder, siblings }) {
   const [filter, setFilter] = useState('');
   const [checked, setChecked] = useState(new Set(/** @type {string[]} */ ([])));
   const [dialog, setDialog] = useState('');
+  const [renamed, rename] = useState('');
   const values = useValues(JSON.stringify(folder.keys.map(({ name, version }) => [name, version])));
   const keys = folder.keys.filter(({ name }) => name.toLowerCase().includes(filter.trim().toLowerCase()));
   const canCopy = (/** @type {FolderKey} */ key) => addsSecrets() && isReadable(key);
   const canDelete = (/** @type {FolderKey} */ key) => (key.policy ? folder.can_share : key.can_update);
+  const canRename = (/** @type {FolderKey} */ key) => addsSecrets() && key.can_read && key.can_update && !key.is_dynamic && canDelete(key);
   const selectable = new Set(keys.filter((key) => canCopy(key) || canDelete(key)));
   const selected = [...selectable].filter(({ name }) => checked.has(name));
   const readable = keys.filter(isReadable).map(({ name }) => join(path, name));
@@ -58,17 +61,18 @@ export function FolderKeys({ path, folder, siblings }) {
             <th scope="col"><span class="unseen">Actions</span></th>
           </tr></thead>
           <tbody>
-            ${keys.map((key) => h(Row, { key: key.name, path, of: key, values }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
+            ${keys.map((key) => h(Row, { key: key.name, path, of: key, values, rename: canRename(key) ? rename : undefined }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
           </tbody>
         </table></div>`
       : h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
     ${readable.length > 0 && html`<p class="hint">Every view of a value is logged. Values are hidden again after 30 seconds.</p>`}
     ${dialog === 'copy' && h(CopySecrets, { ...props, siblings, names: selected.map(({ name }) => name) })}
-    ${dialog === 'delete' && h(DeleteSecrets, { ...props, keys: selected })}`;
+    ${dialog === 'delete' && h(DeleteSecrets, { ...props, keys: selected })}
+    ${renamed && h(Move, { from: renamed, close: () => rename('') })}`;
 }
 
-/** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, children?: import('../lib/ui.js').Children}} props */
-function Row({ path, of: key, values, children }) {
+/** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, rename?: (name: string) => void, children?: import('../lib/ui.js').Children}} props */
+function Row({ path, of: key, values, rename, children }) {
   const name = join(path, key.name);
   const [editing, setEditing] = useState(/** @type {{version: number, current?: string} | undefined} */ (undefined));
   const action = useAction();
@@ -106,6 +110,10 @@ function Row({ path, of: key, values, children }) {
       ${key.can_update && !key.is_dynamic &&
       html`<button ref=${editButton} type="button" class="quiet" aria-label="Edit ${key.name}" title="Edit ${key.name}" onClick=${editing ? close : edit}>
         ${h(Icon, { name: 'edit' })}
+      </button>`}
+      ${rename &&
+      html`<button type="button" class="quiet" aria-label="Rename ${key.name}" title="Rename or move ${key.name}" onClick=${() => rename(name)}>
+        ${h(Icon, { name: 'move' })}
       </button>`}
     </div></td>
   </tr>`;

@@ -4,7 +4,7 @@ import { go, link } from '../lib/address.js';
 import { changes, useAction } from '../lib/api.js';
 import { Diff } from '../lib/diff.js';
 import { Field, FormDialog, Submit, download, formError } from '../lib/form.js';
-import { Command, Icon, Result, local, quoted, soft } from '../lib/parts.js';
+import { Command, Icon, Result, Time, local, quoted, soft, table } from '../lib/parts.js';
 import { useRevealed } from '../lib/revealed.js';
 import { fetchVersion, readText, readValue, replaceValue, valueBody } from '../lib/secrets.js';
 import { h, html, useRef, useState } from '../lib/ui.js';
@@ -73,6 +73,13 @@ export function Value({ name, version, versions, refresh, restore }) {
       ${restore && earlier && chosen === newest && ' To restore an older version, select it above.'}
     </p>
     ${h(Result, { of: action })} ${h(Command, { text: `conclave secret get ${quoted(name)}${version ? ` --version ${version}` : ''}` })}`;
+}
+
+/** For those who cannot read the values. @param {{versions: SecretVersion[]}} props */
+export function Versions({ versions }) {
+  /** @param {SecretVersion} one */
+  const cells = (one) => [`Version ${one.version}${one === versions.at(-1) ? ' (current)' : ''}${stateOf(one)}`, one.created_at && h(Time, { at: one.created_at })];
+  return table('Versions', ['Version', 'Created'], versions.toReversed(), cells);
 }
 
 /** @param {{name: string, version: number, newest: number, saved: (message: string) => void, close: () => void}} props */

@@ -1,16 +1,19 @@
-// The dialogs that show a policy change and undo it.
+// The dialogs that show a change and undo it.
 
 import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { GainsAndLosses } from '../lib/dry-run.js';
 import { FormDialog, formError } from '../lib/form.js';
-import { Command, Tag, counted, plainId, shown, table, useFirst } from '../lib/parts.js';
+import { Command, Tag, counted, plainId, shown, split, table, useFirst } from '../lib/parts.js';
 import { account } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
 const TONES = /** @type {const} */ ({ added: 'good', changed: 'warn', removed: 'bad' });
 /** @type {Record<string, string>} */
 const NOUNS = { value: 'version', 'api-key': 'API key', 'secret-id': 'secret ID', authenticator: 'authenticator setting' };
+const SECRET_TONES = /** @type {const} */ ({ added: 'good', changed: 'warn', deleted: 'bad', moved: 'plain' });
+const DONE = { added: 'Added', changed: 'Overwritten', deleted: 'Deleted', moved: 'Moved' };
+const PLANNED = { added: 'Restore', changed: 'Restore earlier value', deleted: 'Delete', moved: 'Move back' };
 const TRUNCATED = 'Only the first 1,000 items are listed.';
 
 /** @param {number} index */
@@ -18,13 +21,13 @@ const path = (index) => `/undo/${part(account.value)}/${index}`;
 
 /** @param {{index: number, close: () => void}} props */
 export function ChangeDetails({ index, close }) {
-  /** @type {import('../lib/api.js').Loaded<{rows: RowDifference[], count: number}>} */
+  /** @type {import('../lib/api.js').Loaded<{rows: RowDifference[], secrets?: SecretChange[], count: number}>} */
   const found = useLoaded(path(index), (signal) => get(path(index), { query: { limit: 1000 }, signal }));
   return h(
     Dialog,
     { label: `Change ${index}`, close, isLarge: true },
     html`<h2>Change ${index}</h2>
-      ${shown({ from: found, show: ({ rows, count }) => [h(Rows, { rows }), count > rows.length && html`<p>${TRUNCATED}</p>`] })}
+      ${shown({ from: found, show: ({ rows, secrets, count }) => [h(Contents, { rows, secrets, labels: DONE }), count > rows.length && html`<p>${TRUNCATED}</p>`] })}
       <p class="buttons"><button type="button" onClick=${close}>Close</button></p>`,
   );
 }
@@ -39,7 +42,10 @@ export function UndoChange({ index, report, close }) {
       preview.again();
       throw formError('The effect of the undo has changed. Review the updated preview, and then try again.');
     }
-    await get(path(index), { method: 'POST' }).finally(() => (changes.policy.value += 1));
+    await get(path(index), { method: 'POST' }).finally(() => {
+      changes.policy.value += 1;
+      changes.values.value += 1;
+    });
     report(`Change ${index} was undone.`);
   }
   const isReady = Boolean(preview.data && !preview.data.conflicts && !preview.isBusy);
@@ -52,7 +58,7 @@ export function UndoChange({ index, report, close }) {
 }
 
 /** @param {UndoResult} props */
-function Preview({ conflicts, rows, skipped, skipped_hidden: hidden, restored, superseded, trashed, access, is_truncated: isTruncated }) {
+function Preview({ conflicts, rows, secrets, skipped, skipped_hidden: hidden, restored, superseded, trashed, access, is_truncated: isTruncated }) {
   if (conflicts) {
     return html`<div class="callout bad" role="alert">
       <p>Later changes prevent this undo:</p>
@@ -60,7 +66,7 @@ function Preview({ conflicts, rows, skipped, skipped_hidden: hidden, restored, s
     </div>`;
   }
   return html`<p>${skipped.length + hidden ? 'A part of the' : 'The whole'} change is reverted, with the following result.</p>
-    ${h(Rows, { rows })} ${h(Items, { title: 'Restored', items: restored })} ${h(Items, { title: 'Moved to the trash', items: trashed })}
+    ${h(Contents, { rows, secrets, labels: PLANNED })} ${h(Items, { title: 'Restored', items: restored })} ${h(Items, { title: 'Moved to the trash', items: trashed })}
     ${skipped.length + hidden > 0 && h(Skipped, { skipped, hidden })}
     ${h(Items, { title: 'Not restored (replaced or exposed)', items: superseded })} ${isTruncated && html`<p>${TRUNCATED}</p>`}
     <h3>Access changes</h3>
@@ -83,6 +89,19 @@ function Items({ title, items }) {
   /** @param {TrashItem} item */
   const line = ({ kind, id, count }) => html`<li>${counted(count, NOUNS[kind] ?? kind.replaceAll('-', ' '))}${id && ` of ${plainId(id)}`}</li>`;
   return items.length ? html`<h3>${title}</h3><ul class="list">${some.map(line)}</ul>${more}` : null;
+}
+
+/** The secrets of an import, copy, move or deletion, and the other rows. @param {{rows: RowDifference[], secrets?: SecretChange[], labels: typeof DONE}} props */
+function Contents({ rows, secrets = [], labels }) {
+  const { some, more } = useFirst(secrets, 'secrets', 20);
+  if (!secrets.length) return h(Rows, { rows });
+  /** @param {SecretChange} secret */
+  function cells({ id, action, from, previous_version: previous, version }) {
+    const versions = action === 'changed' && previous && version && `Version ${previous} → ${version}`;
+    return [html`<span class="id">${split(id)[1]}</span>`, h(Tag, { tone: SECRET_TONES[action] }, labels[action]), from ? `From ${split(from)[1]}` : versions];
+  }
+  const others = rows.filter(({ kind }) => kind !== 'resource');
+  return html`${table('Secrets', ['Secret', 'Change', 'Details'], some, cells)}${more}${others.length > 0 && h(Rows, { rows: others })}`;
 }
 
 /** @param {RowAttributes} side */

@@ -4,12 +4,14 @@ import { parentOf } from './folders.js';
 import { IdLink, Tag, counted, soft, split, table, useFirst } from './parts.js';
 import { h, html, useState } from './ui.js';
 
+const NO_CHANGES = 'No access changes, other than the ownership of created or deleted resources.';
+
 /** What must still be the same when the policy is applied. @param {DryRun | null} result */
 export const consequences = (result) =>
   JSON.stringify([result?.access, result?.impact, ...[result?.created, result?.deleted].map((list) => list?.items.map((item) => item.identifier))]);
 
-/** @param {{access: AccessChanges, label?: string}} props */
-export function GainsAndLosses({ access: { changes, hidden_resources: hidden, hidden_roles: hiddenRoles, is_truncated: isTruncated }, label = 'Access changes' }) {
+/** @param {{access: AccessChanges, label?: string, none?: string}} props `none`: the text if nothing changes */
+export function GainsAndLosses({ access: { changes, hidden_resources: hidden, hidden_roles: hiddenRoles, is_truncated: isTruncated }, label = 'Access changes', none = NO_CHANGES }) {
   const groups = [...Map.groupBy(changes, ({ role, before, after }) => JSON.stringify([role, before, after])).values()];
   const { some, more } = useFirst(groups.toSorted(([a], [b]) => a.role.localeCompare(b.role)), 'changes', 20);
   /** @param {'warn' | 'bad'} tone @param {string} verb @param {string[]} these @param {string[]} others */
@@ -28,7 +30,7 @@ export function GainsAndLosses({ access: { changes, hidden_resources: hidden, hi
     ];
   }
   return html`${changes.length > 0 && table(label, ['Role', 'Change', 'Resource', 'Resulting privileges'], some, cells)} ${more}
-    ${!changes.length && !hidden && !hiddenRoles && !isTruncated && html`<p>No access changes, other than the ownership of created or deleted resources.</p>`}
+    ${!changes.length && !hidden && !hiddenRoles && !isTruncated && html`<p>${none}</p>`}
     ${hidden > 0 && html`<p class="warn">Access also changes on ${counted(hidden, 'resource')} that you are not permitted to view.</p>`}
     ${hiddenRoles > 0 && html`<p class="warn">Access also changes for ${counted(hiddenRoles, 'role')} that you are not permitted to view.</p>`}
     ${isTruncated && html`<p class="warn">This list is truncated because there are too many changes.</p>`}`;

@@ -7,8 +7,11 @@ import { counted } from './parts.js';
 import { account, session } from './session.js';
 import { signal } from './ui.js';
 
-/** The result of the last change, for the page of its folder. `index` identifies a change that can be undone. */
-export const notice = signal(/** @type {{path: string, text: string, warnings?: string[], index?: number} | undefined} */ (undefined));
+/** The result of the last change, for the page of its folder. `index` identifies a change that can be undone, and `origin` is where a move began. */
+export const notice = signal(/** @type {{path: string, text: string, warnings?: string[], index?: number, origin?: string} | undefined} */ (undefined));
+
+/** 0 if the change cannot be undone. @param {Response} response */
+export const undoIndex = (response) => Number(response.headers.get('x-conclave-undo'));
 
 /** @param {string} path @param {string} name */
 export const join = (path, name) => (path ? `${path}/${name}` : name);
@@ -37,6 +40,12 @@ export function folderRoute(route, path) {
 /** @param {string} path @param {import('./api.js').Options} [options] @returns {Promise<Folder>} */
 export const getFolder = async (path, options) => get(folderRoute('folders', path), options);
 
+/** Call it before a dry run, or every incomplete path would leave a failure in the audit trail. @param {string} path @param {AbortSignal} abort */
+export async function requireWriteAccess(path, abort) {
+  const folder = await getFolder(path, { signal: abort });
+  if (!folder.can_create && !folder.keys.some((key) => key.can_update)) throw formError(`You need write access to ${path}/ to add secrets to it.`);
+}
+
 /** The names of the direct subfolders that lead to the user's permits. They may be empty. @param {string} path */
 export function permittedBelow(path) {
   const prefix = join(path, '');
@@ -61,7 +70,7 @@ async function topFolders(abort) {
 export async function changeFolder(path, json) {
   try {
     const response = await send(folderRoute('folders', path), { method: 'POST', json });
-    return { ...(await response.json()), index: Number(response.headers.get('x-conclave-undo')) };
+    return { ...(await response.json()), index: undoIndex(response) };
   } finally {
     changes.policy.value += 1;
     changes.values.value += 1;

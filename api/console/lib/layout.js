@@ -30,6 +30,7 @@ const PATHS = {
   key: `${circle(6.5, 13.5, 3.5)}M9 11l7.5-7.5M15 5l2.5 2.5M12.5 7.5l2 2`,
   lock: 'M4 9h12v8H4zM6.5 9V6a3.5 3.5 0 0 1 7 0v3M10 12v2',
   menu: 'M3 5h14M3 10h14M3 15h14',
+  move: 'M3 10h10M9.5 6l4 4-4 4M17 4v12',
   plus: 'M10 4v12M4 10h12',
   policy: 'M4 2.5h8l4 4v11H4zM7 10h6M7 13.5h6M7 6.5h2',
   search: `${circle(9, 9, 5.5)}M13 13l4 4`,

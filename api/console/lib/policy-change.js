@@ -2,6 +2,7 @@
 
 import { Refusal, asRefusal, changes, get, part, send, useLoaded } from './api.js';
 import { GainsAndLosses, consequences } from './dry-run.js';
+import { undoIndex } from './folders.js';
 import { formError, useDebounced } from './form.js';
 import { CodeBlock, Command, Tag, Trouble, Waiting, quoted, split, useFirst } from './parts.js';
 import { account } from './session.js';
@@ -37,7 +38,7 @@ export const sendLoad = (load, options) => get(...loadRequest(load, options));
 /** @param {Load} load @param {Options} [options] @returns {Promise<Applied>} */
 async function applyLoad(load, options) {
   const response = await send(...loadRequest(load, options));
-  return { ...(await response.json()), undoIndex: Number(response.headers.get('x-conclave-undo')) };
+  return { ...(await response.json()), undoIndex: undoIndex(response) };
 }
 
 /** @param {Load} load @param {AbortSignal} [signal] @returns {Promise<DryRun>} */

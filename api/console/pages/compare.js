@@ -1,8 +1,9 @@
 // Folders side by side. The server compares the values, so none reaches the browser until it is shown.
 
+import { Notice } from '../forms/notice.js';
 import { go, link } from '../lib/address.js';
 import { get, useAction, useLoaded } from '../lib/api.js';
-import { baseName, changeFolder, cleanPath, crumbsAbove, findSiblings, folderRoute, getFolder, join, parentOf } from '../lib/folders.js';
+import { baseName, changeFolder, cleanPath, crumbsAbove, findSiblings, folderRoute, getFolder, join, notice, parentOf } from '../lib/folders.js';
 import { Command, EmptyState, Icon, PAGE, PageHeader, Tag, Trouble, counted, quoted, shown, soft, useFirst } from '../lib/parts.js';
 import { useValues } from '../lib/revealed.js';
 import { h, html, useState } from '../lib/ui.js';
@@ -35,12 +36,13 @@ export function Compare({ address: { rest: path, query } }) {
   });
   const choose = (/** @type {string[]} */ chosen) => go(link('compare', path, { with: chosen }), true);
   const show = (/** @type {typeof found.data} */ comparison) =>
-    comparison ? h(Differences, { comparison, refresh: found.again }) : h(EmptyState, { icon: 'columns', title: 'Select another folder to compare.' });
+    comparison ? h(Differences, { path, comparison, refresh: found.again }) : h(EmptyState, { icon: 'columns', title: 'Select another folder to compare.' });
   const description = 'Find the keys that are missing or differ. Each comparison is logged.';
   const refresh = html`<button type="button" onClick=${found.again}>${h(Icon, { name: 'sync' })}Refresh</button>`;
   return html`${h(PageHeader, { title: 'Compare folders', description, crumbs: crumbsAbove(`${path}/`) }, refresh)}
     ${siblings.error && h(Trouble, { error: siblings.error, again: siblings.again })}
     ${h(Choice, { paths: paths ?? [path], siblings: siblings.data ?? [], choose })}
+    ${h(Notice, { path, undone: found.again })}
     <section>${shown({ from: found, rows: 8, show })}</section>
     ${paths && paths.length > 1 && h(Command, { text: `conclave secret diff ${paths.slice(0, 2).map((one) => quoted(`${one}/`)).join(' ')}` })}`;
 }
@@ -69,8 +71,8 @@ function Choice({ paths, siblings, choose }) {
   </form>`;
 }
 
-/** @param {{comparison: Comparison, refresh: () => void}} props */
-function Differences({ comparison, refresh }) {
+/** @param {{path: string, comparison: Comparison, refresh: () => void}} props */
+function Differences({ path: pagePath, comparison, refresh }) {
   const { folders, details, keys } = comparison;
   const [filter, setFilter] = useState('All keys');
   const { some, more } = useFirst(keys.filter(FILTERS[filter]), 'keys', PAGE);
@@ -82,8 +84,8 @@ function Differences({ comparison, refresh }) {
   /** @param {string} name @param {number} from @param {number} to */
   const copy = (name, from, to) =>
     action.run(async () => {
-      const { warnings = [] } = await changeFolder(folders[to], { copy: { [name]: join(folders[from], name) } }).finally(refresh);
-      return [`Copied ${name} from ${folders[from]}/ to ${folders[to]}/.`, ...warnings].join(' ');
+      const { warnings, index } = await changeFolder(folders[to], { copy: { [name]: join(folders[from], name) } }).finally(refresh);
+      notice.value = { path: pagePath, text: `Copied ${name} from ${folders[from]}/ to ${folders[to]}/.`, warnings, index };
     });
   /** @param {KeyDiff} key @param {number} at */
   function missing(key, at) {
@@ -122,7 +124,6 @@ function Differences({ comparison, refresh }) {
         ${name} ${h(Tag, { tone: 'plain' }, keys.filter(matches).length)}
       </button>`)}
     </div>
-    <p role="status" class=${action.said && 'callout good'}>${action.said}</p>
     ${[action.error, values.error].map((error) => error && h(Trouble, { error }))}
     ${some.length
       ? html`<div class="wide comparison" tabindex="0" role="region" aria-label="Comparison"><table>

@@ -2,14 +2,14 @@
 
 import { AddSecret, DownloadFolder, NewFolder } from '../forms/folder-dialogs.js';
 import { FolderKeys } from '../forms/folder-keys.js';
+import { Move } from '../forms/move.js';
+import { Notice } from '../forms/notice.js';
 import { ShareFolder } from '../forms/share-folder.js';
-import { UndoChange } from '../forms/undo.js';
 import { link } from '../lib/address.js';
-import { get, part, useLoaded } from '../lib/api.js';
-import { baseName, crumbsAbove, findSiblings, folderLink, getFolder, join, notice, parentOf } from '../lib/folders.js';
+import { useLoaded } from '../lib/api.js';
+import { baseName, crumbsAbove, findSiblings, folderLink, getFolder, join, parentOf } from '../lib/folders.js';
 import { Card, Command, EmptyState, Icon, PageHeader, Pages, quoted, shown, useFirst } from '../lib/parts.js';
-import { account } from '../lib/session.js';
-import { h, html, useEffect, useState } from '../lib/ui.js';
+import { h, html, useState } from '../lib/ui.js';
 
 const KEYS_PER_PAGE = 1000;
 const TABS_MAX = 8;
@@ -23,6 +23,7 @@ export function FolderPage({ address }) {
   const [dialog, setDialog] = useState('');
   const mayCreate = found.data?.can_create;
   const isParent = found.data?.count === 0 && found.data.folders.length > 0;
+  const mayMove = mayCreate && (isParent || Boolean(found.data?.count)) && found.data?.keys.every((key) => key.can_read && key.can_update);
   const props = { path, close: () => setDialog('') };
   /** @param {string} name @param {import('../lib/layout.js').IconName} icon @param {string} text */
   const opener = (name, icon, text, style = '') => html`<button type="button" class=${style} onClick=${() => setDialog(name)}>${h(Icon, { name: icon })}${text}</button>`;
@@ -51,6 +52,7 @@ export function FolderPage({ address }) {
       <div class="actions">
         ${siblings.length > 1 && !isParent && html`<a class="button small" href=${link('compare', path)}>${h(Icon, { name: 'columns' })}Compare</a>`}
         ${mayCreate && opener('folder', 'folder', 'New folder', 'small')}
+        ${mayMove && opener('move', 'move', 'Move folder', 'small')}
         ${mayCreate && html`<a class="button small" href=${link('deleted')}>${h(Icon, { name: 'trash' })}Recently deleted</a>`}
       </div>
     </div>
@@ -58,7 +60,8 @@ export function FolderPage({ address }) {
     ${shown({ from: found, rows: 8, show })}
     ${Boolean(found.data?.count) && h(Command, { text: `conclave run --from ${quoted(path)} -- COMMAND` })}
     ${dialog === 'add' && h(AddSecret, props)} ${dialog === 'folder' && h(NewFolder, props)}
-    ${dialog === 'download' && h(DownloadFolder, props)} ${dialog === 'share' && h(ShareFolder, props)}`;
+    ${dialog === 'download' && h(DownloadFolder, props)} ${dialog === 'share' && h(ShareFolder, props)}
+    ${dialog === 'move' && h(Move, { from: path, isFolder: true, close: props.close })}`;
 }
 
 /** Siblings are usually environments. @param {{path: string, siblings: string[]}} props */
@@ -80,23 +83,4 @@ function Subfolders({ path, names }) {
     html`<ul class="folders">${some.map((name) => html`<li key=${name}><a href=${folderLink(join(path, name))}>${h(Icon, { name: 'folder' })}${name}</a></li>`)}</ul>`,
     more,
   );
-}
-
-/** @param {{path: string}} props */
-function Notice({ path }) {
-  const { text = '', warnings = [], index = 0 } = notice.value?.path === path ? notice.value : {};
-  const [isUndoing, setUndoing] = useState(false);
-  useEffect(() => () => void (notice.value = undefined), []);
-  const { data: undoable } = useLoaded(String(index), async (signal) => {
-    /** @type {{entries: UndoEntry[]}} */
-    const { entries } = index ? await get(`/undo/${part(account.value)}`, { query: { before: index + 1, limit: 1 }, signal }) : { entries: [] };
-    return entries[0]?.index;
-  });
-  const report = (/** @type {string} */ message) => (notice.value = { path, text: message });
-  return html`<div role="status">
-      ${text &&
-      html`<p class="callout good actions">${text} ${index === undoable && html`<button type="button" class="small" onClick=${() => setUndoing(true)}>Undo</button>`}</p>`}
-      ${warnings.map((warning) => html`<p class="callout warn">${warning}</p>`)}
-    </div>
-    ${isUndoing && h(UndoChange, { index, report, close: () => setUndoing(false) })}`;
 }

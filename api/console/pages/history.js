@@ -1,4 +1,4 @@
-// The timeline of policy changes, and the recently deleted secrets.
+// The timeline of changes to secrets and policies, and the recently deleted secrets.
 
 import { ChangeDetails, UndoChange } from '../forms/undo.js';
 import { link } from '../lib/address.js';
@@ -14,7 +14,7 @@ import { h, html, useState } from '../lib/ui.js';
 export function History({ address }) {
   const before = address.query.get('before') ?? '';
   /** @type {import('../lib/api.js').Loaded<Paged & {entries: UndoEntry[]}>} */
-  const found = useLoaded(before, (signal) => get(`/undo/${part(account.value)}`, { query: { all: 'true', before, limit: 50 }, signal }), ['policy']);
+  const found = useLoaded(before, (signal) => get(`/undo/${part(account.value)}`, { query: { all: 'true', before, limit: 50 }, signal }), ['policy', 'values']);
   const [opened, open] = useState(0);
   const undo = useUndo();
   /** @param {UndoEntry} entry */
@@ -28,11 +28,11 @@ export function History({ address }) {
   /** @param {NonNullable<typeof found.data>} page */
   const show = ({ entries, next }) => [
     entries.length
-      ? table('Policy changes', ['Change', 'Description', 'Time', 'Actor', 'Undo'], entries, cells, (entry) => entry.index)
-      : h(EmptyState, { icon: 'clock', title: 'No policy changes found.' }, 'This page lists the changes to policies that you can update.'),
+      ? table('Changes', ['Change', 'Description', 'Time', 'Actor', 'Undo'], entries, cells, (entry) => entry.index)
+      : h(EmptyState, { icon: 'clock', title: 'No changes found.' }, 'This page lists the changes to the secrets and policies that you can update.'),
     next && html`<p class="pages"><a href=${link('history', '', { before: next })}>Older changes</a></p>`,
   ];
-  const description = retention(found.data, 'You can undo a policy change');
+  const description = retention(found.data, 'You can undo a change');
   return html`${h(PageHeader, { title: 'History', description }, html`<a class="button" href=${link('deleted')}>Recently deleted</a>`)} ${undo.view}
     <section>${shown({ from: found, rows: 10, show })}</section>
     ${opened > 0 && h(ChangeDetails, { index: opened, close: () => open(0) })} ${h(Command, { text: 'conclave undo' })}`;

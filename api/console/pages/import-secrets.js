@@ -34,7 +34,7 @@ export function ImportSecrets({ address: { query } }) {
     void action.run(async () => {
       const result = await change.apply();
       discard();
-      notice.value = { path, text: summarize('Imported', result), warnings: result.warnings };
+      notice.value = { path, text: summarize('Imported', result), warnings: result.warnings, index: result.index };
       go(link('folder', path));
     });
   }

@@ -26,7 +26,7 @@ export function Overview() {
     ${session.value?.login === 'admin' && !sees?.audit && !sees?.cluster && h(MonitoringHint, {})}
     ${sees?.root_policy && sees.creates ? h(Totals, {}) : [h(OwnFolders, {}), h(OwnSecrets, {})]}
     ${sees?.certificates && h(ExpiringCertificates, {})}
-    ${sees?.audit && html`<div class="cards">${h(RecentFailures, {})}${h(PolicyChanges, {})}</div>`}`;
+    ${sees?.audit && html`<div class="cards">${h(RecentFailures, {})}${h(RecentChanges, {})}</div>`}`;
 }
 
 /** @param {Session['sees']} props */
@@ -142,12 +142,12 @@ function RecentFailures() {
   return h(Card, { title: 'Recent failures', actions }, shown({ from: failures, show }));
 }
 
-function PolicyChanges() {
-  const changes = useLoaded('', (signal) => get(`/undo/${part(account.value)}`, { query: { all: 'true', limit: ROWS }, signal }), ['policy']);
+function RecentChanges() {
+  const changes = useLoaded('', (signal) => get(`/undo/${part(account.value)}`, { query: { all: 'true', limit: ROWS }, signal }), ['policy', 'values']);
   /** @param {{entries: UndoEntry[]}} page */
   const show = ({ entries }) =>
     entries.length
       ? feed(entries.map((entry) => [h(ChangeSummary, entry), entry.actor ? h(IdLink, { id: entry.actor }) : 'System', entry.at]))
-      : nothingToReport('No recent policy changes.');
-  return h(Card, { title: 'Policy changes', actions: html`<a href=${link('history')}>View history</a>` }, shown({ from: changes, show }));
+      : nothingToReport('No recent changes.');
+  return h(Card, { title: 'Recent changes', actions: html`<a href=${link('history')}>View history</a>` }, shown({ from: changes, show }));
 }

@@ -1,8 +1,9 @@
 // The page of one secret: its value, who has access, and who has read it.
 
 import { DeleteButton } from '../forms/delete.js';
+import { Move } from '../forms/move.js';
 import { AccessCard } from '../forms/secret-access.js';
-import { NewValue, RestoreVersion, Value } from '../forms/secret-value.js';
+import { NewValue, RestoreVersion, Value, Versions } from '../forms/secret-value.js';
 import { address as currentAddress, go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { crumbsAbove } from '../lib/folders.js';
@@ -11,7 +12,7 @@ import { About, Card, Command, CopyButton, EmptyState, PageHeader, Time, annotat
 import { Readers } from '../lib/readers.js';
 import { NEEDS, Records, findRecords } from '../lib/records.js';
 import { hasPolicyPrivilege, newestVersion } from '../lib/secrets.js';
-import { account, session } from '../lib/session.js';
+import { account, addsSecrets, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
 /** @param {PageProps} props */
@@ -24,6 +25,7 @@ export function Secret({ address }) {
   const [dialog, setDialog] = useState('');
   const [lastSave, setLastSave] = useState({ count: 0, message: '' });
   const mayManage = found.data && hasPolicyPrivilege(found.data, 'update');
+  const mayMove = found.data && addsSecrets() && !isDynamic(found.data) && (mayManage || !found.data.policy) && ['execute', 'update'].every((one) => found.data?.privileges?.includes(one));
   const seesAudit = session.value?.sees.audit;
   const close = () => setDialog('');
 
@@ -38,7 +40,7 @@ export function Secret({ address }) {
   /** @param {Resource} secret */
   function value({ secrets: versions = [], privileges = [] }) {
     if (!versions.length) return h(EmptyState, { icon: 'key', title: 'No value yet.' }, 'Applications cannot read this secret until it has a value.');
-    if (!privileges.includes('execute')) return missing('execute', 'read');
+    if (!privileges.includes('execute')) return [missing('execute', 'read'), h(Versions, { versions })];
     const restore = privileges.includes('update') ? () => setDialog('restore') : undefined;
     return h(Value, { key: lastSave.count, name, version, versions, refresh: found.again, restore });
   }
@@ -56,13 +58,15 @@ export function Secret({ address }) {
       ${seesAudit && h(Card, { title: 'Recent activity', isWide: true }, h(Activity, { id: secret.id }))}
       ${h(Card, { title: 'Details', isWide: true }, h(Details, { secret }))}
     </div>
-    ${dialog === 'restore' && h(RestoreVersion, { name, version, newest: newestVersion(secret), saved, close })}`;
+    ${dialog === 'restore' && h(RestoreVersion, { name, version, newest: newestVersion(secret), saved, close })}
+    ${dialog === 'move' && h(Move, { from: name, close })}`;
 
   const needs = html`The secret <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`;
   return html`${h(
     PageHeader,
     { title: name, crumbs: crumbsAbove(name), description: found.data && annotation(found.data, 'description') },
     h(CopyButton, { text: name, label: 'name' }),
+    mayMove && html`<button type="button" onClick=${() => setDialog('move')}>Rename</button>`,
     h(DeleteButton, { resource: found.data }),
   )}
   ${shown({ from: found, rows: 12, needs, show })}`;
@@ -73,7 +77,7 @@ const missing = (privilege, verb) => html`<p class="soft">You need the <code>${p
 
 /** @param {{name: string, secret: Resource}} props */
 function DynamicCards({ name, secret }) {
-  const usage = secret.privileges?.includes('execute') ? h(Command, { text: `conclave variable get ${quoted(name)}` }) : missing('execute', 'read');
+  const usage = secret.privileges?.includes('execute') ? h(Command, { text: `conclave secret get ${quoted(name)}` }) : missing('execute', 'read');
   const issuer = html`<code>${annotation(secret, 'dynamic/issuer')}</code>`;
   const text = html`<p>This secret has no stored value. The issuer ${issuer} generates temporary credentials each time it is read.</p>`;
   return html`${h(Card, { title: 'Dynamic secret', isWide: true }, text, usage)}

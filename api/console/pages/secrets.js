@@ -3,7 +3,7 @@
 import { NewFolder } from '../forms/folder-dialogs.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
-import { folderLink, permittedBelow } from '../lib/folders.js';
+import { folderLink, isFolderPath, permittedBelow } from '../lib/folders.js';
 import {
   Command, EmptyState, Icon, PAGE, PageHeader, Pages, Time, annotation, counted, isDynamic, quoted, shown, soft, split, table, useFirst,
 } from '../lib/parts.js';
@@ -68,7 +68,7 @@ export function Secrets({ address: { query } }) {
       <nav aria-label="Folders">${shown({ from: counts, show: (data) => h(Tree, { ...data, search, sort }) })}</nav>
       <section>${shown({ from: rows, rows: 10, show: list })}</section>
     </div>
-    ${h(Command, { text: `conclave list -k variable${search && ` --words ${quoted(search)}`}${under && ` --under ${quoted(under)}`}` })}`;
+    ${h(Command, { text: `conclave secret list${under && ` ${isFolderPath(under) ? '' : '--under '}${quoted(under)}`}${search && ` --words ${quoted(search)}`}` })}`;
 }
 
 /** @param {Resource} secret */

@@ -40,8 +40,26 @@ interface TrashItem {
   count: number;
 }
 
+/** What an import, copy, move or deletion, or its undo, does to one secret. */
+interface SecretChange {
+  id: string;
+  action: 'added' | 'changed' | 'deleted' | 'moved';
+  from?: string | null;
+  previous_version?: number | null;
+  version?: number | null;
+}
+
+/** `POST /moves/{account}` */
+interface MoveResult {
+  secrets: SecretChange[];
+  access: AccessChanges;
+  warnings: string[];
+}
+
 /** `POST /undo/{account}/{index}` */
 interface UndoResult {
+  /** An older node omits them. */
+  secrets?: SecretChange[];
   rows: RowDifference[];
   skipped: (RowDifference & { message: string })[];
   skipped_hidden: number;

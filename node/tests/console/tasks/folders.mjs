@@ -13,6 +13,8 @@ const file = (content, name = '.env') => ({ name, mimeType: 'text/plain', buffer
 const people = await load(`
 - !user dana
 - !user viewer
+- !user lister
+- !user fixer
 - !user by-mouse
 - !user by-keyboard
 - !group mouse
@@ -22,6 +24,8 @@ const people = await load(`
 - !variable shop/prod/DECLARED
 - !permit {role: !user dana, privileges: [read, execute, update, create], resource: !folder lab/dev}
 - !permit {role: !user viewer, privileges: [read, execute], resource: !folder shop}
+- !permit {role: !user lister, privileges: [read], resource: !folder fix/open}
+- !permit {role: !user fixer, privileges: [read, execute, update, create], resource: !folder fix}
 `);
 await store('shop/dev', { PORT: '80', TOKEN: 'dev-token', ONLY_mouse: 'm', ONLY_keyboard: 'k' });
 await store('shop/prod', { PORT: '80', TOKEN: 'prod-token', DECLARED: 'd' });
@@ -99,7 +103,7 @@ async function testTasks(browser) {
     await visit(page, 'identity/user/by-mouse');
     await row(page, 'Secrets', /TOKEN.*Permit on folder\sshop\/dev\//).waitFor();
     await visit(page, 'history');
-    await row(page, 'Policy changes', /Granted .* on shop\/dev\/ to group.mouse/).waitFor();
+    await row(page, 'Changes', /Granted .* on shop\/dev\/ to group.mouse/).waitFor();
     await visit(page, 'folder/shop/dev');
     await button(page, 'Share folder').click();
     await button(page, 'Revoke group mouse').click();
@@ -118,10 +122,13 @@ async function testTasks(browser) {
     await button(page, 'Copy').click();
     await sees(page, 'Copied 1 secret to shop/dev/; kept 1 existing value.');
     assert.deepEqual([await read('shop/dev/DECLARED'), await read('shop/dev/TOKEN')], ['d', 'dev-token']);
+    await button(page, 'Undo').waitFor();
+    await page.locator(':focus', { hasText: /^\s*Copied 1 secret/ }).waitFor();
     for (const key of ['DECLARED', 'TOKEN']) await page.getByLabel(`Select ${key}`).check();
     await button(page, 'Delete').click();
     await button(page.getByRole('dialog'), 'Delete').click();
     await sees(page, 'Deleted 2 secrets.');
+    await button(page, 'Undo').waitFor();
     for (const key of ['DECLARED', 'TOKEN']) await assert.rejects(read(`shop/prod/${key}`), /: 404/);
   });
   await test('the policy editor previews a folder permit, and the application form says when its list is incomplete', async () => {
@@ -252,6 +259,92 @@ async function testDevelopers(browser) {
   });
 }
 
+async function testCorrections(browser) {
+  const page = await browser.openAs(people.fixer);
+  const readAll = (path, keys) => Promise.all(keys.map((key) => read(`${path}/${key}`)));
+
+  await task('roll back an import from the history', 3, async (user) => {
+    const path = `fix/import-${user.mode}`;
+    await store(path, { A: 'a', B: 'b' });
+    await store(path, { A: 'wrong', B: 'wrong', DEBUG: '1' }, people.fixer);
+    await visit(page, `folder/${path}`);
+    await user.click(link(page, 'History'));
+    await user.click(row(page, 'Changes', `${path}/DEBUG`).getByRole('button', { name: /^Undo/ }));
+    for (const cells of ['ARestore earlier value', 'BRestore earlier value', 'DEBUGDelete']) await row(page, 'Secrets', `${path}/${cells}`).waitFor();
+    if (user.mode === 'mouse') await browser.check(page, 'undo an import');
+    await user.click(button(page, 'Undo change'));
+    await sees(page, 'was undone.');
+    assert.deepEqual(await readAll(path, ['A', 'B']), ['a', 'b']);
+    await assert.rejects(read(`${path}/DEBUG`), /: 404/);
+  });
+  await task('roll back an import right after it', 2, async (user) => {
+    const path = `fix/again-${user.mode}`;
+    await store(path, { A: 'a' });
+    await visit(page, `import-secrets?under=${path}`);
+    await page.getByLabel('Or paste the contents').fill('A=wrong');
+    await page.getByLabel('Overwrite 1 existing value').check();
+    await button(page, 'Import').click();
+    await user.click(button(page, 'Undo'));
+    await user.click(button(page, 'Undo change'));
+    await row(page, 'Keys', /A•+v3/).waitFor();
+    assert.equal(await read(`${path}/A`), 'a');
+  });
+  await task('rename a secret', 3, async (user) => {
+    const path = `fix/rename-${user.mode}`;
+    for (const value of ['first', 'second']) await store(path, { OLD: value });
+    await visit(page, `folder/${path}`);
+    await user.click(button(page, 'Rename OLD'));
+    await user.fill(page.getByLabel('New ID'), user.mode === 'mouse' ? `${path}/NEW` : 'NEW');
+    await sees(page, 'Nobody gains or loses access.');
+    await user.click(button(page, 'Rename'));
+    await row(page, 'Keys', /NEW•+v2/).waitFor();
+    await page.locator(':focus', { hasText: /^\s*Renamed / }).waitFor();
+    if (user.mode === 'mouse') await browser.check(page, 'renamed');
+    assert.equal(await api('GET', `${secretPath(`${path}/NEW`)}?version=1`), 'first');
+    await assert.rejects(read(`${path}/OLD`), /: 404/);
+  });
+  await page.context().close();
+
+  const owner = await browser.openAs(admin);
+  const moved = await task('move a folder', 3, async (user) => {
+    const [from, to] = [`fix/move-${user.mode}`, `fix/open/${user.mode}`];
+    for (const value of ['first', 'second']) await store(from, { A: value, 'sub/B': 'b' });
+    await visit(owner, `folder/${from}`);
+    await user.click(button(owner, 'Move folder'));
+    await user.fill(owner.getByLabel('New path'), to);
+    await row(owner, 'Access changes', /listergains read/).waitFor();
+    if (user.mode === 'mouse') await browser.check(owner, 'move a folder');
+    await user.click(button(owner, 'Move'));
+    await heading(owner, `${to}/`).waitFor();
+    await sees(owner, 'Moved 2 secrets');
+    assert.deepEqual(await readAll(to, ['A', 'sub/B']), ['second', 'b']);
+    await assert.rejects(read(`${from}/A`), /: 404/);
+  });
+  await test('a move is undone where it ended, and the history names its keys', { needs: moved }, async () => {
+    await button(owner, 'Undo').click();
+    await button(owner, 'Undo change').click();
+    await heading(owner, 'fix/move-keyboard/').waitFor();
+    assert.deepEqual(await readAll('fix/move-keyboard', ['A', 'sub/B']), ['second', 'b']);
+    await visit(owner, 'secret/fix/move-keyboard/A');
+    await button(owner, 'Rename').click();
+    await owner.getByLabel('New ID').fill('fix/other/');
+    await button(owner.getByRole('dialog'), 'Rename').click();
+    await sees(owner, 'Renamed fix/move-keyboard/A to fix/other/A.');
+    await visit(owner, 'history');
+    await row(owner, 'Changes', 'fix/move-mouse/').getByRole('button', { name: /^Change/ }).click();
+    for (const key of ['A', 'sub/B']) await row(owner, 'Secrets', `fix/open/mouse/${key}MovedFrom fix/move-mouse/${key}`).waitFor();
+    await browser.check(owner, 'details of a move');
+  });
+  await test('a role that cannot read a value sees its versions', { needs: moved }, async () => {
+    const lister = await browser.openAs(people.lister, '#/secret/fix/open/mouse/A');
+    for (const version of ['Version 2 (current)', 'Version 1']) await row(lister, 'Versions', version).waitFor();
+    assert.equal(await button(lister, 'Rename').count(), 0);
+    await browser.check(lister, 'versions');
+    await lister.context().close();
+  });
+  await owner.context().close();
+}
+
 async function testConflicts(browser) {
   const open = async (address) => browser.openAs(admin, address, { meetsErrors: true });
   await store('race', { URL: 'initial', KEY: 'initial', OLD: 'initial' });
@@ -306,4 +399,4 @@ async function testConflicts(browser) {
   });
 }
 
-await inBrowser(testTasks, testImportErrors, testDevelopers, testConflicts);
+await inBrowser(testTasks, testImportErrors, testDevelopers, testCorrections, testConflicts);

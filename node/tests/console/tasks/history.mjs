@@ -31,14 +31,14 @@ await inBrowser(async (browser) => {
     await visit(page, 'overview');
     await update(permit('deny', 'execute'));
     await user.click(link(page, 'History'));
-    await user.click(row(page, 'Policy changes', 'Revoked execute').getByRole('button', { name: /^Undo/ }));
+    await user.click(row(page, 'Changes', 'Revoked execute').getByRole('button', { name: /^Undo/ }));
     await user.click(button(page, 'Undo change'));
     await sees(page, 'was undone.');
     assert.equal(await read(), 'kept');
   });
   await test('a change shows its rows, and a conflict is explained', async () => {
     await visit(page, 'history');
-    const creation = row(page, 'Policy changes', /Added .*user:reader/);
+    const creation = row(page, 'Changes', /Added .*user:reader/);
     await creation.waitFor();
     await browser.check(page, 'history');
     await creation.getByRole('button', { name: /^Change/ }).click();

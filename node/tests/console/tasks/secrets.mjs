@@ -172,7 +172,7 @@ await inBrowser(async (browser) => {
     await user.click(button(page, 'Delete secret'));
     await user.fill(page.getByLabel('to confirm'), 'shop/two lines');
     await user.click(button(page, 'Delete'));
-    await heading(page, 'Secrets').waitFor();
+    await heading(page, 'shop/').waitFor();
     await assert.rejects(resource('shop/two\nlines'), /404/);
   });
 });
