@@ -1,4 +1,4 @@
-//! The model of an undo by the account's administrator, as `node/docs/secrets/undo.md` describes it.
+//! The model of an undo by the account's administrator, as `node/docs/secrets/undo-reference.md` describes it.
 //!
 //! It merges whole states: those before and after the change, and the current one. The states in between show what has
 //! been revoked since. It reads no delta, and shares no code with the journal.
