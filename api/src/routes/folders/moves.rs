@@ -176,7 +176,7 @@ fn describe(
         secrets: secret_documents([], &secrets),
         rows: permit_documents(&permits.collect::<Vec<_>>()),
         access: access_document(&preview.moved_access(&plan.pairs, caller, budget)?),
-        warnings: warnings(plan),
+        warnings: warnings(state, plan),
     })
 }
 
@@ -185,7 +185,7 @@ fn permit_documents(changes: &[RowChange]) -> Vec<RowDifference> {
     permits.filter_map(row_document).collect()
 }
 
-fn warnings(plan: &Plan) -> Vec<String> {
+fn warnings(state: &State, plan: &Plan) -> Vec<String> {
     let names = |ids: &BTreeSet<ResourceId>| {
         let named: Vec<_> = ids.iter().take(NAMED_MAX).map(display).collect();
         let more = ids.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
@@ -205,7 +205,13 @@ fn warnings(plan: &Plan) -> Vec<String> {
              them, change their IDs there too, because loading the file would bring the old ones back"
         )
     });
-    left.into_iter().chain(declared).collect()
+    let divided = names(&secret_move::divided_paths(state, &plan.pairs)).map(|names| {
+        format!(
+            "earlier versions of the KV path {names} no longer contain the moved keys; to destroy \
+             one of their old values, destroy it under the new ID"
+        )
+    });
+    [left, declared, divided].into_iter().flatten().collect()
 }
 
 /// The result of a request that the log has already applied, whose sources no longer exist.

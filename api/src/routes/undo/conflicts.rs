@@ -154,11 +154,18 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
                 ),
             ),
         ),
+        Conflict::NotMoved(id) => (
+            "dependent",
+            about(
+                &RowKey::Resource(id.clone()),
+                "was added after the move, and the permits that move back would change who can read it. Move or delete it first.",
+            ),
+        ),
         Conflict::Revoked(key) => (
             "changed",
             about(
                 key,
-                "was revoked after the move, and the undo would grant it again under the old ID. Move the secrets back instead.",
+                "was revoked after the move, and the undo would give the role this access again. Move the secrets back with a new move, and check its preview.",
             ),
         ),
         Conflict::WiderAccess(key) => (

@@ -54,7 +54,9 @@ impl VisibleChange {
         let secrets: Vec<_> = secrets
             .filter(|(id, _)| viewer.is_auditor || authority.may_see_secret(&delta, id))
             .collect();
-        let affected = deleted.chain(&changes).flat_map(|change| change.rows()).filter_map(subject);
+        let is_move = delta.moves().next().is_some();
+        let direct = changes.iter().filter(|change| !is_move || change.is_significant());
+        let affected = deleted.chain(direct).flat_map(|change| change.rows()).filter_map(subject);
         let affected = affected.chain(secrets.iter().map(|(id, _)| *id));
         let affected: Vec<_> = affected.filter(|id| seen.insert(*id)).collect();
         let role = viewer.subject.role;

@@ -4,6 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::fixture::{DEV, Outcome, PROD, Shop};
+use crate::harness::Reply;
 
 const MOVES: &str = "/moves/demo";
 
@@ -158,6 +159,10 @@ async fn move_that_a_copy_and_a_deletion_could_not_make_is_refused() {
     let shop = Shop::start().await;
     shop.set(DEV, json!({"A": "s3cret", "B": "s3cret"})).await;
     shop.set(PROD, json!({"A": "s3cret"})).await;
+    let declared = "- [!variable up/b/x, !variable ca/key]
+- !webservice {id: conjur/team/ca, annotations: {ca/private-key: ca/key, ca/certificate-chain: ca/chain}}";
+    patch_root(&shop, declared).await;
+    shop.set("/folders/demo/up", json!({"b/b/x": "s3cret"})).await;
     for (user, from, to, status) in [
         ("blind", "shop/dev/A", "shop/dev/C", 403),
         ("dev", "shop/dev/A", "shop/prod/", 403),
@@ -170,6 +175,8 @@ async fn move_that_a_copy_and_a_deletion_could_not_make_is_refused() {
         ("dev", "shop/dev/", "shop/dev/inner/", 422),
         ("dev", "shop/dev/", "shop/other", 422),
         ("admin", "shop/dev/", "shop/prod/", 409),
+        ("admin", "up/b/", "up/", 409),
+        ("admin", "ca/key", "ca/new", 422),
         ("admin", "shop/dev/A", "conjur/authn-jwt/ci/jwks-uri", 422),
         ("admin", "data/dynamic/db", "shop/dev/db", 422),
     ] {
@@ -208,30 +215,99 @@ async fn secret_or_permit_that_has_moved_does_not_pass_for_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kv_path_takes_its_versions_types_and_deletions_along() {
+async fn undo_of_a_move_neither_takes_back_a_revocation_nor_shares_other_secrets() {
+    let shop = Shop::start().await;
+    let permit =
+        |name| format!("- !permit {{role: !user eve, privilege: execute, resource: {name}}}\n");
+    let [old, new, folder] =
+        ["!variable d/old", "!variable d/new", "!folder shop/prod"].map(permit);
+    patch_root(&shop, &format!("- [!variable d/old, !variable d/new]\n{old}{new}{folder}")).await;
+    shop.set("/folders/demo/d", json!({"old": "1"})).await;
+    let undo = shop.post("admin", MOVES, request("d/old", "d/new")).await.undo_uri();
+    patch_root(&shop, &new.replace("permit", "deny")).await;
+    assert_eq!(shop.undo("admin", &undo).await.conflicts(), ["changed d/new"]);
+
+    shop.set(PROD, json!({"A": "1"})).await;
+    let undo = shop.post("admin", MOVES, request("shop/prod/", "shop/live/")).await.undo_uri();
+    shop.set("/folders/demo/shop", json!({"prod/OTHER": "1", "live/LATER": "1"})).await;
+    let conflicts = shop.undo("admin", &undo).await.conflicts();
+    assert_eq!(conflicts, ["dependent shop/live/LATER", "dependent shop/prod/OTHER"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn move_names_nothing_that_its_reader_cannot_see() {
+    let shop = Shop::start().await;
+    let permit = "- !permit {role: !user eve, privilege: read, resource: !folder shop/hidden}
+- !permit {role: !user dev, privilege: create, resource: !folder mine}";
+    patch_root(&shop, permit).await;
+    shop.set("/folders/demo/shop", json!({"dev/A": "1", "hidden/B": "1"})).await;
+    let preview =
+        shop.post("dev", &format!("{MOVES}?dryRun=true"), request("shop/", "mine/")).await;
+    assert_eq!(preview.secrets(), ["moved mine/dev/A null 1"]);
+    let undo = shop.post("admin", MOVES, request("shop/hidden/B", "shop/dev/")).await.undo_uri();
+    let shown = shop.get("dev", &undo).await;
+    assert_eq!(shown.secrets(), ["added shop/dev/B null null"]);
+    for outcome in [preview, shown, shop.undo("dev", &undo).await] {
+        let text = outcome.reply.text();
+        assert!(!text.contains("shop/hidden"), "{text}");
+    }
+}
+
+async fn vault(shop: &Shop, method: Method, path: &str, body: Value) -> Reply {
+    let token = shop.server.auth_header("demo/admin").await;
+    let headers = [("x-vault-token", token.split('"').nth(1).unwrap())];
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    shop.server.send(&method, &format!("/v1/kv/{path}"), &headers, body).await
+}
+
+async fn start_with_mount(requests: &[(&str, Value)]) -> Shop {
     let shop = Shop::start().await;
     let mount = "- !policy {id: kv, annotations: {kv/version: '2', kv/deletion: vault}}";
     shop.server.load_policy("demo", mount).await;
-    let token = shop.server.auth_header("demo/admin").await;
-    let vault = async |method: Method, path: &str, body: Value| {
-        let headers = [("x-vault-token", token.split('"').nth(1).unwrap())];
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        shop.server.send(&method, &format!("/v1/kv/{path}"), &headers, body).await
-    };
-    for (path, body) in [
+    for (path, body) in requests {
+        let reply = vault(&shop, Method::POST, path, body.clone()).await;
+        assert!(reply.status.is_success(), "{path}: {}", reply.text());
+    }
+    shop
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn destroying_a_kv_version_reaches_keys_that_were_renamed_returned_or_deleted() {
+    let put =
+        |value| json!({"data": {"a": 1, "renamed": value, "returned": value, "deleted": value}});
+    let shop = start_with_mount(&[("data/p", put("s3cret")), ("data/p", put("fresh"))]).await;
+    let deletion = shop.post("admin", "/folders/demo/kv/p", json!({"delete": ["deleted"]})).await;
+    shop.post("admin", MOVES, request("kv/p/renamed", "kv/p/new")).await.ok();
+    for (from, to, warnings) in [("kv/p/returned", "kv/q/", 1), ("kv/p/", "kv/r/", 0)] {
+        let moved = shop.post("admin", MOVES, request(from, to)).await;
+        assert_eq!(moved.ok()["warnings"].as_array().unwrap().len(), warnings);
+        shop.undo("admin", &moved.undo_uri()).await.ok();
+    }
+    let first = vault(&shop, Method::GET, "data/p?version=1", Value::Null).await.json();
+    assert_eq!(first["data"]["data"], json!({"a": 1, "new": "s3cret", "returned": "s3cret"}));
+
+    vault(&shop, Method::POST, "destroy/p", json!({"versions": [1]})).await;
+    shop.undo("admin", &deletion.undo_uri()).await.ok();
+    for key in ["new", "returned", "deleted"] {
+        assert_eq!(status(&shop, "admin", &format!("kv/p/{key}?version=1")).await, 404, "{key}");
+        assert_eq!(shop.value(&format!("kv/p/{key}")).await, b"fresh");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kv_path_takes_its_versions_types_and_deletions_along() {
+    let shop = start_with_mount(&[
         ("data/old", json!({"data": {"port": 1, "gone": "s3cret"}})),
         ("data/old", json!({"data": {"port": 2}})),
         ("data/old", json!({"data": {"port": 3, "host": "h"}})),
         ("delete/old", json!({"versions": [1]})),
         ("metadata/old", json!({"custom_metadata": {"team": "a"}})),
-    ] {
-        let reply = vault(Method::POST, path, body).await;
-        assert!(reply.status.is_success(), "{path}: {}", reply.text());
-    }
+    ])
+    .await;
     let read = async |name: &str| {
         let mut found = Vec::new();
         for path in ["metadata/_", "data/_?version=1", "data/_?version=2", "data/_"] {
-            let reply = vault(Method::GET, &path.replace('_', name), Value::Null).await;
+            let reply = vault(&shop, Method::GET, &path.replace('_', name), Value::Null).await;
             found.push((reply.status.as_u16(), reply.json()["data"].take()));
         }
         found

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deleters;
-use super::delta::{Delta, RowChange, Summary};
+use super::delta::{Delta, RowChange, Source, Summary};
 use super::rows::{declaring_policy, is_grant, subject};
 use crate::access::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
 use crate::model::effect::{Row, RowKey};
@@ -120,10 +120,15 @@ impl<'a> Authority<'a> {
     /// Whether the actor may see what the entry has done to the value of a variable, which may no longer exist.
     pub fn may_see_secret(&self, delta: &Delta, id: &ResourceId) -> bool {
         let Some(actor) = self.actor else { return true };
-        let folder = KvPath::of(id).map(|(path, _)| path.folder());
-        is_allowed(self.state, actor, "update", id)
-            || folder.is_some_and(|folder| self.governs_policy(&folder))
-            || self.governs_record(delta, id)
+        let may_see = |id: &ResourceId| {
+            is_allowed(self.state, actor, "update", id)
+                || KvPath::of(id).is_some_and(|(path, _)| self.governs_policy(&path.folder()))
+                || self.governs_record(delta, id)
+        };
+        match delta.secrets.get(id).map(|change| &change.source) {
+            Some(Source::Moved(from)) => may_see(id) && may_see(from),
+            Some(Source::Replaced(_)) | None => may_see(id),
+        }
     }
 
     /// The policy on which `update` is required today for a policy that the entry names.

@@ -156,7 +156,8 @@ impl Applied<'_> {
                 && (deleted.contains(key) || attached_row(self.before, key).is_none())
         };
         let attached = keys().filter(is_new).filter_map(attachment).collect();
-        let context = self.context(keys().filter(|key| !is_changed(&secrets, key)));
+        let mut context = self.context(keys().filter(|key| !is_changed(&secrets, key)));
+        context.extend(self.permits_after_move(&secrets));
         writes.extend(context.iter().map(|key| (key.clone(), Reverse(None))));
         writes.sort_unstable();
         writes.dedup_by(|(one, _), (other, _)| one == other);
@@ -192,6 +193,15 @@ impl Applied<'_> {
             }
         }
         context
+    }
+
+    /// If one of these is revoked, an undo must not give its role the same access under the old ID.
+    fn permits_after_move(&self, secrets: &BTreeMap<ResourceId, SecretChange>) -> Vec<RowKey> {
+        let moved = secrets.iter().filter(|(_, change)| matches!(change.source, Source::Moved(_)));
+        let resources: BTreeSet<_> =
+            moved.flat_map(|(id, _)| self.after.folders_over(id).chain([id])).collect();
+        let permits = resources.into_iter().flat_map(|id| self.after.permissions(id));
+        permits.map(|(key, _)| RowKey::Permission(key)).collect()
     }
 
     /// A role that gets its permit later must not be able to bring back what was deleted before.

@@ -32,7 +32,7 @@ use crate::model::journal::{Attachment, JournalEvent, MovedValues};
 use crate::model::kv::KvEvent;
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
-use crate::model::records::{Credential, Role};
+use crate::model::records::{Credential, PermissionKey, Role};
 use crate::rules::policy::removal_effects;
 use crate::rules::secret_move::{self, Pair};
 use crate::rules::{lost_bindings, mfa};
@@ -63,8 +63,10 @@ pub enum Conflict {
     SecretChanged(ResourceId),
     /// The earlier value of this secret can no longer be read.
     Destroyed(ResourceId),
-    /// This permit has followed a move and was then revoked, so the one that it replaced must not return.
+    /// This permit on moved secrets was revoked, and its role would get them back under their old IDs.
     Revoked(RowKey),
+    /// This secret was not part of a move, but is in a folder whose permits would move back.
+    NotMoved(ResourceId),
     /// The row lives on under another ID, to which this later entry has moved it.
     Moved(RowKey, LogIndex),
 }
@@ -452,14 +454,8 @@ impl<'a> Planner<'a> {
             changed.extend(subject(row).cloned());
         }
         changed.extend(secrets.keys().filter(|id| self.next.resource(id).is_none()).cloned());
-        let is_move = self.delta.moves().next().is_some();
-        for change in self.delta.changes.iter().filter(|_| is_move && changed.is_empty()) {
-            if let (RowKey::Permission(key), None) = (&change.key, &change.before)
-                && self.current.row(&change.key).is_none()
-                && self.current.role(&key.role).is_some()
-            {
-                self.plan.conflicts.insert(Conflict::Revoked(change.key.clone()));
-            }
+        if changed.is_empty() && self.delta.moves().next().is_some() {
+            self.check_access_after_move();
         }
         self.plan.conflicts.extend(changed.into_iter().map(Conflict::SecretChanged));
         self.plan.conflicts.extend(destroyed.into_iter().map(Conflict::Destroyed));
@@ -468,6 +464,30 @@ impl<'a> Planner<'a> {
         }
         (self.plan.secrets, self.plan.new_versions) = (secrets, events);
         Ok(())
+    }
+
+    /// Moving secrets back must not take back a revocation, or change the access to other secrets.
+    fn check_access_after_move(&mut self) {
+        let (current, next, delta) = (self.current, &self.next, self.delta);
+        for change in delta.changes.iter().filter(|change| change.after.is_some()) {
+            if let RowKey::Permission(PermissionKey { role, privilege, .. }) = &change.key
+                && current.row(&change.key).is_none()
+                && delta.moves().any(|(old, new)| {
+                    is_allowed(next, role, privilege, old)
+                        && !is_allowed(current, role, privilege, new)
+                })
+            {
+                self.plan.conflicts.insert(Conflict::Revoked(change.key.clone()));
+            }
+        }
+        let reverted = self.plan.changes.iter().flat_map(RowChange::rows).filter_map(subject);
+        let folders: BTreeSet<_> =
+            reverted.filter(|id| id.kind() == ResourceKind::Folder).collect();
+        for folder in folders {
+            let other =
+                current.variables_in(folder).find(|(id, _)| !delta.secrets.contains_key(*id));
+            self.plan.conflicts.extend(other.map(|(id, _)| Conflict::NotMoved(id.clone())));
+        }
     }
 
     /// A deleted secret that has been created again with a value must not leave its folder with a mix of both.

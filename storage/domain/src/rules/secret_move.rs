@@ -18,10 +18,13 @@ use crate::model::kv::KvPath;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::records::{Annotation, PermissionKey, SecretVersion};
 use crate::rules::folder_write::variable_after;
-use crate::rules::kv::place::{Place, controls_foreign_ca};
+use crate::rules::kv::place::{Place, cas_using, controls_foreign_ca};
 use crate::rules::kv::{self, KEYS_MAX};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
+
+/// Most changes of variables, permits and annotations in one move, which is not staged.
+const EVENTS_MAX: usize = 20_000;
 
 /// A variable whose secret moves, and the one that receives it.
 pub type Pair = (ResourceId, ResourceId);
@@ -62,7 +65,8 @@ pub fn plan(
     let mut planner = Planner { state, actor, plan: Plan::default() };
     for &source in sources {
         let destination = variable_after(to.account(), "", &new_identifier(from, to, source)?)?;
-        planner.add(source, destination)?;
+        planner.add(source, destination, sources)?;
+        planner.check_size()?;
     }
     planner.check_mounted_paths()?;
     if is_folder {
@@ -72,7 +76,12 @@ pub fn plan(
         for old in std::iter::once(from).chain(state.folders_in(from)) {
             let path = [to.identifier(), &old.identifier()[from.identifier().len()..]].concat();
             let new = folder::parse(to.account(), &path).ok().filter(|_| covers_the_same);
-            planner.move_permits(old, new.as_ref());
+            // The actor may not know of a subfolder whose secrets stay.
+            let is_concerned = || sources.iter().any(|source| covers(old, source));
+            if !planner.move_permits(old, new.as_ref()) && is_concerned() {
+                planner.plan.permits_left.insert(old.clone());
+            }
+            planner.check_size()?;
         }
     }
     let removals = sources.iter().map(|&id| Event::ResourceRemoved { resource: id.clone() });
@@ -104,7 +113,12 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn add(&mut self, source: &ResourceId, destination: ResourceId) -> Result<(), Rejection> {
+    fn add(
+        &mut self,
+        source: &ResourceId,
+        destination: ResourceId,
+        sources: &BTreeSet<&ResourceId>,
+    ) -> Result<(), Rejection> {
         let state = self.state;
         // Whoever can choose the new ID can choose one that they may read.
         for privilege in ["update", "execute"] {
@@ -127,9 +141,13 @@ impl Planner<'_> {
             && state.resource(&destination).is_some();
         if !is_declared {
             self.add_variable(&destination)?;
-        } else if state.secret(&destination).is_some() {
+        } else if state.secret(&destination).is_some() || sources.contains(&destination) {
             let (what, id) = ("variable".to_owned(), destination.identifier().to_owned());
             return Err(Rejection::Exists { what, id });
+        }
+        if let Some(ca) = cas_using(state, source).next() {
+            let reason = reason::variable_is_used_by_ca(source.identifier(), ca.identifier());
+            return Err(Rejection::Invalid(reason));
         }
         self.require_unmanaged(source)?;
         self.require_unmanaged(&destination)?;
@@ -141,7 +159,9 @@ impl Planner<'_> {
             });
             self.plan.events.extend(annotations);
         }
-        self.move_permits(source, (!is_declared).then_some(&destination));
+        if !self.move_permits(source, (!is_declared).then_some(&destination)) {
+            self.plan.permits_left.insert(source.clone());
+        }
         self.plan.pairs.push((source.clone(), destination));
         Ok(())
     }
@@ -177,9 +197,10 @@ impl Planner<'_> {
         KvPath::of(id).map_or(Ok(()), |(path, _)| Place::of(self.state, &path).require_unmanaged())
     }
 
-    /// The permits without a policy are those of the groups `readers` and `writers`, which each place has for itself.
-    fn move_permits(&mut self, old: &ResourceId, new: Option<&ResourceId>) {
-        let state = self.state;
+    /// Returns whether all declared permits follow. The others are those of the groups `readers` and `writers`, which
+    /// each place has for itself.
+    fn move_permits(&mut self, old: &ResourceId, new: Option<&ResourceId>) -> bool {
+        let (state, mut is_complete) = (self.state, true);
         for (key, row) in state.permissions(old) {
             let Some(policy) = row.policy else { continue };
             let target = new.map(|new| {
@@ -189,7 +210,7 @@ impl Planner<'_> {
             let may_load = |policy: &ResourceId| is_allowed(state, self.actor, "update", policy);
             let Some((new, target)) = target.filter(|(_, one)| may_load(&policy) && may_load(one))
             else {
-                self.plan.permits_left.insert(old.clone());
+                is_complete = false;
                 continue;
             };
             let moved = PermissionKey { resource: new.clone(), ..key.clone() };
@@ -199,6 +220,14 @@ impl Planner<'_> {
             self.plan.events.push(Event::PermissionRemoved { key });
             self.plan.declared_by.insert(policy);
         }
+        is_complete
+    }
+
+    fn check_size(&self) -> Result<(), Rejection> {
+        if self.plan.events.len() > EVENTS_MAX {
+            return Err(Rejection::Invalid(reason::move_too_large(EVENTS_MAX)));
+        }
+        Ok(())
     }
 
     /// Vault's clients could not read a path with more keys.
@@ -268,8 +297,9 @@ pub(crate) fn transfer(
     Ok(effects)
 }
 
-/// A KV path takes its versions, metadata and settings along if all of its keys move to a path that has none.
-fn transfer_paths(state: &State, pairs: &[Pair]) -> Vec<Effect> {
+/// The KV paths that take their versions, metadata and settings along, because all of their keys move to a path that has
+/// none. Each is given with its new path.
+fn whole_paths(state: &State, pairs: &[Pair]) -> BTreeMap<KvPath, KvPath> {
     let mut counts = BTreeMap::<(KvPath, KvPath), usize>::new();
     for (from, to) in pairs {
         if let Some(((old, key), (new, new_key))) = KvPath::of(from).zip(KvPath::of(to))
@@ -278,25 +308,43 @@ fn transfer_paths(state: &State, pairs: &[Pair]) -> Vec<Effect> {
             *counts.entry((old, new)).or_default() += 1;
         }
     }
+    counts.retain(|(old, new), count| {
+        state.kv_history(old).is_some()
+            && kv::variables(state, old).nth(*count).is_none()
+            && state.kv_history(new).is_none()
+            && kv::variables(state, new).all(|(_, id)| state.secret(id).is_none())
+    });
+    counts.into_keys().collect()
+}
+
+/// The folders of the KV paths whose earlier versions lose a key, because it moves to another path without them.
+pub fn divided_paths(state: &State, pairs: &[Pair]) -> BTreeSet<ResourceId> {
+    let whole = whole_paths(state, pairs);
+    let divided = pairs.iter().filter_map(|(from, to)| {
+        let (old, _) = KvPath::of(from)?;
+        let stays = KvPath::of(to).is_some_and(|(new, _)| new == old);
+        (!stays && state.kv_history(&old).is_some() && !whole.contains_key(&old))
+            .then(|| old.folder())
+    });
+    divided.collect()
+}
+
+fn transfer_paths(state: &State, pairs: &[Pair]) -> Vec<Effect> {
     let mut effects = Vec::new();
-    for ((old, new), count) in counts {
-        let is_whole = || kv::variables(state, &old).nth(count).is_none();
-        let is_vacant = || {
-            state.kv_history(&new).is_none()
-                && kv::variables(state, &new).all(|(_, id)| state.secret(id).is_none())
-        };
-        let Some(history) = state.kv_history(&old).filter(|_| is_whole() && is_vacant()) else {
-            continue;
-        };
-        effects.push(Effect::put(Row::KvHistory(new.clone(), history.clone())));
+    for (old, new) in whole_paths(state, pairs) {
+        if let Some(history) = state.kv_history(&old) {
+            effects.push(Effect::put(Row::KvHistory(new.clone(), history.clone())));
+            effects.push(Effect::Delete(RowKey::KvHistory(old.clone())));
+        }
         if let Some(lifecycle) = state.kv_lifecycle(&old) {
-            effects.push(Effect::put(Row::KvLifecycle(new, lifecycle.clone())));
+            effects.push(Effect::put(Row::KvLifecycle(new.clone(), lifecycle.clone())));
             effects.push(Effect::Delete(RowKey::KvLifecycle(old.clone())));
         }
-        if state.kv_trash(&old).is_some() {
-            effects.push(Effect::Delete(RowKey::KvTrash(old.clone())));
+        // Destroying a version must still reach its deleted keys, which keep their old IDs in the trash.
+        if let Some(trash) = state.kv_trash(&old) {
+            effects.push(Effect::put(Row::KvTrash(new, trash.clone())));
+            effects.push(Effect::Delete(RowKey::KvTrash(old)));
         }
-        effects.push(Effect::Delete(RowKey::KvHistory(old)));
     }
     effects
 }

@@ -264,6 +264,12 @@ reasons! {
     variable_is_managed(variable, annotation) =>
         "{variable} cannot be moved, because Conclave manages it through the annotation \
          {annotation}; declare it under the new ID instead";
+    variable_is_used_by_ca(variable, ca) =>
+        "{variable} cannot be moved, because the CA {ca} reads it; copy it, and change the \
+         annotation of the CA instead";
+    move_too_large(max) =>
+        "the move would change more than {max} permits and other records; move fewer secrets at \
+         a time";
     move_outside_source(variable, source) => "{variable} is not a secret of {source}";
     move_into_itself(source) =>
         "{source} cannot be moved into itself; specify a destination outside it";

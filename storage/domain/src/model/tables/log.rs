@@ -1068,9 +1068,10 @@ variants! {
                 name: "secret-restored", history: true, revokes: false, scope: Resource(resource),
                 shows: [resource, version],
             },
-            JournalEvent::Moved { from, to } => {
+            // Those who see the new ID may not be allowed to see the old one, whose removal is an event of its own.
+            JournalEvent::Moved { to, .. } => {
                 name: "secret-moved", history: true, revokes: false, scope: Resource(to),
-                shows: [resource = to, from],
+                shows: [resource = to],
             },
             JournalEvent::Destroyed(resource, version) => {
                 name: "secret-destroyed", history: true, revokes: true, scope: Resource(resource),

@@ -1,7 +1,7 @@
 //! A log entry adds one version to each path whose keys it changes, whatever its command.
 #![expect(clippy::wildcard_enum_match_arm, reason = "most events and rows do not concern paths")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::lifecycle::{self, Step};
 use super::paths::{is_versioned, mount, own_settings, variables};
@@ -31,6 +31,10 @@ struct Change<'a> {
     deleted: BTreeMap<&'a str, Version>,
     /// The keys whose variables were restored, each with the entry in whose trash it was.
     restored: BTreeMap<&'a str, LogIndex>,
+    /// The old and the new name of each key that was renamed within the path.
+    renamed: Vec<(&'a str, &'a str)>,
+    /// The keys that an undo has moved back from another path.
+    returned: BTreeSet<&'a str>,
     custom_metadata: Option<&'a BTreeMap<String, String>>,
     step: Step<'a>,
 }
@@ -113,11 +117,19 @@ fn changes<'a>(
                     changes.entry(path).or_default().restored.insert(key, undone);
                 }
             }
-            // Like a variable from the trash, it has earlier versions that no version of this path contains.
-            Event::Journal(JournalEvent::Moved { to, .. }) if state.secret(to).is_some() => {
-                replace(to, None);
-                if let Some((path, key)) = KvPath::of(to) {
-                    changes.entry(path).or_default().restored.insert(key, LogIndex::default());
+            Event::Journal(JournalEvent::Moved { from, to }) if state.secret(to).is_some() => {
+                let Some((path, key)) = KvPath::of(to) else { continue };
+                let old_key = KvPath::of(from).filter(|(old, _)| *old == path).map(|(_, key)| key);
+                let change = changes.entry(path).or_default();
+                if let Some(old_key) = old_key {
+                    change.renamed.push((old_key, key));
+                    continue;
+                }
+                // Like a variable from the trash, it comes with earlier versions.
+                change.replaced.entry(key.to_owned()).or_insert(None);
+                change.restored.insert(key, LogIndex::default());
+                if undone != LogIndex::default() {
+                    change.returned.insert(key);
                 }
             }
             Event::Kv(KvEvent::Written(path, number)) => {
@@ -210,6 +222,16 @@ impl<'a> Change<'a> {
         if let Some(metadata) = self.custom_metadata {
             history.custom_metadata = Some(metadata.clone());
         }
+        // The earlier versions keep a renamed key, so that deleting or destroying one of them still reaches its value.
+        for (old, new) in &self.renamed {
+            self.deleted.remove(old);
+            for replaced in history.versions.iter_mut().map(|version| &mut version.replaced) {
+                replaced.remove(*new);
+                if let Some(previous) = replaced.remove(*old) {
+                    replaced.insert((*new).to_owned(), previous);
+                }
+            }
+        }
         if state.feature_level() >= FOLDERS {
             self.forget_predecessors(state, path, &mut history);
             for (key, newest) in &self.deleted {
@@ -222,7 +244,10 @@ impl<'a> Change<'a> {
         }
         let is_written = self.written.is_some();
         let step = Step {
-            adds_version: is_written || !self.replaced.is_empty() || !self.deleted.is_empty(),
+            adds_version: is_written
+                || !self.replaced.is_empty()
+                || !self.deleted.is_empty()
+                || !self.renamed.is_empty(),
             is_written,
             restores: !self.restored.is_empty(),
             ..self.step
@@ -242,6 +267,7 @@ impl<'a> Change<'a> {
             let Some(secret) = state.secret(&id) else { continue };
             if let Some(entry) = self.restored.get(key.as_str())
                 && state.feature_level() >= VAULT_MIGRATION
+                && !self.returned.contains(key.as_str())
             {
                 let trash = state.kv_trash(path).into_iter().flat_map(|trash| &trash.0);
                 let values = trash.filter(|value| value.entry == *entry && value.variable == id);

@@ -242,20 +242,27 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Whether a CA that the subject may not change takes its key or chain from a variable, which can be in any path.
+/// Whether a CA that the subject may not change takes its key or chain from a variable.
 pub(crate) fn controls_foreign_ca(
     state: &State,
     subject: Subject<'_>,
     variable: &ResourceId,
 ) -> bool {
+    cas_using(state, variable).any(|ca| !is_allowed(state, subject, "update", ca))
+}
+
+/// The webservices of the CAs that take their key or chain from a variable, which can be in any path.
+pub(crate) fn cas_using<'a>(
+    state: &'a State,
+    variable: &'a ResourceId,
+) -> impl Iterator<Item = &'a ResourceId> {
     state
         .ids_with_prefix(variable.account(), ResourceKind::Webservice, SETTINGS_PREFIX)
         .filter(|id| CaId::of_webservice(id).is_some())
-        .any(|ca| {
+        .filter(move |ca| {
             let annotations = Annotations::of(state, ca);
             CA_VARIABLE_ANNOTATIONS
                 .iter()
                 .any(|name| annotations.text(name) == Some(variable.identifier()))
-                && !is_allowed(state, subject, "update", ca)
         })
 }
