@@ -86,7 +86,10 @@ export function toBase64(content) {
 }
 
 /** Stores a first value, and creates its secret if necessary. @param {string} name @param {Uint8Array | string} value */
-export const storeValue = (name, value) => changeFolder(parentOf(name), { values: { [baseName(name)]: toBase64(value) }, base64: true });
+export function storeValue(name, value, description = '') {
+  const key = baseName(name);
+  return changeFolder(parentOf(name), { values: { [key]: toBase64(value) }, base64: true, descriptions: description ? { [key]: description } : undefined });
+}
 
 /** Such as "Imported 3 secrets; 1 unchanged." @param {string} verb @param {FolderChangeResult} result */
 export function summarize(verb, { keys }, where = '') {

@@ -11,8 +11,6 @@ import { replaceValue, secretId, valueBody } from '../lib/secrets.js';
 import { session } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
-const DECLARED = 'A secret with a description is declared in policy.';
-
 /** The folder of a secret, with that key if it exists. @param {string} name */
 function useFolderOf(name) {
   const settled = useDebounced(name);
@@ -35,8 +33,8 @@ export function NewSecret({ address: { query } }) {
   const isComplete = name !== '' && !name.endsWith('/');
   const lookup = useFolderOf(isComplete ? name : '');
   const mayDeclare = Boolean(session.value?.sees.creates);
-  // Only a policy can set a description, or declare a secret at the top level or in a place that Conclave manages.
-  const folder = !annotations && draft.attempted !== name && lookup.folder?.can_create ? lookup.folder : undefined;
+  // Only a policy can declare a secret at the top level or in a place that Conclave manages.
+  const folder = draft.attempted !== name && lookup.folder?.can_create ? lookup.folder : undefined;
   const needsLoad = isComplete && lookup.isCurrent && !folder;
   const change = usePolicyChange(needsLoad && mayDeclare ? [{ op: 'declare', id: secretId(name), annotations }] : []);
   const exists = folder ? folder.keys.length > 0 : change.isReady && !change.created.length;
@@ -59,7 +57,7 @@ export function NewSecret({ address: { query } }) {
     }
   }
   async function create() {
-    await (folder ? storeValue(name, draft.value.file?.bytes ?? draft.value.text).finally(lookup.again) : declare());
+    await (folder ? storeValue(name, draft.value.file?.bytes ?? draft.value.text, draft.description).finally(lookup.again) : declare());
     discard();
     go(link('secret', name));
   }
@@ -87,7 +85,7 @@ export function NewSecret({ address: { query } }) {
         ${h(PathField, { label: 'Name', hint, required: true, value: draft.name, onChange: (typed) => update({ name: typed }) })}
         ${isTaken && html`<p class="callout bad" role="alert">${linkTo(name)} already exists. Open it to set a new value, or choose another name.</p>`}
         ${h(ValueField, { label: 'Value', value: draft.value, onChange: (value) => update({ value }) })}
-        ${mayDeclare && h(Field, { label: 'Description (optional)', hint: DECLARED, value: draft.description, onChange: (description) => update({ description }) })}
+        ${h(Field, { label: 'Description (optional)', value: draft.description, onChange: (description) => update({ description }) })}
         ${h(Result, { of: action })}
         ${draft.declared && !action.isBusy &&
         html`<p class="callout warn">${linkTo(draft.declared)} was created, but saving its value failed. Submit the form again to retry.</p>`}

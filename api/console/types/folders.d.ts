@@ -23,6 +23,7 @@ interface FolderKey {
 interface FolderChange {
   values?: Record<string, string>;
   base64?: boolean;
+  descriptions?: Record<string, string>;
   file?: { name: string; format?: string; content: string };
   copy?: Record<string, string>;
   delete?: string[];

@@ -73,16 +73,34 @@ await inBrowser(async (browser) => {
       await sees(page, refusal);
       assert.ok(await button(page, 'Create secret').isDisabled());
     }
-    await field('Name').fill('shop/resumed');
-    await field('Description (optional)').fill('Declared in policy');
-    await sees(page, 'YAML for policy shop');
-    await page.route('**/api/secrets/**', (route) => route.abort(), { times: 1 });
-    await button(page, 'Create secret').click();
-    await sees(page, 'was created, but saving its value failed');
+    await link(page, 'Cancel').click();
+
+    // A secret outside any folder is declared first, and then gets its value.
+    const top = await browser.openAs(admin, '#/new-secret', { meetsErrors: true });
+    await top.getByRole('textbox', { name: 'Value', exact: true }).fill('kept-value');
+    await top.getByRole('textbox', { name: 'Name', exact: true }).fill('resumed');
+    await sees(top, 'YAML for policy root');
+    await top.route('**/api/secrets/**', (route) => route.abort(), { times: 1 });
+    await button(top, 'Create secret').click();
+    await sees(top, 'was created, but saving its value failed');
+    await visit(top, 'new-secret');
+    await button(top, 'Create secret').click();
+    await heading(top, 'resumed').waitFor();
+    assert.equal(await read('resumed'), 'kept-value');
+    await top.context().close();
+  });
+  await test('a secret with a description belongs to no policy file', async () => {
+    await load('- !policy described', 'shop');
     await visit(page, 'new-secret');
+    await field('Name').fill('shop/described/KEY');
+    await field('Value').fill('kept-value');
+    await field('Description (optional)').fill('Rotated by hand');
+    await sees(page, 'The secret is added to');
     await button(page, 'Create secret').click();
-    await heading(page, 'shop/resumed').waitFor();
-    assert.equal(await read('shop/resumed'), 'kept-value');
+    await heading(page, 'shop/described/KEY').waitFor();
+    await api('PUT', `/policies/${account}/policy/shop%2Fdescribed`, '- !group readers');
+    assert.equal(await read('shop/described/KEY'), 'kept-value');
+    assert.match(await resource('shop/described/KEY'), /Rotated by hand/);
   });
   await test('a value that someone else sets during the creation is not overwritten', async () => {
     await visit(page, 'new-secret');
