@@ -25,6 +25,8 @@ use crate::terminal::output::{OutputFormat, shell_word, with_hint};
 /// Variables in these places configure Conclave, so write access to a folder does not allow adding them.
 const MANAGED_PATHS: [&str; 2] = ["conjur/", "data/dynamic/"];
 
+const LIST_HINT: &str = "Check the name with `conclave secret list`, or with the `list` command of `user`, `group` or `app`.";
+
 /// The options of every command that generates policy.
 #[derive(Debug, Args)]
 pub(crate) struct EditArgs {
@@ -243,7 +245,7 @@ impl Load {
         // A dry run has no error codes, so only Conjur's message identifies a missing record.
         if failure.exit == Exit::Refused && failure.message.contains("' not found in account '") {
             failure.exit = Exit::NotFound;
-            return Err(with_hint(&failure, "Check the ID with `conclave list`."));
+            return Err(with_hint(&failure, LIST_HINT));
         }
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
             failure = with_hint(&failure, self.permission_hint(session).await);

@@ -239,6 +239,10 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         && !args.dry_run
         && input::is_interactive();
     let mut response = send(args.dry_run || asks).await?;
+    if asks && response.status.is_server_error() {
+        let hint = "The preview failed, and nothing was changed. To skip the preview, add --yes.";
+        return Err(output::with_hint(&response.to_failure(), hint));
+    }
     if asks && response.status.is_success() {
         impact::confirm(&branch, &parse_response(&response.body)?)?;
         response = send(false).await?;
