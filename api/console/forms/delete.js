@@ -1,4 +1,4 @@
-// Deletes a secret, a policy or a role.
+// Deletes a secret or a policy.
 
 import { go, link } from '../lib/address.js';
 import { useAction, usePausedRefreshes } from '../lib/api.js';
@@ -12,8 +12,7 @@ import { h, html, useState } from '../lib/ui.js';
 /** @param {string} kind */
 function describe(kind) {
   if (kind === 'variable') return { title: 'Delete secret', list: link('secrets'), scope: 'all versions of the secret' };
-  const list = kind === 'policy' ? link('policies') : link('identities', kind);
-  return { title: `Delete ${kind}`, list, scope: `the ${kind} and everything that it owns` };
+  return { title: 'Delete policy', list: link('policies'), scope: 'the policy and everything that it owns' };
 }
 
 /** A secret that no policy declares can be deleted without a policy load. @param {Resource} resource */
