@@ -32,6 +32,7 @@ const PAGES = [
   { name: 'policy', of: 'policies', load: async () => (await import('./pages/policy.js')).Policy },
   { name: 'history', title: 'History', icon: 'clock', needs: 'policies', isForWriters: true, load: async () => (await import('./pages/history.js')).History },
   { name: 'audit', title: 'Audit', icon: 'audit', needs: 'audit', load: async () => (await import('./pages/audit.js')).Audit },
+  { name: 'review', title: 'Access review', icon: 'check', needs: 'audit', load: async () => (await import('./pages/review.js')).Review },
   { name: 'cluster', title: 'Cluster', icon: 'cluster', needs: 'cluster', load: async () => (await import('./pages/cluster.js')).Cluster },
   { name: 'leases', title: 'Leases', icon: 'server', needs: 'leases', load: async () => (await import('./pages/leases.js')).Leases },
   { name: 'certificates', title: 'Certificates', icon: 'certificate', needs: 'certificates', load: async () => (await import('./pages/certificates.js')).Certificates },

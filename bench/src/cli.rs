@@ -82,6 +82,8 @@ enum Command {
     Revocation(FigureArgs<revocation::Sizes>),
     /// Measure the disk space, searches, restarts and joins with 10,000,000 audit records, on one voter.
     Audit(FigureArgs<audit::storage::Sizes>),
+    /// Measure how the time of an access review grows to 5,000 roles and 1,000,000 audit records, on one voter.
+    Review(FigureArgs<audit::review::Sizes>),
     /// Measure reads at followers, and what they cost the leader.
     Followers(FigureArgs<audit::followers::Sizes>),
     /// Measure the CPU time of an idle node, alone and in a cluster.
@@ -346,6 +348,10 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::Audit(args) => {
             let run = audit::storage::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Review(args) => {
+            let run = audit::review::run(args.sizes, args.server.as_deref(), &scratch, say);
             args.report(arguments.json, Box::pin(run)).await
         }
         Command::Followers(args) => {

@@ -3,7 +3,7 @@
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { Field, useDebounced } from '../lib/form.js';
-import { Card, Command, Icon, IdLink, PAGE, Pages, counted, quoted, shown, soft, split, table } from '../lib/parts.js';
+import { Card, Command, Icon, IdLink, PAGE, Pages, Tag, counted, quoted, shown, soft, split, table } from '../lib/parts.js';
 import { hasPolicyPrivilege } from '../lib/secrets.js';
 import { account, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
@@ -36,7 +36,7 @@ export function AccessCard({ address: { rest: name, query }, secret }) {
     return html`<button type="button" class="small danger" aria-label="Revoke ${split(role).join(' ')}" onClick=${() => setRevoking(role)}>Revoke</button>`;
   }
   /** @param {Access['roles'][0]} one */
-  const cells = (one) => [h(IdLink, { id: one.role }), h(Chain, one), declaredIn(one), ...(mayRevoke ? [revokeButton(one)] : [])];
+  const cells = (one) => [h(Holder, one), h(Chain, one), declaredIn(one), ...(mayRevoke ? [revokeButton(one)] : [])];
   /** @param {Access} access */
   const show = ({ count, roles }) => [
     count === 0 && html`<p>This secret did not exist at that time.</p>`,
@@ -68,6 +68,13 @@ export function AccessCard({ address: { rest: name, query }, secret }) {
 
 /** @param {Access['roles'][0]} access */
 const declaredIn = ({ chain }) => [...new Set(chain.flatMap(({ policy }) => (policy ? split(policy)[1] : [])))].join(', ');
+
+/** @param {Access['roles'][0]} props */
+function Holder({ role, is_disabled: isDisabled }) {
+  const isMapped = /^[^:]*:group:conjur\/authn-.*\/groups\//.test(role);
+  return html`${h(IdLink, { id: role })} ${isDisabled && h(Tag, { tone: 'bad' }, 'disabled')}
+    ${isMapped && html`<div class="hint">Its members are named at each login, and are not listed here.</div>`}`;
+}
 
 /** @param {Access['roles'][0]} props */
 function Chain({ chain, is_partly_hidden: isHidden, is_truncated: isTruncated, has_other_chains: hasOthers }) {

@@ -12,7 +12,7 @@ import { useReauthentication } from './reauthentication.js';
 /**
  * @typedef {{items: KnownSecret[], deleted_variables?: KnownSecret[], untraced_variables?: KnownSecret[],
  *   omits_copies?: boolean, users_to_verify: string[], roles_to_review?: string[],
- *   authenticators_to_review?: string[], next: number | null, has_gaps: boolean, audited_since: string | null}} OffboardingPage
+ *   authenticators_to_review?: string[], next: number | null, has_gaps: boolean, late_members?: number, audited_since: string | null}} OffboardingPage
  */
 
 /** In the order of rotation. */
@@ -112,6 +112,7 @@ async function loadReport(name, signal) {
     doubts: [
       pages.some((page) => page.audited_since !== null) && 'older audit records have been deleted',
       pages.some((page) => page.has_gaps) && 'a node has lost audit records',
+      pages.some((page) => page.late_members) && 'the audit records of a cluster member may not have arrived',
       pages.some((page) => page.omits_copies) && 'finding copies requires the update privilege on the root policy',
     ].filter(Boolean),
   };

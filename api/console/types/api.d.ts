@@ -69,6 +69,7 @@ interface Access {
   roles: {
     role: string;
     chain: { grant: 'member' | 'owner' | 'permit'; of: string; policy: string | null }[];
+    is_disabled?: boolean;
     is_partly_hidden: boolean;
     /** The chain is longer than the server shows. */
     is_truncated: boolean;

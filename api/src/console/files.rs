@@ -114,6 +114,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/overview.js",
     "pages/policy.js",
     "pages/requests.js",
+    "pages/review.js",
     "pages/secret.js",
     "pages/secrets.js",
     "vendor.js",

@@ -2,6 +2,7 @@
 
 use conclave_api_types::authn::{IssuedSessionKey, LoginCode};
 use conclave_api_types::mfa::{FactorAnswer, FactorList, FactorPrompt};
+use conclave_api_types::review::ReviewPage;
 use conclave_api_types::users::{
     InvitationAcceptance, InvitedUser, IssuedInvitation, OffboardingPage, UserChange, UserStatus,
 };
@@ -80,6 +81,14 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .query("before", Number, "The value of `next` from the previous page")
         .responds(200, json::<OffboardingPage>(), "One page, from the newest records to the oldest")
+        .errors([403, 404, 422]),
+        operation(
+            "audit.review",
+            "List all users and hosts with the permits that they have not used",
+        )
+        .query("unused_for", Number, "The period in seconds, up to 10 years. Defaults to 90 days")
+        .query("cursor", Text, "The value of `next` from the previous page")
+        .responds(200, json::<ReviewPage>(), "One page. Continue until `next` is null")
         .errors([403, 404, 422]),
     ]
 }

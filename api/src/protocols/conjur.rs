@@ -109,6 +109,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::audit::records::show),
     route!(GET "/offboarding/:account/*id", Token Read, "audit" "list", "audit.offboarding"
         => routes::audit::offboarding::show),
+    route!(GET "/review/:account", Token Read, "audit" "list", "audit.review"
+        => routes::audit::review::show),
     route!(GET "/history", Token Read, "audit" "list", "audit.history"
         => routes::audit::history::show),
     route!(GET "/audit/resources/*id", Token Read, "audit" "list", "audit.resources"

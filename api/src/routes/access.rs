@@ -12,6 +12,7 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::access::{GrantStep, RoleAccess, TemporaryGrant};
 use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::access::{Access, Grant, GrantKind};
+use conclave_domain::model::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_domain::types::time::{LogIndex, Timestamp};
@@ -121,11 +122,16 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         }
         body.extend_from_slice(b",\"roles\":");
         let page = access.roles().skip(offset).take(limit);
-        write_array(
-            &mut body,
-            page.map(|role| document(access, role, is_shown, at.is_some())),
-            budget,
-        )?;
+        let is_disabled = |role: &RoleId| {
+            at.is_none()
+                && state.credential(role).is_some_and(Credential::is_disabled)
+                && rbac::is_visible(state, viewer, role)
+        };
+        let documents = page.map(|role| RoleAccess {
+            is_disabled: is_disabled(role),
+            ..document(access, role, is_shown, at.is_some())
+        });
+        write_array(&mut body, documents, budget)?;
         body.push(b'}');
         Ok(body)
     })?;
@@ -171,6 +177,7 @@ fn document(
         chain,
         is_partly_hidden: !is_whole && !is_truncated,
         is_truncated,
+        is_disabled: false,
         has_other_chains: is_whole && access.has_other_chains(role),
     }
 }

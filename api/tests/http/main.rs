@@ -61,6 +61,7 @@ mod policies;
 mod provider_quirks;
 mod random_requests;
 mod requests;
+mod review;
 mod revocation;
 mod scenario;
 mod second_factors;

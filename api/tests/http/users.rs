@@ -63,14 +63,8 @@ async fn set(server: &TestServer, actor: &str, name: &str, value: &str) {
     succeed(server, actor, Method::POST, &format!("/secrets/demo/variable/{name}"), value).await;
 }
 
-/// Puts all audit records so far into the chain.
-fn ship_audit_records(server: &TestServer) {
-    let records: Vec<_> = server.audit_records().iter().map(Value::to_string).collect();
-    server.append_audit_records(&records);
-}
-
 async fn known_secrets(server: &TestServer) -> Vec<String> {
-    let page = succeed(server, "auditor", Method::GET, "/offboarding/demo/carol", "").await.json();
+    let page = report_for(server, "auditor").await;
     assert_eq!((&page["next"], &page["has_gaps"]), (&Value::Null, &json!(false)));
     let text = |item: &Value| format!("{} {}", item["kind"], item["id"]).replace('"', "");
     page["items"].as_array().unwrap().iter().map(text).collect()
@@ -168,7 +162,6 @@ async fn report_lists_exactly_what_the_user_has_seen_until_it_is_replaced() {
     server.clock.advance(Duration::from_secs(1));
     set(&server, "admin", "rotated", "second").await;
     set(&server, "admin", "same", "first").await;
-    ship_audit_records(&server);
     let expected = [
         "host-factory-token demo:host_factory:hf",
         "host-api-key demo:host:apps/shop",
@@ -205,14 +198,18 @@ async fn report_names_invited_users_survives_a_deletion_and_refuses_an_unknown_n
     assert_eq!(set_disabled(&server, "admin", "carol", true).await.status, 200);
     server.clock.advance(Duration::from_secs(1));
     set(&server, "admin", "rotated", "second").await;
-    ship_audit_records(&server);
-    let report = async |name: &str| {
-        server.send_as("demo/auditor", &Method::GET, &format!("/offboarding/demo/{name}"), "").await
-    };
-    assert_eq!(report("carol").await.json()["users_to_verify"], json!(["demo:user:sam@apps"]));
+    assert_eq!(
+        report_for(&server, "auditor").await["users_to_verify"],
+        json!(["demo:user:sam@apps"])
+    );
     succeed(&server, "admin", Method::PATCH, ROOT, "- !delete {record: !user carol}").await;
     assert_eq!(known_secrets(&server).await, ["variable demo:variable:written"]);
-    assert_eq!(report("carl").await.status, 404);
+    let header = server.auth_header("demo/auditor").await;
+    server.ship_audit_records();
+    let unknown = server
+        .send(&Method::GET, "/offboarding/demo/carl", &[("authorization", &header)], "")
+        .await;
+    assert_eq!(unknown.status, 404);
 }
 
 #[tokio::test]
@@ -340,7 +337,7 @@ async fn invitation_says_whether_the_console_will_refuse_the_password() {
 }
 
 async fn report_for(server: &TestServer, actor: &str) -> Value {
-    succeed(server, actor, Method::GET, "/offboarding/demo/carol", "").await.json()
+    server.report_as(actor, "/offboarding/demo/carol").await
 }
 
 fn names(items: &Value) -> Vec<&str> {
@@ -363,7 +360,6 @@ async fn report_follows_values_that_are_moved_deleted_or_created_again() {
     succeed(&server, "admin", Method::POST, ROOT, "[!variable same, !variable written]").await;
     set(&server, "admin", "same", "same").await;
     set(&server, "admin", "written", "new").await;
-    ship_audit_records(&server);
     for (actor, current) in [("admin", vec!["forbidden", "same"]), ("auditor", vec!["same"])] {
         let page = report_for(&server, actor).await;
         assert_eq!(names(&page["items"]), current);
@@ -395,7 +391,6 @@ async fn report_names_values_that_it_cannot_trace_and_omits_public_settings() {
     for version in 0..20 {
         set(&server, "admin", "rotated", &version.to_string()).await;
     }
-    ship_audit_records(&server);
     let page = report_for(&server, "admin").await;
     assert_eq!(names(&page["items"]), ["conjur/authn-oidc/wiki/client-secret"]);
     assert_eq!(names(&page["untraced_variables"]), ["rotated"]);
@@ -421,7 +416,6 @@ async fn report_lists_the_hosts_that_the_users_tokens_have_enrolled() {
             .status,
         200
     );
-    ship_audit_records(&server);
     assert_eq!(
         known_secrets(&server).await,
         ["host-api-key demo:host:hers", "host-api-key demo:host:idle"]
@@ -458,4 +452,14 @@ async fn report_without_the_audit_webservice_is_only_for_those_who_could_declare
         let reply = server.send_as(actor, &Method::GET, "/offboarding/demo/carol", "").await;
         assert_eq!(reply.status, status, "{actor}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_says_when_records_have_not_reached_the_trail() {
+    let server = TestServer::new();
+    server.load_policy("demo", POLICY).await;
+    assert_eq!(report_for(&server, "admin").await["late_members"], 0);
+    set(&server, "carol", "written", "hers").await;
+    let page = succeed(&server, "admin", Method::GET, "/offboarding/demo/carol", "").await.json();
+    assert_eq!((&page["items"], &page["late_members"]), (&json!([]), &json!(1)));
 }

@@ -19,11 +19,15 @@ pub struct Access {
 
 /// A role and the grants that give it the privilege.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the response")]
 pub struct RoleAccess {
     /// A shortest chain of grants, from the role to the resource.
     pub chain: Vec<GrantStep>,
     /// Whether other grants also give the privilege.
     pub has_other_chains: bool,
+    /// Whether the role is a disabled user or host. It is not reported for the past, or for a role that is not visible.
+    #[serde(default)]
+    pub is_disabled: bool,
     /// Whether part of the chain is omitted because it is not visible to the caller.
     pub is_partly_hidden: bool,
     /// Whether the chain was truncated because of its length.

@@ -29,6 +29,7 @@ pub mod policies;
 pub mod policy_edits;
 pub mod requests;
 pub mod resources;
+pub mod review;
 pub mod secret_ids;
 pub mod status;
 pub mod time;

@@ -81,6 +81,9 @@ pub struct OffboardingPage {
     pub next: Option<u64>,
     /// Whether records in this section were lost.
     pub has_gaps: bool,
+    /// On the first page, the number of members that may have audit records that have not reached the trail.
+    #[serde(default)]
+    pub late_members: usize,
     /// On the last page, the time of the oldest retained record, if the user existed before it.
     pub audited_since: Option<String>,
 }

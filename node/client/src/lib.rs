@@ -65,6 +65,7 @@ pub use commands::resources::{
     CheckArgs, ExistsArgs, ExitCodeArgs, IdArg, ListArgs, PermittedRolesArgs, PubkeysCommand,
     ResourceCommand, check, list, pubkeys, resource,
 };
+pub use commands::review::{ReviewArgs, review};
 pub use commands::run::{RunArgs, run};
 pub use commands::status::status;
 pub use commands::variable::{VariableCommand, VariableGetArgs, variable};

@@ -170,6 +170,15 @@ Examples:
   conclave access policy:app update         # show who can update the policy
   conclave access app/db/password --at 7d   # show who could read the secret a week ago")]
     Access(client::AccessArgs),
+    /// List all users and applications with their last login and unused permits.
+    #[command(after_help = "\
+Examples:
+  conclave review
+  conclave review --unused-for 30d
+  conclave review --format csv > review.csv
+
+The use of a permit is \"unknown\" if the audit trail cannot rule it out.")]
+    Review(client::ReviewArgs),
     /// Show what changed between two points in time.
     #[command(after_help = "\
 Examples:
@@ -316,6 +325,7 @@ async fn dispatch(
         Command::Check(args) => client::check(args, output).await?,
         Command::Diff(args) => client::diff(args, output).await?,
         Command::Access(args) => client::access(args, output).await?,
+        Command::Review(args) => client::review(args, output).await?,
         Command::Grant(args) => client::grant(args, output).await?,
         Command::Revoke(args) => client::revoke(args, output).await?,
         Command::App(command) => client::app(command, output).await?,

@@ -33,6 +33,7 @@ mod readiness;
 mod recovery;
 mod reports;
 mod retries;
+mod review;
 mod run_command;
 mod secret_folders;
 mod secret_input;

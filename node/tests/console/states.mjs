@@ -15,6 +15,7 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
     ['policies', 'Policy', markup, 'No policies found.', 'branches/'],
     ['policy/root', 'root', markup, 'The policy root does not exist', 'resources/'],
     ['audit', 'Audit', 'Export as JSON Lines', 'read privilege on the webservice conjur/audit', 'audit'],
+    ['review', 'Access review', 'Permits not used', 'read privilege on the webservice conjur/audit', 'review/'],
     ['cluster', 'Cluster', 'Leader: n1 (term', 'read privilege on the webservice conjur/cluster', 'cluster'],
     ['certificates', 'Certificates', `www.${id}.example`, 'No certificates found.', 'certificates/'],
     ['authenticators', 'Authentication methods', markup, 'No authenticators found', 'authenticators'],

@@ -71,6 +71,11 @@ impl StoredRecord {
         serde_json::from_str(text).ok()
     }
 
+    /// The first subject of this name.
+    pub fn field(&self, wanted: &str) -> Option<&str> {
+        self.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
     /// Whether the caller or the subject belongs to the account.
     pub fn concerns(&self, account: &AccountName) -> bool {
         let subjects = self.subject.iter().map(|(name, value)| (&**name, &**value));

@@ -68,7 +68,7 @@ pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
 }
 
 /// As [`authorize`]. While the webservice does not exist, it also admits the roles that could declare it for themselves.
-pub(super) fn authorize_offboarding(call: &mut RequestContext) -> Result<Access, ApiError> {
+pub(super) fn authorize_report(call: &mut RequestContext) -> Result<Access, ApiError> {
     let root = root_policy(&call.caller()?.account);
     let could_declare = call.with_view(|view, caller| {
         Ok(view.state.resource(&audit_resource(&caller.account)).is_none()

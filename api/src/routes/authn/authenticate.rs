@@ -13,13 +13,13 @@ use conclave_api_types::mfa;
 use conclave_authn::{
     AcceptsSessionKeys, Attempt, Denied, Registry, SessionKeyLogin, UNKNOWN_ROLE,
 };
-use conclave_domain::types::id::{Id, ResourceKind, RoleId};
+use conclave_domain::types::id::{ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
 
 use super::{
-    attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
-    set_audit_user_if_known,
+    attempted_role, authn_event, check_failure_limit, name_mapped_groups, name_verified_role,
+    normalize_failure_key, set_audit_user_if_known,
 };
 
 /// The media type of a compact JWT.
@@ -69,10 +69,7 @@ pub(crate) async fn authenticate_attempt(
     set_audit_role(call, attempt, &role);
     if let Some(event) = call.audit_events.first_mut() {
         name_verified_role(event, &who, &role);
-        if !call.token_groups.is_empty() {
-            let groups: Vec<&str> = call.token_groups.iter().map(Id::identifier).collect();
-            event.subject.push(("groups".into(), groups.join(",")));
-        }
+        name_mapped_groups(event, &call.token_groups);
     }
     Ok(role)
 }

@@ -141,6 +141,14 @@ pub(super) fn name_verified_role(event: &mut AuditEvent, attempted: &str, role: 
     event.user = Some(role);
 }
 
+/// Adds the groups that a login has mapped, unless the event has them already.
+pub(super) fn name_mapped_groups(event: &mut AuditEvent, groups: &[RoleId]) {
+    if !groups.is_empty() && !event.subject.iter().any(|(name, _)| name == "groups") {
+        let groups: Vec<&str> = groups.iter().map(RoleId::identifier).collect();
+        event.subject.push(("groups".into(), groups.join(",")));
+    }
+}
+
 /// The audit event of a login attempt. The user is unknown until the role is known to exist.
 pub(super) fn authn_event(
     operation: &'static str,

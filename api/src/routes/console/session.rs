@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::routes::authn::name_mapped_groups;
 use conclave_api_core::console::session::{Session, is_from_page};
 use conclave_api_core::console::ways::{OIDC, PASSWORD, ways_in};
 use conclave_api_core::credentials::access_token::VerifiedToken;
@@ -112,6 +113,10 @@ pub(super) async fn document(
     session: &Session,
 ) -> Result<ConsoleSession, ApiError> {
     let caller = verify(call, logins, session).await?;
+    // A directory is asked for the groups only once the session exists.
+    if let Some(event) = call.audit_events.first_mut().filter(|event| event.operation == "login") {
+        name_mapped_groups(event, &caller.groups);
+    }
     let ways = ways(call, logins, &caller.account)?;
     let settings = call.services.settings();
     let sees = call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &settings)))?;

@@ -45,6 +45,8 @@ const DYNAMIC_MAX: usize = 10;
 const WAIT_SECONDS_MAX: u32 = 25;
 /// Without it, a client that waits could not distinguish unchanged secrets from an isolated follower.
 const STALENESS_HEADER: HeaderName = HeaderName::from_static("x-conclave-stale-ms");
+/// How the audit record of a response without values ends.
+pub(crate) const UNCHANGED_MESSAGE: &str = "checked secrets for changes";
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let batch = Batch::parse(call)?;
@@ -126,7 +128,7 @@ async fn wait_for_change(
 fn not_modified(call: &mut RequestContext) -> ApiResponse {
     let user = call.user();
     let (did, tried) = (
-        format!("{user} checked secrets for changes"),
+        format!("{user} {UNCHANGED_MESSAGE}"),
         format!("{user} failed to check secrets for changes"),
     );
     call.audit_events.clear();

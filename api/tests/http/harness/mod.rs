@@ -16,7 +16,7 @@ pub(crate) mod totp;
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -111,6 +111,8 @@ pub(crate) struct TestServer {
     pub(crate) api_keys: Mutex<HashMap<String, String>>,
     /// Texts that no audit record of a refused login may contain.
     secrets: Vec<&'static str>,
+    /// How much of the spool is in the audit chain.
+    shipped_bytes: AtomicUsize,
 }
 
 /// A client on this machine, without a certificate.
@@ -177,6 +179,7 @@ impl TestServer {
             spool_dir,
             api_keys: Mutex::default(),
             secrets: Vec::new(),
+            shipped_bytes: AtomicUsize::new(0),
         };
         if level > 0 {
             server.propose(Actor::Node, Command::RaiseLevel { level });
@@ -213,14 +216,32 @@ impl TestServer {
 
     /// Puts records into the audit chain, as if this cluster's only node had shipped them.
     pub(crate) fn append_audit_records(&self, records: &[String]) {
-        self.propose(Actor::Node, Command::AdmitMember { token: None, member: only_member() });
-        let mut first = 1;
-        for records in records.chunks(1000) {
-            let texts = AuditTexts::compressed(records);
-            let next = first + records.len() as u64;
-            self.propose(Actor::Node, Command::ChainAudit { node: 1, first, lost: 0, texts });
-            first = next;
+        if self.state.read(|view| view.state.cluster_members().is_empty()) {
+            self.propose(Actor::Node, Command::AdmitMember { token: None, member: only_member() });
         }
+        for records in records.chunks(1000) {
+            let first = self.state.read(|view| view.state.last_audit_sequence(1)) + 1;
+            let texts = AuditTexts::compressed(records);
+            self.propose(Actor::Node, Command::ChainAudit { node: 1, first, lost: 0, texts });
+        }
+    }
+
+    /// Puts the records that were spooled since the last call into the audit chain.
+    pub(crate) fn ship_audit_records(&self) {
+        let spooled = self.spooled();
+        let shipped = self.shipped_bytes.swap(spooled.len(), Ordering::SeqCst);
+        self.append_audit_records(
+            &spooled[shipped..].lines().map(str::to_owned).collect::<Vec<_>>(),
+        );
+    }
+
+    /// Gets a report about the account `demo`, with all earlier requests in the audit chain.
+    pub(crate) async fn report_as(&self, login: &str, uri: &str) -> Value {
+        let header = self.auth_header(&format!("demo/{login}")).await;
+        self.ship_audit_records();
+        let reply = self.send(&Method::GET, uri, &[("authorization", &header)], "").await;
+        assert_eq!(reply.status, StatusCode::OK, "{uri}: {}", reply.text());
+        reply.json()
     }
 
     /// Sends a request from an address.

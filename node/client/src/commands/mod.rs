@@ -12,6 +12,7 @@ pub(crate) mod login;
 pub mod pki;
 pub(crate) mod policy;
 pub(crate) mod resources;
+pub(crate) mod review;
 pub(crate) mod run;
 pub(crate) mod status;
 pub(crate) mod variable;

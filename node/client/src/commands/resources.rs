@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
 use crate::args::ids::{self, FullId};
-use crate::routes::{id_hints, lookup};
+use crate::routes::{access_caveats, id_hints, lookup};
 use crate::session::{self, Session, session};
 use crate::terminal::output::{self, OutputFormat};
 
@@ -392,7 +392,7 @@ pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure>
     let request = ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
         .query("check", "true")
         .query("privilege", &args.privilege)
-        .query_opt("role", role);
+        .query_opt("role", role.as_ref());
     let answer = session.api.send(Caller::Token(&session.token), request).await?;
     let allowed = match answer.status {
         StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => false,
@@ -404,6 +404,9 @@ pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure>
         && let Some(folder) = id_hints::intended(&session, &id).await
     {
         output::print_note(format_args!("To check the folder, specify {}.", ids::short(&folder)));
+    }
+    if !allowed && role.is_some() {
+        access_caveats::note_for_denied_check(&session, &id, &args.privilege).await;
     }
     args.verdict.show_result(output, "allowed", allowed)
 }

@@ -104,6 +104,10 @@ impl Perform for RemoveMember {
         if !self.lose_audit_records {
             audit_segments::check_removal(&node.core.control, id).await?;
         }
+        // An unreachable member may have audit records that it has never delivered.
+        let is_reachable =
+            id == node.identity.node_id || node.core.peer_service.can_reach(id).await;
+        call.note("reachable", if is_reachable { "true" } else { "false" });
         call.commit(Command::RemoveMemberNode { node: id }).await?;
         // A removed member gets no more messages, so it cannot wait for its own removal.
         if id == node.identity.node_id {

@@ -1,11 +1,11 @@
-// The readers of a secret, and the filters and exports of the Audit page.
+// The readers of a secret, the filters and exports of the Audit page, and the access review.
 
 import assert from 'node:assert/strict';
 import { execSync } from 'node:child_process';
 import { text } from 'node:stream/consumers';
 import { toCsv } from '../../../../api/console/lib/csv.js';
 import { account, admin, api, load, secretPath, until } from '../cluster.mjs';
-import { button, inBrowser, link, row, sees, test, visit } from '../support.mjs';
+import { button, inBrowser, link, row, sees, settled, test, visit } from '../support.mjs';
 import { task } from '../task.mjs';
 
 const roles = await load(`
@@ -91,5 +91,31 @@ await inBrowser(async (browser) => {
       const output = execSync(command, { env: { ...process.env, CONCLAVE_CONFIG: undefined }, encoding: 'utf8', stdio: 'pipe' });
       assert.deepEqual([output.split('\n').length - 1, await page.locator('tbody tr').count()], [count, count], command);
     }
+  });
+  await task('export an access review that equals that of the command', 2, async (user) => {
+    await load(String.raw`[!host "+a", !host "-b", !host "@c", !host " =d", !host "\te", !host "f\",=g", !user leaver]`);
+    await load('- !permit {role: !user leaver, privilege: execute, resource: !variable payroll}');
+    await api('PATCH', `/users/${account}/leaver`, '{"disabled":true}');
+    await visit(page, 'overview');
+    await user.click(link(page, 'Access review'));
+    await row(page, 'Access review', /leaver.*disabled.*never.*unknown \(too recent\)/s).waitFor();
+    const { lines } = await exported(() => user.click(button(page, 'Export as CSV')));
+    const output = execSync('"$CONCLAVE" review --format csv', { encoding: 'utf8', stdio: 'pipe' });
+    // The command is a later login of the administrator.
+    const [ofPage, ofCommand] = [lines, output.trim().split('\r\n')].map((all) => all.filter((line) => !line.startsWith('"user","admin"')));
+    assert.deepEqual(ofPage, ofCommand);
+    assert.equal(ofCommand.filter((line) => /^"(host|user)","'/.test(line)).length, 6);
+  });
+  await test('the access review finds an unused permit, and the access list marks its disabled role', async () => {
+    await visit(page, 'review?days=0.00001&words=leaver');
+    await until('the period to follow the creation of the role', async () => {
+      await button(page, 'Review').click();
+      await settled(page);
+      return /payroll\s+unused/.test(await row(page, 'Access review', 'leaver').innerText());
+    });
+    await sees(page, 'conclave review --unused-for 1s');
+    await browser.check(page, 'review');
+    await visit(page, 'secret/payroll');
+    await row(page, 'Access', /leaver\s+disabled/).waitFor();
   });
 });

@@ -29,6 +29,8 @@ use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 
 use self::values::{Sighting, Values, is_public_setting};
+use super::arrival::late_members;
+use super::moves::Moves;
 use super::predecessor::first_own_record;
 use super::request;
 use crate::routes::users::{named_user, suggestions};
@@ -42,9 +44,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let user = named_user(call)?;
     request::add_audit_event(call, &format!("the secrets that {} has seen", user.to_login()));
     let before = request::number(&call.query, "before")?.unwrap_or(u64::MAX);
-    let access = request::authorize_offboarding(call)?;
+    let mut access = request::authorize_report(call)?;
     if *user.account() != call.caller()?.account {
         return Err(ApiError::not_found(&user));
+    }
+    let mut late = 0;
+    if before == u64::MAX {
+        late = late_members(call).await?;
+        access = request::authorize_report(call)?;
     }
     let (since, now, cipher) = (access.since(None), call.now, call.services.cipher()?);
     let caller = call.caller()?.clone();
@@ -73,17 +80,45 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         // Anyone else could store a guess in a variable, and learn which secrets have that value.
         let may_compare = is_allowed(state, subject, "update", &root_policy(user.account()));
         let values = Values { view, cipher: &cipher, budget };
-        let exposure = values.exposure(&trail.variables, may_compare.then_some(user.account()))?;
+        let seen = follow_moves(view, &trail.variables, budget)?;
+        let exposure = values.exposure(&seen, may_compare.then_some(user.account()))?;
         let credentials = trail.credentials.iter().map(|((kind, id), at)| item(*kind, id, *at));
         let variable = |(id, at): (Id, Timestamp)| item(Kind::Variable, &id, at);
         page.items = credentials.chain(exposure.current.into_iter().map(variable)).collect();
         page.deleted_variables = exposure.deleted.into_iter().map(variable).collect();
         page.untraced_variables = exposure.untraced.into_iter().map(variable).collect();
         page.omits_copies = !may_compare && !trail.variables.is_empty();
+        page.late_members = late;
         page.users_to_verify = trail.users.into_iter().collect();
         Ok(ApiResponse::json(&page))
     });
     page.await
+}
+
+/// The variables, and all names to which they have been moved since the user saw them.
+fn follow_moves(
+    view: &View<'_>,
+    seen: &BTreeMap<Id, Sighting>,
+    budget: Budget<'_>,
+) -> Result<BTreeMap<Id, Sighting>, ApiError> {
+    let mut all = seen.clone();
+    let Some((first, Sighting { at, .. })) = seen.iter().min_by_key(|(_, one)| one.at) else {
+        return Ok(all);
+    };
+    let moves = Moves::search(view, first.account(), at.before(CLOCK_SKEW_MAX), budget)?;
+    for (id, sighting) in seen {
+        budget.check()?;
+        for name in moves.later_names(id, sighting.at.before(CLOCK_SKEW_MAX)) {
+            let known = all.entry(name.clone()).or_insert(*sighting);
+            if known.at < sighting.at {
+                *known = *sighting;
+            }
+        }
+    }
+    for (id, sighting) in &mut all {
+        sighting.has_moved = moves.has_left(id, sighting.at);
+    }
+    Ok(all)
 }
 
 fn item(kind: Kind, id: &Id, seen_at: Timestamp) -> KnownSecret {
@@ -92,10 +127,6 @@ fn item(kind: Kind, id: &Id, seen_at: Timestamp) -> KnownSecret {
 
 fn visible(state: &State, caller: Subject<'_>, ids: &[Id]) -> Vec<String> {
     ids.iter().filter(|id| is_visible(state, caller, id)).map(Id::to_text).collect()
-}
-
-fn field<'a>(record: &'a StoredRecord, wanted: &str) -> Option<&'a str> {
-    record.subject.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
 }
 
 /// When the user was disabled. After a deletion, only the audit trail knows.
@@ -213,7 +244,7 @@ impl Leaver<'_> {
             && id.kind() == ResourceKind::Variable
             && !is_public_setting(&id)
         {
-            trail.variables.entry(id).or_insert(Sighting { at, until });
+            trail.variables.entry(id).or_insert(Sighting { at, until, has_moved: false });
         }
         let Some((kind, id, is_known)) = self.shown_credential(record, until) else { return };
         let can_log_in = |one: &Credential| one.password_hash.is_some() && !one.is_disabled();
@@ -221,7 +252,7 @@ impl Leaver<'_> {
             trail.users.insert(id.to_text());
         }
         if kind == Kind::HostFactoryToken {
-            let expiry = field(record, "expiration").and_then(parse_iso8601);
+            let expiry = record.field("expiration").and_then(parse_iso8601);
             trail.tokens.entry(id.clone()).or_default().insert(expiry, at);
         }
         if is_known {
@@ -230,7 +261,7 @@ impl Leaver<'_> {
     }
 
     fn id(&self, record: &StoredRecord, name: &str) -> Option<Id> {
-        Id::parse(field(record, name)?, Some(self.user.account())).ok()
+        Id::parse(record.field(name)?, Some(self.user.account())).ok()
     }
 
     /// The credential that a successful request has shown to the user, and whether it is still the same.
@@ -276,7 +307,8 @@ impl Leaver<'_> {
                 // Tokens have no time of creation, and the records of release 0.1.0 have no expiry.
                 let is_known = state.host_factory_tokens(&factory).any(|(_, token)| {
                     token.expires_at > now
-                        && field(record, "expiration")
+                        && record
+                            .field("expiration")
                             .is_none_or(|at| at == whole_seconds(token.expires_at))
                 });
                 (Kind::HostFactoryToken, factory, is_known)
@@ -320,7 +352,7 @@ impl Leaver<'_> {
 
     fn enrolled_host(&self, record: &StoredRecord, tokens: &Tokens) -> Option<(Id, Timestamp)> {
         let (host, at) = (self.id(record, "role")?, parse_iso8601(&record.at)?);
-        let expiry = field(record, "expiration").and_then(parse_iso8601);
+        let expiry = record.field("expiration").and_then(parse_iso8601);
         let may_be_own =
             expiry.is_none() || tokens.contains_key(&None) || tokens.contains_key(&expiry);
         let is_known = self.may_know_key(&host, self.seen_until(at))?;

@@ -61,6 +61,8 @@ pub(super) struct Sighting {
     pub(super) at: Timestamp,
     /// The values that were set until then count as seen.
     pub(super) until: Timestamp,
+    /// Whether the secret has since been moved to another name, and has taken its versions along.
+    pub(super) has_moved: bool,
 }
 
 /// Variables, each with the time at which the user saw its value.
@@ -108,12 +110,15 @@ impl Values<'_> {
         }
         let mut trash = self.trash(seen)?;
         let mut digests: BTreeMap<[u8; 32], Timestamp> = BTreeMap::new();
-        for (id, &Sighting { at, until }) in seen {
+        for (id, &Sighting { at, until, has_moved }) in seen {
             self.budget.check()?;
             let trashed = trash.remove(id).unwrap_or_default();
             let stored: Vec<Value> = self.stored(id).collect();
             let all = || trashed.values().chain(&stored);
             let known: Vec<&Value> = all().filter(|one| one.set_at <= until).collect();
+            if has_moved && known.is_empty() {
+                continue;
+            }
             digests.extend(known.iter().filter_map(|one| Some((one.digest?, at))));
             let is_known =
                 all().next_back().is_some_and(|last| known.iter().any(|one| one.may_equal(last)));

@@ -8,6 +8,8 @@ mod remaining;
 pub(crate) mod requests;
 pub(crate) mod roles;
 
+use std::io::IsTerminal;
+
 use clap::Args;
 use conclave_api_types::access::{Access, GrantStep, RoleAccess, TemporaryGrant};
 use conclave_common::exit::{Exit, Failure};
@@ -17,7 +19,7 @@ use reqwest::Method;
 
 use crate::api::ClientRequest;
 use crate::args::{ids, times};
-use crate::routes::{id_hints, lookup};
+use crate::routes::{access_caveats, id_hints, lookup};
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note, shell_word};
 
@@ -76,6 +78,7 @@ pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failur
         Some(index) => print_note(format_args!("Showing access as of index {index}.")),
         None => {}
     }
+    access_caveats::note_for_access(&roles);
     output.show(&roles, || {
         let head = ["ROLE", "WHY", "DECLARED IN"].map(str::to_owned).to_vec();
         let rows = roles.iter().flat_map(|one| rows(one, &args.privilege));
@@ -167,6 +170,10 @@ fn rows(access: &RoleAccess, privilege: &str) -> Vec<Vec<String>> {
     let mut rows: Vec<Vec<String>> = steps.chain(notes).collect();
     if let Some(first) = rows.first_mut() {
         first[0] = short(&access.role);
+        // Scripts may read the first column as an ID.
+        if access.is_disabled && std::io::stdout().is_terminal() {
+            first[0].push_str(" (disabled)");
+        }
     }
     rows
 }

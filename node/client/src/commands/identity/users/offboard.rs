@@ -69,6 +69,13 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     if report.has_gaps {
         print_note("Warning: the list may be incomplete, because a node has lost audit records.");
     }
+    if report.late_members > 0 {
+        print_note(format_args!(
+            "Warning: the list may be incomplete, because the audit records of {} of the cluster's members may not \
+             have arrived. Check `conclave cluster status`, and run the command again.",
+            report.late_members
+        ));
+    }
     if report.omits_copies {
         print_note(
             "Warning: the list omits copies of the secrets, because finding them requires the update privilege on policy:root.",
@@ -84,6 +91,7 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         "authenticators_to_review": report.authenticators_to_review,
         "omits_copies": report.omits_copies,
         "has_gaps": report.has_gaps,
+        "late_members": report.late_members,
         "audited_since": report.audited_since,
     });
     output.show(&document, || text(&user, &report).then(reviews(&report)))?;
@@ -135,6 +143,7 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
             .concat(),
             users_to_verify,
             has_gaps: report.has_gaps || page.has_gaps,
+            late_members: report.late_members.max(page.late_members),
             ..page
         };
         if report.next.is_none() {
@@ -152,7 +161,10 @@ fn merge(mut items: Vec<KnownSecret>, older: Vec<KnownSecret>) -> Vec<KnownSecre
 }
 
 fn is_incomplete(report: &OffboardingPage) -> bool {
-    report.has_gaps || report.omits_copies || report.audited_since.is_some()
+    report.has_gaps
+        || report.late_members > 0
+        || report.omits_copies
+        || report.audited_since.is_some()
 }
 
 fn has_deleted_values(report: &OffboardingPage) -> bool {
