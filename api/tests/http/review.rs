@@ -145,7 +145,7 @@ async fn use_that_no_record_attributes_to_a_permit_is_unknown() {
     server.update_root(policy).await;
     let of_web = async || verdicts(&review_of(&server, "host:web", 90).await);
     let has = |verdicts: &[String], one: &str| {
-        assert!(verdicts.contains(&one.to_owned()), "{verdicts:?}")
+        assert!(verdicts.contains(&one.to_owned()), "{verdicts:?}");
     };
     let idle = of_web().await;
     has(&idle, "group:staff approve unused");
@@ -184,7 +184,7 @@ async fn nothing_is_unused_while_the_trail_is_too_short_or_lacks_records() {
             "gap" => server.append_audit_records(&[gap_text(1, 1, 2), read_of(&server, "single")]),
             "removal" => server.append_audit_records(&[removal("false")]),
             "restore" => {
-                server.append_audit_records(&[record(&server, ("cluster", "restore"), &json!({}))])
+                server.append_audit_records(&[record(&server, ("cluster", "restore"), &json!({}))]);
             }
             "expiry" => expire_earlier_records(&server),
             _ => lose_newest_segment(&server),
@@ -379,4 +379,15 @@ async fn review_is_for_auditors_of_the_account_and_refuses_invalid_parameters() 
     let foreign = "[!variable hidden, !permit {role: !user {account: demo, id: /carol}, privilege: execute, resource: !variable hidden}]";
     server.load_policy("other", foreign).await;
     assert!(!json!(pages(&server, "auditor", 90).await).to_string().contains("other:"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn use_follows_a_permit_that_has_moved_with_its_folder() {
+    let server = start().await;
+    get(&server, WEB, "/secrets/demo/variable/shop/prod/KEY").await;
+    server
+        .succeed_as("admin", Method::POST, "/moves/demo", r#"{"from":"shop/","to":"store/"}"#)
+        .await;
+    let verdicts = verdicts(&review_of(&server, "host:web", 90).await);
+    assert_eq!(verdicts[2..], ["folder:store update unused"]);
 }

@@ -463,3 +463,52 @@ async fn report_says_when_records_have_not_reached_the_trail() {
     let page = succeed(&server, "admin", Method::GET, "/offboarding/demo/carol", "").await.json();
     assert_eq!((&page["items"], &page["late_members"]), (&json!([]), &json!(1)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_follows_a_secret_that_is_moved_twice_moved_back_or_deleted_afterwards() {
+    let server = start(NEWEST).await;
+    server
+        .update_root("- !permit {role: !user carol, privilege: execute, resource: !folder shop}")
+        .await;
+    succeed(
+        &server,
+        "admin",
+        Method::POST,
+        "/folders/demo/shop",
+        r#"{"values":{"a":"1","b":"2"}}"#,
+    )
+    .await;
+    // Each change is later than the tolerance for clocks, and returns the path that undoes it.
+    let change = async |uri: &str, body: Value| {
+        server.clock.advance(Duration::from_mins(1));
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        succeed(&server, "admin", Method::POST, uri, &body).await;
+        format!("/undo/demo/{}", server.state.applied_index())
+    };
+    let move_to =
+        async |from: &str, to: &str| change("/moves/demo", json!({"from": from, "to": to})).await;
+    // An auditor cannot compare values, so only the moves lead to the new names.
+    let assert_listed = async |current: &[&str], deleted: &[&str]| {
+        let page = report_for(&server, "auditor").await;
+        assert_eq!(names(&page["items"]), current);
+        assert_eq!(names(&page["deleted_variables"]), deleted);
+        assert_eq!(page["untraced_variables"], json!([]));
+    };
+    succeed(&server, "carol", Method::GET, "/secrets/demo/variable/shop/a", "").await;
+    move_to("shop/a", "till/a").await;
+    assert_listed(&["till/a"], &[]).await;
+    change("/folders/demo/shop", json!({"values": {"a": "unrelated"}})).await;
+    let undo = move_to("till/", "vault/").await;
+    assert_listed(&["vault/a"], &[]).await;
+    change(&undo, Value::Null).await;
+    assert_listed(&["till/a"], &[]).await;
+
+    let undo = move_to("shop/b", "shop/c").await;
+    succeed(&server, "carol", Method::GET, "/secrets/demo/variable/shop/c", "").await;
+    change(&undo, Value::Null).await;
+    assert_listed(&["shop/b", "till/a"], &[]).await;
+
+    set(&server, "admin", "shop/b", "rotated").await;
+    change("/folders/demo/till", json!({"delete": ["a"]})).await;
+    assert_listed(&[], &["till/a"]).await;
+}

@@ -60,7 +60,7 @@ async fn review_counts_reads_at_a_follower_and_reports_unknown_while_it_is_unrea
         assert!(access.stderr.contains(named), "{}", access.stderr);
     }
     for (secret, is_mapped) in [("read", true), ("unread", false)] {
-        let check = admin(&cluster, &format!("check variable:{secret} update -r host:web")).await;
+        let check = admin(&cluster, &format!("check variable:{secret} update -r web")).await;
         assert_eq!(
             (check.stdout.trim(), check.stderr.contains("groups/ops")),
             ("false", is_mapped)

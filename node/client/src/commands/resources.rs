@@ -388,7 +388,11 @@ pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure>
     let session = Session::open().await?;
     let account = session.api.account();
     let id = FullId::parse_resource(account, &args.id)?;
-    let role = args.role.map(|role| FullId::parse_role(account, None, &role)).transpose()?;
+    let role = match &args.role {
+        Some(name) if !name.contains(':') => Some(lookup::role(&session, name).await?.to_text()),
+        Some(role) => Some(FullId::parse_role(account, None, role)?.to_string()),
+        None => None,
+    };
     let request = ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
         .query("check", "true")
         .query("privilege", &args.privilege)
