@@ -28,12 +28,16 @@ use http::{Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
 
 use crate::events::reader::Hub;
+use crate::events::timeline_id;
 use crate::pipeline::{self, Entry};
 use crate::protocols::protocol::Circumstances;
 use crate::router::{self, Offer, ROUTES, redact_path};
 
 /// Identifies a request in responses and audit records; sent by the client or generated here.
 pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
+
+/// Names the cluster whose log an `X-Conclave-Index` refers to.
+const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-conclave-cluster");
 
 /// Anybody can send a long path, so the log has only its beginning.
 const LOGGED_PATH_BYTES_MAX: usize = 512;
@@ -43,6 +47,8 @@ pub struct App {
     services: Arc<Services>,
     authenticators: Arc<Registry>,
     events: Arc<Hub>,
+    /// The value of [`CLUSTER_HEADER`].
+    cluster: Option<HeaderValue>,
 }
 
 /// The services are available on the application directly.
@@ -75,7 +81,8 @@ impl App {
         let logins = Registry::new(&settings.authenticators, &services.lookups, &settings.clouds);
         drop(settings);
         let events = Arc::new(Hub::new(cluster_id.to_owned()));
-        Ok(Arc::new(Self { services, authenticators: Arc::new(logins), events }))
+        let cluster = HeaderValue::from_str(&timeline_id(cluster_id)).ok();
+        Ok(Arc::new(Self { services, authenticators: Arc::new(logins), events, cluster }))
     }
 
     /// Applies new settings to requests that start from now on. Settings that are used only at
@@ -131,6 +138,11 @@ impl App {
         }
         let (method, uri) = (parts.method.clone(), parts.uri);
         let request_id = request_id(parts.headers.get(REQUEST_ID_HEADER));
+        let cluster = self.cluster.as_ref().filter(|_| parts.headers.contains_key(INDEX_HEADER));
+        // A restore creates a new cluster, which may never reach an index that a client saw in the old one.
+        if parts.headers.get(CLUSTER_HEADER).zip(cluster).is_some_and(|(seen, own)| seen != own) {
+            parts.headers.remove(INDEX_HEADER);
+        }
         let settings = self.settings();
         let peer_ip = peer.address.ip();
         let client_ip = client_address::resolve(peer_ip, &parts.headers, &settings.trusted_proxies);
@@ -180,6 +192,9 @@ impl App {
         let (mut response, log_index) = pipeline::run(call, entry, &self.authenticators).await;
         let index = log_index.max(self.state.applied_index());
         set_common_headers(&mut response, &request_id, index, method == Method::HEAD);
+        if let Some(cluster) = cluster {
+            response.headers_mut().insert(CLUSTER_HEADER, cluster.clone());
+        }
         if parts.version < Version::HTTP_2 && self.is_draining() {
             // Makes clients with keep-alive connections use another node before this one stops.
             // HTTP/2 has GOAWAY for this.

@@ -9,13 +9,13 @@ use conclave_api_core::credentials::token_service::TokenService;
 use conclave_api_core::request::body_params;
 use conclave_api_core::wire::query::{self, Query};
 use conclave_api_core::wire::{json, path};
+use conclave_api_types::file_writer::{Format, Style};
 use conclave_domain::types::id::{AccountName, RoleId};
 use conclave_domain::types::time::Timestamp;
 use ipnet::IpNet;
 use serde_json::Value;
 
 use crate::secret_files::read::{format_of, read};
-use crate::secret_files::write::{ExportFormat, write};
 
 /// The names and values in a query or form; `None` if there are too many.
 pub fn query_pairs(text: &str) -> Option<Vec<(String, String)>> {
@@ -52,24 +52,29 @@ pub fn json_response(value: &Value) -> Vec<u8> {
 }
 
 /// The keys and values of a file in the format that its name selects.
-pub fn read_secret_file(name: &str, bytes: &[u8]) -> Option<BTreeMap<String, String>> {
-    let entries = read(name, format_of(name), bytes).ok()?.into_iter();
+pub fn read_secret_file(
+    name: &str,
+    expands: bool,
+    bytes: &[u8],
+) -> Option<BTreeMap<String, String>> {
+    let entries = read(name, format_of(name), expands, bytes).ok()?.into_iter();
     Some(entries.map(|(key, entry)| (key, entry.value.as_str().to_owned())).collect())
 }
 
-/// An export in dotenv format; `None` if that cannot represent a key or value.
+/// An export in dotenv format; `None` if that omits a key.
 pub fn write_dotenv(values: &BTreeMap<String, String>) -> Option<String> {
-    write_secret_file(ExportFormat::Dotenv, values)
+    write_secret_file(Format::Dotenv, values)
 }
 
 /// An export in JSON format.
 pub fn write_json(values: &BTreeMap<String, String>) -> Option<String> {
-    write_secret_file(ExportFormat::Json, values)
+    write_secret_file(Format::Json, values)
 }
 
-fn write_secret_file(format: ExportFormat, values: &BTreeMap<String, String>) -> Option<String> {
-    let values = values.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
-    Some(write(format, values).ok()?.text.as_str().to_owned())
+fn write_secret_file(format: Format, values: &BTreeMap<String, String>) -> Option<String> {
+    let pairs = values.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
+    let written = format.write(Style::Plain, pairs);
+    (written.count == values.len()).then(|| written.text.as_str().to_owned())
 }
 
 /// The claims of an access token.

@@ -116,8 +116,11 @@ export function DownloadFolder({ path, close }) {
     Dialog,
     { label: `Download ${path}/`, close },
     html`<h2>Download ${path}/</h2>
-      <p>The file contains the values of this folder and its subfolders in plain text. The download is logged.</p>
-      <p class="buttons">${choice('dotenv', 'env', '.env file')}${choice('json', 'json', 'JSON file')}<button type="button" onClick=${close}>Cancel</button></p>
+      <p>The file contains the values of this folder in plain text. Only JSON includes its subfolders. The download is logged.</p>
+      <p class="buttons">
+        ${choice('dotenv', 'env', '.env file')}${choice('json', 'json', 'JSON file')}${choice('docker', 'list', 'Docker env file')}${choice('shell', 'sh', 'Shell script')}
+        <button type="button" onClick=${close}>Cancel</button>
+      </p>
       ${h(Result, { of: action })} ${h(Command, { text: `conclave secret export ${quoted(`${path}/`)}` })}`,
   );
 }

@@ -1,9 +1,9 @@
 // The keys of a folder, with masked values that can be shown, copied and edited in place.
 
 import { link } from '../lib/address.js';
-import { changes, useAction } from '../lib/api.js';
-import { join, notice } from '../lib/folders.js';
-import { Submit, formError } from '../lib/form.js';
+import { changes, useAction, useLoaded } from '../lib/api.js';
+import { getFolder, join, notice } from '../lib/folders.js';
+import { Submit, formError, useDebounced } from '../lib/form.js';
 import { CopyButton, EmptyState, Icon, Result, Tag, Time, Trouble, counted, soft } from '../lib/parts.js';
 import { useValues } from '../lib/revealed.js';
 import { fetchVersion, readText, valueBody } from '../lib/secrets.js';
@@ -22,8 +22,10 @@ export function FolderKeys({ path, folder, siblings }) {
   const [checked, setChecked] = useState(new Set(/** @type {string[]} */ ([])));
   const [dialog, setDialog] = useState('');
   const [renamed, rename] = useState('');
-  const values = useValues(JSON.stringify(folder.keys.map(({ name, version }) => [name, version])));
-  const keys = folder.keys.filter(({ name }) => name.toLowerCase().includes(filter.trim().toLowerCase()));
+  const search = useDebounced(filter.trim());
+  const found = useLoaded(search, async (signal) => (search ? getFolder(path, { query: { search }, signal }) : undefined), ['policy', 'values']);
+  const { keys } = (search && found.data) || folder;
+  const values = useValues(JSON.stringify(keys.map(({ name, version }) => [name, version])));
   const canCopy = (/** @type {FolderKey} */ key) => addsSecrets() && isReadable(key);
   const canDelete = (/** @type {FolderKey} */ key) => (key.policy ? folder.can_share : key.can_update);
   const canRename = (/** @type {FolderKey} */ key) => addsSecrets() && key.can_read && key.can_update && !key.is_dynamic && canDelete(key);
@@ -53,6 +55,7 @@ export function FolderKeys({ path, folder, siblings }) {
         ${h(Icon, { name: values.isShown(readable) ? 'hide' : 'eye' })}${values.isShown(readable) ? 'Hide' : 'Show'} values
       </button>`}
     </div>
+    ${found.error && h(Trouble, { error: found.error, again: found.again })}
     ${values.error && h(Trouble, { error: values.error })}
     ${keys.length
       ? html`<div class="wide keys" role="region" aria-label="Keys"><table>
@@ -65,6 +68,7 @@ export function FolderKeys({ path, folder, siblings }) {
           </tbody>
         </table></div>`
       : h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
+    ${search && (found.data?.count ?? 0) > keys.length && html`<p class="hint">Not all matches are listed. Enter more of the name.</p>`}
     ${readable.length > 0 && html`<p class="hint">Every view of a value is logged. Values are hidden again after 30 seconds.</p>`}
     ${dialog === 'copy' && h(CopySecrets, { ...props, siblings, names: selected.map(({ name }) => name) })}
     ${dialog === 'delete' && h(DeleteSecrets, { ...props, keys: selected })}

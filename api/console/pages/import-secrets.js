@@ -17,13 +17,14 @@ const guessFormat = (text) => (/^\s*\{/.test(text) ? 'json' : /^(---|[\w.-]+:)(\
 /** @param {PageProps} props */
 export function ImportSecrets({ address: { query } }) {
   const under = query.get('under') ?? '';
-  const initial = { folder: under, text: '', format: '', file: /** @type {UploadedFile | undefined} */ (undefined) };
-  const [{ folder, text, format, file }, update, discard] = useDraft(`import ${under}`, initial);
+  const initial = { folder: under, text: '', format: '', expand: false, file: /** @type {UploadedFile | undefined} */ (undefined) };
+  const [{ folder, text, format, expand, file }, update, discard] = useDraft(`import ${under}`, initial);
   const path = cleanPath(folder);
   const request = useMemo(() => {
-    if (file) return { file: { name: file.name, format: format || undefined, content: toBase64(file.bytes) } };
-    return text.trim() ? { file: { name: 'Pasted text', format: format || guessFormat(text), content: toBase64(text) } } : undefined;
-  }, [file, text, format]);
+    const options = expand ? { expand } : {};
+    if (file) return { file: { name: file.name, format: format || undefined, content: toBase64(file.bytes), ...options } };
+    return text.trim() ? { file: { name: 'Pasted text', format: format || guessFormat(text), content: toBase64(text), ...options } } : undefined;
+  }, [file, text, format, expand]);
   const change = useFolderChange(path, request);
   const action = useAction();
   const reader = useFileReader((chosen) => update({ file: chosen }));
@@ -61,6 +62,9 @@ export function ImportSecrets({ address: { query } }) {
         ${reader.view}
         ${!file && h(Field, { label: 'Or paste the contents', rows: 6, placeholder: 'KEY=value', value: text, onChange: (typed) => update({ text: typed }) })}
         ${h(Field, { label: 'Format', class: 'load-mode', options: FORMATS, value: format, onChange: (chosen) => update({ format: chosen }) })}
+        <label class="check">
+          <input type="checkbox" checked=${expand} onChange=${() => update({ expand: !expand })} />Expand variables such as ${'${NAME}'} in a .env file
+        </label>
         ${action.error && h(Result, { of: action })}
         <p class="buttons">
           ${h(Submit, { action, text: 'Import', isReady: Boolean(change.result) })}
@@ -69,5 +73,5 @@ export function ImportSecrets({ address: { query } }) {
       </form>
       ${h(KeysPreview, { change, hint: 'Choose a folder and a file to see which keys would be added or changed.' })}
     </section>
-    ${h(Command, { text: `conclave secret import ${file ? quoted(file.name) : 'FILE'} ${path ? quoted(`${path}/`) : 'FOLDER'}` })}`;
+    ${h(Command, { text: `conclave secret import ${file ? quoted(file.name) : 'FILE'} ${path ? quoted(`${path}/`) : 'FOLDER'}${expand ? ' --expand' : ''}` })}`;
 }

@@ -24,7 +24,7 @@ interface FolderChange {
   values?: Record<string, string>;
   base64?: boolean;
   descriptions?: Record<string, string>;
-  file?: { name: string; format?: string; content: string };
+  file?: { name: string; format?: string; content: string; expand?: boolean };
   copy?: Record<string, string>;
   delete?: string[];
   overwrite?: boolean;

@@ -13,6 +13,7 @@ pub(super) fn operations() -> Vec<Operation> {
     vec![
         operation("folders.show", "List the variables and subfolders that the caller can see")
             .query("key", Text, "List only the variable and the subfolder with this name")
+            .query("search", Text, "List only the variables whose names contain this text, in any case")
             .query("limit", Number, "The maximum number of keys, up to 1000. Defaults to 1000")
             .query("offset", Number, "The number of keys to skip")
             .responds(200, json::<Folder>(), "The contents of the folder, which can be empty")
@@ -33,12 +34,13 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(200, json::<MoveResult>(), "The result. X-Conclave-Undo has the index to undo")
             .responds(409, Json("Error"), "The destination exists. With Retry-After, another request changed a secret at the same time")
             .errors([403, 404, 422]),
-        operation("folders.export", "Get the values of a folder and its subfolders as a file")
-            .query("format", Text, "The format of the file: `dotenv` (the default) or `json`")
+        operation("folders.export", "Get the values of a folder as a file")
+            .query("format", Text, "The format of the file: `dotenv` (the default), `docker`, `shell` or `json`. Only JSON includes subfolders")
+            .query("skip_subfolders", Text, "If true, omit the subfolders in any format, without a warning")
             .responds(200, json::<FolderExport>(), "The file")
             .responds(403, Json("Error"), "The caller cannot read one of the visible values")
             .responds(404, Json("Error"), "The folder contains no visible variable")
-            .responds(422, Json("Error"), "The format cannot represent one of the keys"),
+            .responds(422, Json("Error"), "The folder is too large, or contains only subfolders that the export does not include"),
         operation(
             "folders.diff",
             "Compare the keys and values of folders without returning values",

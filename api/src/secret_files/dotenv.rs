@@ -1,17 +1,19 @@
 //! Parses dotenv files. The format has no specification, so a line that common parsers read differently gets a warning.
 
+use conclave_api_types::file_writer::{is_key_character, is_key_letter};
 use zeroize::Zeroizing;
 
 use super::entry::{
     self, COMMENT, ESCAPES, Entries, Entry, FileError, INVISIBLE, TYPOGRAPHIC,
     has_invisible_character, has_typographic_quote,
 };
+use super::expansion::{self, Expansion};
 
-pub(super) const QUOTES: [char; 3] = ['"', '\'', '`'];
+const QUOTES: [char; 3] = ['"', '\'', '`'];
 
-pub(super) fn parse(text: &str) -> Result<Entries, FileError> {
+pub(super) fn parse(text: &str, expands: bool) -> Result<Entries, FileError> {
     let (mut entries, mut rest, mut line) = (Entries::new(), text, 1);
-    let mut previous = "";
+    let (mut previous, mut room) = ("", expansion::INSERTED_BYTES_MAX);
     while !rest.is_empty() {
         let (current, _) = split_line(rest);
         if continues_base64(previous, current) {
@@ -21,9 +23,9 @@ pub(super) fn parse(text: &str) -> Result<Entries, FileError> {
         }
         previous = current;
         let after = if let Some((key, source)) = assignment(rest) {
-            let (entry, after) = value(line, source).ok_or_else(|| {
-                FileError::new(line, "the closing quote is missing or is followed by other text")
-            })?;
+            let expansion = expands.then_some(Expansion { earlier: &entries, room: &mut room });
+            let (entry, after) =
+                value(line, source, expansion).map_err(|message| FileError::new(line, message))?;
             if entries.get(key).is_none_or(|earlier| earlier.value != entry.value) {
                 entry::add(&mut entries, key, entry)?;
             }
@@ -56,7 +58,7 @@ fn continues_base64(previous: &str, line: &str) -> bool {
 }
 
 /// Whitespace within a line. Files that were concatenated can have a byte order mark on any line.
-pub(super) fn is_space(c: char) -> bool {
+fn is_space(c: char) -> bool {
     c != '\n' && c.is_whitespace() || c == '\u{feff}'
 }
 
@@ -79,58 +81,102 @@ pub(super) fn assignment(text: &str) -> Option<(&str, &str)> {
 }
 
 fn key(text: &str) -> Option<(&str, &str)> {
-    let is_letter = |c: char| c.is_alphanumeric() || matches!(c, '_' | '\u{300}'..='\u{36f}');
-    let rest = text.trim_start_matches(|c| is_letter(c) || matches!(c, '.' | '-' | ':'));
+    let rest = text.trim_start_matches(is_key_character);
     let key = &text[..text.len() - rest.len()];
     let rest = rest.trim_start_matches(is_space).strip_prefix('=')?;
     // `KEY:=value` is from a Makefile, and `KEY: =value` is YAML.
-    (key.starts_with(is_letter) && !key.ends_with(':')).then_some((key, rest))
+    (key.starts_with(is_key_letter) && !key.ends_with(':')).then_some((key, rest))
 }
 
 /// The value at the beginning of `source`, and the text after its last line.
-fn value(line: usize, source: &str) -> Option<(Entry, &str)> {
+fn value<'a>(
+    line: usize,
+    source: &'a str,
+    expansion: Option<Expansion<'_>>,
+) -> Result<(Entry, &'a str), &'static str> {
     let start = source.trim_start_matches(is_space);
     let Some(quote) = start.chars().next().filter(|c| QUOTES.contains(c)) else {
         let (source, after) = split_line(source);
-        return Some((unquoted(line, source), after));
+        return Ok((unquoted(line, source, expansion)?, after));
     };
     let (inside, mut is_escaped) = (&start[1..], false);
     let end = inside.find(|c: char| {
         let is_end = c == quote && !is_escaped;
         is_escaped = quote == '"' && c == '\\' && !is_escaped;
         is_end
-    })?;
-    let after = skip_comment(&inside[end + 1..])?;
-    Some((quoted(line, quote, &inside[..end]), after))
+    });
+    let (end, after) = end
+        .and_then(|end| Some((end, skip_comment(&inside[end + 1..])?)))
+        .ok_or("the closing quote is missing or is followed by other text")?;
+    Ok((quoted(line, quote, &inside[..end], expansion)?, after))
 }
 
-fn quoted(line: usize, quote: char, raw: &str) -> Entry {
-    let value = if quote == '"' { unescape(raw) } else { Zeroizing::new(raw.to_owned()) };
+fn quoted(
+    line: usize,
+    quote: char,
+    raw: &str,
+    expansion: Option<Expansion<'_>>,
+) -> Result<Entry, &'static str> {
+    let (value, note) = match quote {
+        '"' => interpret(raw, unescape, expansion)?,
+        '`' => (verbatim(raw), Some("Commands are not expanded.")),
+        _ => (verbatim(raw), None),
+    };
     let spans = format!("The value spans {} lines.", raw.split('\n').count());
     let warnings = [
-        (value.len() != raw.len(), ESCAPES),
+        (quote == '"' && unescape(raw).len() != raw.len(), ESCAPES),
         (raw.contains('\n'), spans.as_str()),
-        (quote == '`' || quote == '"' && has_expansion(raw), NOT_EXPANDED),
+        (note.is_some(), note.unwrap_or_default()),
         (has_invisible_character(raw), INVISIBLE),
     ];
-    Entry::new(line, value, &warnings)
+    Ok(Entry::new(line, value, &warnings))
 }
 
-const NOT_EXPANDED: &str = "Variables and commands are not expanded.";
-
-fn unquoted(line: usize, source: &str) -> Entry {
+fn unquoted(
+    line: usize,
+    source: &str,
+    expansion: Option<Expansion<'_>>,
+) -> Result<Entry, &'static str> {
     let mut signs = source.match_indices('#').map(|(at, _)| at);
     let comment = signs.find(|at| source[..*at].ends_with(is_space));
     let raw = source[..comment.unwrap_or(source.len())].trim_matches(is_space);
+    let decode = if expansion.is_some() { unescape_dollars } else { verbatim };
+    let (value, note) = interpret(raw, decode, expansion)?;
     let warnings = [
-        (has_expansion(raw), NOT_EXPANDED),
+        (note.is_some(), note.unwrap_or_default()),
         (comment.is_some(), COMMENT),
         (raw.contains('#'), "The # is part of the value."),
         (has_typographic_quote(raw), TYPOGRAPHIC),
         (has_shell_syntax(raw), "The whole rest of the line is the value."),
         (has_invisible_character(raw), INVISIBLE),
     ];
-    Entry::new(line, Zeroizing::new(raw.to_owned()), &warnings)
+    Ok(Entry::new(line, value, &warnings))
+}
+
+/// The value of text that can contain references, and a warning about them.
+fn interpret(
+    raw: &str,
+    decode: fn(&str) -> Zeroizing<String>,
+    expansion: Option<Expansion<'_>>,
+) -> Result<(Zeroizing<String>, Option<&'static str>), &'static str> {
+    const NOT_EXPANDED: &str = "Variables and commands are not expanded. To expand variables, \
+                                specify --expand, or select Expand variables in the console.";
+    match expansion {
+        Some(expansion) => expansion.apply(raw, decode),
+        None => Ok((decode(raw), has_expansion(raw).then_some(NOT_EXPANDED))),
+    }
+}
+
+fn verbatim(text: &str) -> Zeroizing<String> {
+    Zeroizing::new(text.to_owned())
+}
+
+fn unescape_dollars(raw: &str) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(raw.len()));
+    for (at, part) in raw.split("\\$").enumerate() {
+        text.extend([if at == 0 { "" } else { "$" }, part]);
+    }
+    text
 }
 
 fn unescape(mut rest: &str) -> Zeroizing<String> {

@@ -28,8 +28,20 @@ pub(crate) fn location(file: &str, line: usize) -> String {
 }
 
 /// The entries of a file, of which there is at least one, or the message for its first error.
-pub(crate) fn read(file: &str, format: FileFormat, bytes: &[u8]) -> Result<Entries, String> {
-    let entries = decode(bytes).and_then(|text| parse(format, &text));
+pub(crate) fn read(
+    file: &str,
+    format: FileFormat,
+    expands: bool,
+    bytes: &[u8],
+) -> Result<Entries, String> {
+    if expands && format != FileFormat::Dotenv {
+        let (name, _) = describe(format);
+        return Err(format!(
+            "variables can be expanded only in dotenv files, but the file is read as {name}; import it \
+             without expanding them"
+        ));
+    }
+    let entries = decode(bytes).and_then(|text| parse(format, expands, &text));
     entries.map_err(|error| format!("{}: {}", location(file, error.line), error.message))
 }
 
@@ -54,9 +66,9 @@ fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, FileError> {
     Ok(text)
 }
 
-fn parse(format: FileFormat, text: &str) -> Result<Entries, FileError> {
+fn parse(format: FileFormat, expands: bool, text: &str) -> Result<Entries, FileError> {
     let parsed = match format {
-        FileFormat::Dotenv => dotenv::parse(text),
+        FileFormat::Dotenv => dotenv::parse(text, expands),
         FileFormat::Json => json::parse(text),
         FileFormat::Yaml => yaml::parse(text),
     };

@@ -2,22 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use conclave_api_types::file_writer::{Format, Problem, Style};
 use conclave_api_types::folders::FileFormat::{self, Dotenv, Json, Yaml};
 use proptest::prelude::*;
 use proptest::string::string_regex;
 
 use super::read::{format_of, read};
-use super::write::{ExportFormat, Unwritable, write};
 
 fn values(format: FileFormat, bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let entries = read("f", format, bytes)?.into_iter();
+    let entries = read("f", format, false, bytes)?.into_iter();
     Ok(entries.map(|(key, entry)| (key, entry.value.as_str().to_owned())).collect())
 }
 
 /// Each case is a file with the only key `A`, its value, and a part of its warning if it has one.
 fn check_values(format: FileFormat, cases: &[(&str, &str, &str)]) {
     for &(text, value, warning) in cases {
-        let entries = read("f", format, text.as_bytes()).unwrap_or_else(|error| panic!("{error}"));
+        let entries =
+            read("f", format, false, text.as_bytes()).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(entries.keys().collect::<Vec<_>>(), ["A"], "{text:?}");
         assert_eq!(entries["A"].value.as_str(), value, "{text:?}");
         let found = entries["A"].warning.as_deref().unwrap_or_default();
@@ -81,7 +82,7 @@ fn end_of_wrapped_base64_is_not_a_key() {
 #[test]
 fn dotenv_keys_keep_their_spelling_and_line() {
     let text = "Logging:Level=1\nkey='a\nb'\n\nexport=3\nexport a.b-c=4\nSchlüssel=5";
-    let entries = read("f", Dotenv, text.as_bytes()).unwrap();
+    let entries = read("f", Dotenv, false, text.as_bytes()).unwrap();
     let lines: Vec<_> = entries.iter().map(|(key, entry)| (key.as_str(), entry.line)).collect();
     let expected =
         [("Logging:Level", 1), ("Schlüssel", 7), ("a.b-c", 6), ("export", 5), ("key", 2)];
@@ -119,7 +120,7 @@ fn json_scalars_keep_their_text() {
             (r#" {"\u0041": "\ud83d\udd11\r\n"} "#, "🔑\r\n", ""),
         ],
     );
-    let entries = read("f", Json, br#"{"A ": "b"}"#).unwrap();
+    let entries = read("f", Json, false, br#"{"A ": "b"}"#).unwrap();
     assert!(entries["A "].warning.as_ref().is_some_and(|text| text.contains("space")));
 }
 
@@ -223,49 +224,115 @@ fn file_can_have_1000_keys() {
     }
 }
 
+fn expanded(text: &str) -> Result<(String, Option<String>), String> {
+    let entry = read("f", Dotenv, true, text.as_bytes())?.remove("A").unwrap();
+    Ok((entry.value.as_str().to_owned(), entry.warning))
+}
+
 #[test]
-fn dotenv_is_written_with_the_simplest_quoting_that_works() {
-    for (value, expected, suits_shell) in [
-        ("", "A=\n", true),
-        ("postgres://a:b@c/d", "A=postgres://a:b@c/d\n", true),
-        ("ab#cd $e", "A='ab#cd $e'\n", true),
-        ("{\"a\": \"b\\n\"}\n", "A='{\"a\": \"b\\n\"}\n'\n", true),
-        ("${a:b}", "A='${a:b}'\n", true),
-        ("it's", "A=\"it's\"\n", true),
-        ("it's $(b)", "A=\"it's $(b)\"\n", false),
-        ("a\r\nb", "A=\"a\\r\nb\"\n", false),
-        ("\\\\host\\dir\\", "A=\\\\host\\dir\\\n", false),
-        ("{\"a\": \"it's\"}", "A={\"a\": \"it's\"}\n", false),
+fn references_are_replaced_with_earlier_values_of_the_file() {
+    let earlier = "HOST=db\nEMPTY=\nRAW='\\n${HOST}'\nURL=${HOST}:1\ndb.name=shop\n";
+    for (source, value, has_warning) in [
+        ("pg://${URL}/${db.name}", "pg://db:1/shop", false),
+        (r#""${HOST} ${RAW}""#, r"db \n${HOST}", false),
+        ("'${HOST}'", "${HOST}", false),
+        (r"\${HOST}", "${HOST}", false),
+        (r#""\${HOST}\\${HOST}\n""#, "${HOST}\\db\n", true),
+        ("${EMPTY:-a}${EMPTY-b}${UNSET-c}${HOST:-d}", "acdb", false),
+        ("$HOST/a", "db/a", true),
+        ("pa$sword$(id)", "pa$sword$(id)", true),
+        ("$2b$12$", "$2b$12$", false),
     ] {
-        let written = write(ExportFormat::Dotenv, [("A", value.as_bytes())]).unwrap();
-        assert_eq!(written.text.as_str(), expected);
-        assert_eq!(written.unsafe_in_shell.is_empty(), suits_shell, "{value:?}");
+        let (found, warning) = expanded(&format!("{earlier}A={source}")).unwrap();
+        assert_eq!((found.as_str(), warning.is_some()), (value, has_warning), "{source}");
     }
 }
 
 #[test]
-fn writers_name_every_key_that_they_cannot_represent() {
-    let values: [(&str, &[u8]); 8] = [
-        ("fine", b"1"),
-        ("binary", b"\xff"),
-        ("db/password", b"1"),
-        ("Logging:Level", b"1"),
-        ("variable", b"${A}"),
-        ("default", b"${A:-b:c}"),
-        ("quotes", b"'\"#"),
-        ("nul", b"\0"),
-    ];
-    let expected = Unwritable {
-        not_text: vec!["binary"],
-        invalid_name: vec!["db/password", "Logging:Level"],
-        no_quoting: vec!["variable", "default", "quotes", "nul"],
-    };
-    assert_eq!(write(ExportFormat::Dotenv, values).err(), Some(expected));
-    let expected = Unwritable { not_text: vec!["binary"], ..Unwritable::default() };
-    assert_eq!(write(ExportFormat::Json, values).err(), Some(expected));
+fn reference_that_cannot_be_expanded_is_rejected_with_its_line() {
+    for source in [
+        "${s3cret}",
+        "${A}",
+        "${LATER}",
+        "${HOME}",
+        "${s3cret",
+        "${B:?s3cret}",
+        "${C:-${B}}",
+        "${}",
+    ] {
+        let error = expanded(&format!("B=1\nA={source}\nLATER=1")).unwrap_err();
+        assert!(error.starts_with("f, line 2: ") && !error.contains("s3cret"), "{source}: {error}");
+    }
+    let doubling: Vec<_> = (0..64).map(|at| format!("K{}=$K{at}$K{at}", at + 1)).collect();
+    let error = expanded(&format!("K0=a\n{}", doubling.join("\n"))).unwrap_err();
+    assert!(error.starts_with("f, line 21: "), "{error}");
+    assert!(read("f", Json, true, br#"{"A": "1"}"#).is_err());
 }
 
-const KEY: &str = "export|[A-Za-z0-9_][a-z_.-]{0,3}";
+#[test]
+fn dotenv_is_written_with_the_simplest_quoting_that_works() {
+    use Problem::{Escapes, UnsafeInShell, Variable};
+    let cases: [(&str, &str, &[Problem]); 14] = [
+        ("", "A=\n", &[]),
+        ("postgres://a:b@c/d", "A=postgres://a:b@c/d\n", &[]),
+        ("ab#cd $e", "A='ab#cd $e'\n", &[]),
+        ("{\"a\": \"b\\n\"}\n", "A='{\"a\": \"b\\n\"}\n'\n", &[]),
+        ("${a:b}", "A='${a:b}'\n", &[]),
+        ("it's", "A=\"it's\"\n", &[]),
+        ("it's $(b)", "A=\"it's $(b)\"\n", &[UnsafeInShell]),
+        ("a\r\nb", "A=\"a\\r\nb\"\n", &[UnsafeInShell]),
+        ("\\\\host\\dir\\", "A=\\\\host\\dir\\\n", &[UnsafeInShell]),
+        ("{\"a\": \"it's\"}", "A={\"a\": \"it's\"}\n", &[UnsafeInShell]),
+        ("${A}", "A='${A}'\n", &[Variable]),
+        ("${A:-b:c}", "A='${A:-b:c}'\n", &[Variable]),
+        ("'\"#", "A=\"'\\\"#\"\n", &[Escapes]),
+        ("#\\", "A=\"#\\\\\" # \"\n", &[Escapes]),
+    ];
+    for (value, expected, problems) in cases {
+        let written = Format::Dotenv.write(Style::Plain, [("A", value.as_bytes())]);
+        assert_eq!(written.text.as_str(), expected);
+        assert_eq!(written.problems.into_keys().collect::<Vec<_>>(), problems, "{value:?}");
+    }
+}
+
+#[test]
+fn writers_name_every_key_that_they_omit() {
+    let long = vec![b'a'; 64 << 10];
+    let values: [(&str, &[u8]); 7] = [
+        ("fine", b"a 'b'"),
+        ("binary", b"\xff"),
+        ("a=b", b"1"),
+        ("Logging:Level", b"1"),
+        ("lines", b"a\nb"),
+        ("long", &long),
+        ("nul", b"\0"),
+    ];
+    for (format, omitted, first_line) in [
+        (Format::Dotenv, "binary a=b nul", "fine=\"a 'b'\""),
+        (Format::Docker, "binary a=b nul lines long", "fine=a 'b'"),
+        (Format::Shell, "binary a=b Logging:Level nul", r"export fine='a '\''b'\'''"),
+        (Format::Json, "binary", "{"),
+    ] {
+        let written = format.write(Style::Plain, values);
+        let problems = written.problems.into_iter().filter(|(problem, _)| problem.omits_key());
+        let keys: Vec<_> = problems.flat_map(|(_, keys)| keys).collect();
+        assert_eq!((keys.join(" "), written.count), (omitted.to_owned(), 7 - keys.len()));
+        assert_eq!(written.text.lines().next(), Some(first_line));
+    }
+}
+
+#[test]
+fn empty_value_after_a_generated_one_is_imported_again() {
+    let all = BTreeMap::from([("a".to_owned(), "0".repeat(64)), ("dsn".to_owned(), String::new())]);
+    assert_eq!(values(Dotenv, written(Format::Dotenv, Style::Plain, &all).as_bytes()), Ok(all));
+}
+
+fn written(format: Format, style: Style, all: &BTreeMap<String, String>) -> String {
+    let pairs = all.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
+    format.write(style, pairs).text.as_str().to_owned()
+}
+
+const KEY: &str = "export|[A-Za-z0-9_ä](:?[a-z_.-]){0,3}";
 const VALUE: &str =
     r#"([anrt \t\n\r\\'"`$#{}:=;-]|\$\{|[\x00\x1f\x{85}\x{a0}\x{2028}\x{feff}ä🔑]){0,7}"#;
 
@@ -279,17 +346,17 @@ proptest! {
         all in prop::collection::btree_map(string_regex(KEY).unwrap(), texts(), 1..20),
     ) {
         let mut all = all;
-        all.retain(|key, value| write(ExportFormat::Dotenv, [(key.as_str(), value.as_bytes())]).is_ok());
+        all.retain(|_, value| !value.contains('\0'));
         all.insert("LAST_KEY".to_owned(), String::new());
-        let pairs = all.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
-        let text = write(ExportFormat::Dotenv, pairs).unwrap().text;
-        prop_assert_eq!(values(Dotenv, text.as_bytes()), Ok(all));
+        for style in [Style::Plain, Style::Summon] {
+            let text = written(Format::Dotenv, style, &all);
+            prop_assert_eq!(values(Dotenv, text.as_bytes()), Ok(all.clone()));
+        }
     }
 
     #[test]
     fn import_of_a_json_export_is_identical(all in prop::collection::btree_map(texts(), texts(), 1..20)) {
-        let pairs = all.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
-        let text = write(ExportFormat::Json, pairs).unwrap().text;
+        let text = written(Format::Json, Style::Plain, &all);
         let by_serde: BTreeMap<String, String> = serde_json::from_str(&text).unwrap();
         prop_assert_eq!(&by_serde, &all);
         prop_assert_eq!(values(Json, text.as_bytes()), Ok(all));

@@ -18,7 +18,7 @@ pub struct Folder {
     pub can_share: bool,
     /// One page of the variables directly in the folder, sorted by name.
     pub keys: Vec<FolderKey>,
-    /// The number of these variables on all pages.
+    /// The number of these variables on all pages. With `search`, only the matches are counted.
     pub count: usize,
     /// The names of up to 1,000 direct subfolders that contain a visible variable or on which the caller has a permit.
     pub folders: Vec<String>,
@@ -88,6 +88,9 @@ pub struct ImportedFile {
     pub format: Option<FileFormat>,
     /// The bytes of the file in standard Base64.
     pub content: SecretText,
+    /// Whether to replace references such as `${NAME}` in a dotenv file with the values of earlier keys of the file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expand: bool,
 }
 
 /// The format of a file of keys and values.
@@ -145,14 +148,14 @@ pub enum KeyAction {
     Deleted,
 }
 
-/// The values of a folder and its subfolders as a file.
+/// The values of a folder as a file.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FolderExport {
     /// The text of the file.
     pub content: SecretText,
     /// The number of keys in the file.
     pub count: usize,
-    /// Warnings, such as about dynamic secrets and keys without a value, which are omitted.
+    /// Warnings about the keys and subfolders that are omitted, and about values that some readers would change.
     #[serde(default)]
     pub warnings: Vec<String>,
 }

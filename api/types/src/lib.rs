@@ -1,6 +1,7 @@
 //! The JSON bodies of the HTTP API as plain data. The server writes these types, the client reads them, and the OpenAPI
 //! document derives its schemas from them. This crate must not know about the state or about HTTP, so a body that
 //! borrows from the state is defined next to the code that builds it.
+//! The server and the client also share [`file_writer`].
 //!
 //! The name of a type is the name of its schema, and its comments are the descriptions there. Fields are written in the
 //! order of their declaration. A new field needs `#[serde(default)]`, so that the client can read older servers.
@@ -13,6 +14,7 @@ pub mod console;
 pub mod destroy;
 pub mod event_types;
 pub mod field;
+pub mod file_writer;
 pub mod filters;
 pub mod folders;
 pub mod identities;

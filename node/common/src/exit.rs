@@ -29,6 +29,10 @@ pub enum Exit {
     Unavailable = 8,
     /// The node stopped because of a fault (disk, corruption, wrong key).
     Fault = 70,
+    /// The command of `run` exists, but cannot be executed. A shell uses the same code.
+    CannotExecute = 126,
+    /// The command of `run` does not exist. A shell uses the same code.
+    CommandNotFound = 127,
     /// The reader of the output closed it early, as `head` does. No message is printed, and the
     /// code is the one that a shell shows for SIGPIPE.
     BrokenPipe = 141,
@@ -49,6 +53,8 @@ Exit codes:
   9    Health check found warnings
   10   Health check found a critical problem
   70   The node stopped because of a fatal error
+  126  The command of `run` cannot be executed
+  127  The command of `run` was not found
   141  Standard output was closed (broken pipe)";
 
 impl Exit {

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{ACCOUNT, Client, Daemon, DevCluster, Output, run, wait_until};
+use crate::fixture::{
+    ACCOUNT, Client, Daemon, DevCluster, LOOPBACK_NAMES, Machine, Output, run, wait_until,
+};
 
 const POLICY: &str = "
 - !host reader
@@ -88,12 +90,24 @@ FILE: !var:file kv/db/nul
     setup.cluster.admin_cli(&["run"]).await.assert_success();
     setup.run(manifest, "true").await.assert_exit_code(Exit::Configuration as i32);
     setup.cluster.write("secrets.yml", manifest.replace("path: out", "path: out, overwrite: true"));
-    setup
-        .cluster
-        .admin_cli(&["run", "--", "no-such-program"])
-        .await
-        .assert_exit_code(Exit::Usage as i32);
+    for (program, code) in [("no-such-program", 127), ("./secrets.yml", 126), ("/", 126)] {
+        setup.cluster.admin_cli(&["run", "--", program]).await.assert_exit_code(code);
+    }
     assert!(setup.read("out").starts_with("export A="));
+
+    setup.cluster.write("secrets.yml", "A: a 'b'");
+    for (options, expected) in [
+        (&[][..], "A=\"a 'b'\"\n"),
+        (&["--env-file-format", "docker"], "A=a 'b'\n"),
+        (&["--env-file-format", "shell"], "export A='a '\\''b'\\'''\n"),
+    ] {
+        let output = setup
+            .cluster
+            .admin_cli(&[&["run"], options, &["cat", "@SUMMONENVFILE"]].concat())
+            .await;
+        assert_eq!(output.assert_success(), expected);
+        assert_eq!(output.stderr.contains("--env-file-format docker"), options.is_empty());
+    }
 
     let wrapper =
         "(trap 'echo stopped; exit' TERM; kill $PPID; for _ in $(seq 80); do sleep 1; done) & wait";
@@ -112,6 +126,11 @@ async fn from_passes_keys_but_neither_credentials_nor_reserved_names() {
     assert!(environment.contains("SHOP_PORT=5432\n"));
     assert!(!environment.contains("=skipped") && !environment.contains(setup.cluster.admin_key()));
 
+    let output = setup.cluster.admin_cli(&["run", "--override", "--from", "kv/db", "env"]).await;
+    let replaced: Vec<_> =
+        output.assert_success().lines().filter(|line| line.ends_with("=skipped")).collect();
+    assert_eq!(replaced, ["HOME=skipped"]);
+
     let without_home = || {
         let mut command = setup.cluster.admin_command(&setup.admin, &arguments);
         command.env_remove("HOME");
@@ -121,6 +140,20 @@ async fn from_passes_keys_but_neither_credentials_nor_reserved_names() {
     let mut command = without_home();
     command.env_remove("CONJUR_AUTHN_LOGIN").env_remove("CONJUR_AUTHN_API_KEY");
     run(command).await.assert_exit_code(Exit::Configuration as i32);
+
+    for thousand in 0..2 {
+        let keys = (0..1000).map(|at| (format!("KEY_{thousand}_{at}"), "1"));
+        let request = setup.admin.post(&format!("/folders/{ACCOUNT}/wide"));
+        let request = request.json(&json!({"values": keys.collect::<Value>()}));
+        request.send().await.assert_status(StatusCode::OK);
+    }
+    for line in ["run --from kv/db --from wide env", "secret export wide"] {
+        let output = setup.cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(
+            output.assert_success().lines().filter(|line| line.starts_with("KEY_")).count(),
+            2000
+        );
+    }
 
     setup.put(json!({"a-b": "1", "a.b": "2"})).await;
     setup.cluster.admin_cli(&arguments).await.assert_exit_code(Exit::Configuration as i32);
@@ -167,7 +200,8 @@ async fn later_folders_override_earlier_ones_and_each_warning_is_printed_once() 
   resources: [!folder shop/base, !folder shop/prod, !folder shop/local]";
     setup.admin.load_policy(policy).await;
     let layers = "--from shop/base --from shop/prod --from shop/local --from shop/team sh -c";
-    let arguments: Vec<_> = layers.split(' ').chain(["echo got $A $B; exec cat"]).collect();
+    let arguments: Vec<_> =
+        layers.split(' ').chain(["echo got $A $B ${EMPTY_VALUE-deleted}; exec cat"]).collect();
     let daemon = setup.watch("log", &arguments);
     setup.wait_for(&["log"], "got prod team").await;
     cli("revoke host:reader shop/team/B -p execute").await.assert_success();
@@ -176,6 +210,9 @@ async fn later_folders_override_earlier_ones_and_each_warning_is_printed_once() 
     setup.wait_for(&["log"], "got base team").await;
     write("local", json!({"values": {"A": "local"}})).await;
     setup.wait_for(&["log"], "got local team").await;
+    assert!(!setup.read("log").contains("team deleted"));
+    write("base", json!({"delete": ["EMPTY_VALUE"]})).await;
+    setup.wait_for(&["log"], "got local team deleted").await;
     drop(daemon);
     let log = setup.read("log");
     for text in ["BINARY", "UNSET", "shop/base/db/", "tf_Var", "shop/local/ has no secrets"] {
@@ -219,6 +256,46 @@ async fn watch_applies_each_change_once_and_outlasts_a_missing_privilege() {
     drop(daemons);
     assert_eq!(logs.map(|log| setup.read(log).matches("got ").count()), [3, 4, 3]);
     assert!(setup.read("out").contains("KEY_A='3'"));
+}
+
+#[tokio::test]
+async fn watch_continues_after_the_restore_of_a_backup_with_a_lower_index() {
+    let cluster = DevCluster::start().await;
+    let admin = cluster.admin().await;
+    admin.load_policy("- !variable db/key").await;
+    admin.set_secret("db/key", "backup").await;
+    cluster.back_up().await;
+    cluster.leader().await.kill().await;
+    let machine = Machine::new(LOOPBACK_NAMES);
+    machine.restore(&cluster).await.assert_success();
+    let server = machine.start();
+    let restored = machine.client(&cluster.path("root.pem"));
+    let admin = restored.login("admin", cluster.admin_key()).await;
+    // The second restore must not reach this index by itself.
+    for number in 1..=200 {
+        admin.set_secret("db/key", &number.to_string()).await;
+    }
+
+    cluster.write("secrets.yml", "KEY: !var db/key");
+    let logs = [cluster.path("batch.log"), cluster.path("stream.log")];
+    let _daemons = [(&[][..], &logs[0]), (&["--from", "db"], &logs[1])].map(|(options, log)| {
+        let mut command = cluster.admin_command(&restored, &["run", "--watch"]);
+        command.args(options).args(["sh", "-c", "echo got $KEY; exec cat"]);
+        Daemon::spawn(command, log.clone())
+    });
+    let wait_for = async |text: &str| {
+        let has_text = |log| fs::read_to_string(log).unwrap_or_default().contains(text);
+        wait_until(text, async || logs.iter().all(has_text)).await;
+    };
+    wait_for("got 200").await;
+
+    drop(server);
+    fs::remove_dir_all(machine.path("data")).unwrap();
+    machine.restore(&cluster).await.assert_success();
+    let _server = machine.start();
+    wait_for("got backup").await;
+    restored.login("admin", cluster.admin_key()).await.set_secret("db/key", "later").await;
+    wait_for("got later").await;
 }
 
 /// Forwards connections to a node like a TCP load balancer. Returns its URL and the number of connections.

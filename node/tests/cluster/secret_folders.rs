@@ -113,6 +113,10 @@ async fn folders_are_imported_exported_compared_and_copied() {
     dev.error("secret export shop/dev --out .", Exit::Configuration).await;
     dev.error("secret export shop/dev --out out.yml", Exit::Usage).await;
 
+    dev.error("secret export shop/dev --strict --out out.env", Exit::Refused).await;
+    assert!(!cluster.path("out.env").exists());
+    assert_eq!(dev.json("secret export shop/dev --format shell").await["count"], 3);
+
     admin.ok("secret copy shop/dev/ shop/staging").await;
     admin.ok("secret diff shop/dev shop/staging --exit-code").await;
     let hidden = dev.column("secret diff shop/dev shop/staging", "status").await;
@@ -138,6 +142,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
     for (folder, page) in [
         ("folders/", include_str!("../../docs/secrets/folders.md")),
         ("store/", include_str!("../../docs/secrets/store.md")),
+        ("files/", include_str!("../../docs/secrets/import-export.md")),
         ("compare/", include_str!("../../docs/secrets/compare.md")),
         ("move/", include_str!("../../docs/secrets/move.md")),
     ] {
@@ -309,6 +314,11 @@ async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
     assert_eq!(dev.ok("secret get shop/dev/A").await.len(), 64);
     for id in ["top", "conjur/deep/er", "shop/dev/DECLARED --branch root"] {
         assert!(admin.ok(&format!("secret create {id} -v x")).await.contains("in policy 'root'"));
+    }
+    for (verb, id) in [("set", "top"), ("create", "blank"), ("create", "shop/dev/BLANK")] {
+        admin.error(&format!("secret {verb} {id}"), Exit::Usage).await;
+        admin.ok(&format!("secret {verb} {id} --value=")).await;
+        assert_eq!(admin.ok(&format!("secret get {id}")).await, "");
     }
     admin.ok("secret delete top").await;
     admin.ok("secret delete conjur/deep/er").await;

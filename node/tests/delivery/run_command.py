@@ -1,4 +1,4 @@
-"""`conclave run` with Summon, nginx and psql, and the examples in `node/docs/secrets/run.md`. It needs three voters."""
+"""`conclave run` with Summon, nginx and psql, and the examples in the manual. It needs three voters."""
 
 import base64
 import os
@@ -23,7 +23,7 @@ from cases import Case, run_all
 from server import Client
 from toolbox import program
 
-PAGE = (HERE / "../../docs/secrets/run.md").read_text()
+PAGE = "".join((HERE / f"../../docs/secrets/{name}.md").read_text() for name in ("run", "files", "run-reference"))
 TTL_S, MAX_TTL_S = 16, 18
 NGINX = """pid pid; error_log stderr; events {}
 http {
@@ -44,7 +44,7 @@ def put(path, keys):
 
 
 def documented_examples_print_the_secret():
-    for heading in ("Get started", "Pass all secrets under a path", "Sections and substitutions"):
+    for heading in ("Pass a folder", "List secrets in a file", "Sections and substitutions"):
         output = Application(example(heading, "yaml")).run("sh", "-c", example(heading, "sh"))
         assert output == "correct horse battery staple\n", (heading, output)
 
@@ -95,7 +95,7 @@ def nginx_reloads_without_a_failed_request():
         while not done.wait(0.002):
             get()
 
-    with app.running(*shlex.split(example("Apply changes automatically", "sh"))[2:]), ThreadPoolExecutor() as pool:
+    with app.running(*shlex.split(example("Reload the application", "sh"))[2:]), ThreadPoolExecutor() as pool:
         until("nginx did not start", (app.home / "pid").exists, DEADLINE_S)
         get()
         clients = [pool.submit(load) for _ in range(3)]

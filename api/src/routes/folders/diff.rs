@@ -48,7 +48,7 @@ fn requested_folders(
 fn compare(reader: &mut Reader<'_>, folders: &[ResourceId]) -> Result<FolderDiff, ApiError> {
     let mut rows: BTreeMap<&str, Vec<Option<&ResourceId>>> = BTreeMap::new();
     for (column, folder) in folders.iter().enumerate() {
-        for (name, id) in reader.keys_in(folder)? {
+        for (name, id) in reader.keys_to_read(folder)? {
             if reader.current(id).is_some() || reader.is_dynamic(id) {
                 rows.entry(name).or_insert_with(|| vec![None; folders.len()])[column] = Some(id);
             }

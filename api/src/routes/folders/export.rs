@@ -1,17 +1,21 @@
-//! `GET /folder-exports/{account}/{path}`: returns the values of a folder as a file. It fails rather than omit a value
-//! that the caller can see.
+//! `GET /folder-exports/{account}/{path}`: returns the values of a folder as a file. It fails if the caller can see a
+//! value but not read it, and warns about whatever the format cannot represent.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::field::SecretText;
+use conclave_api_types::file_writer::{Format, Style, Written};
 use conclave_api_types::folders::FolderExport;
 use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity};
-use super::names::{folder_in_url, listed, quoted};
-use super::reader::{self, Values};
-use crate::secret_files::write::{ExportFormat, Unwritable, Written, write};
+use super::list::Contents;
+use super::names::{display, folder_in_url, listed, quoted};
+use super::reader::{self, Reader, Values, check_read_count};
+
+/// Most keys or subfolders that one warning names.
+const NAMED_MAX: usize = 50;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let folder = folder_in_url(call)?;
@@ -21,47 +25,68 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 fn export(call: &mut RequestContext, folder: &ResourceId) -> Result<ApiResponse, ApiError> {
     let format = match call.query.value("format") {
-        None | Some("dotenv") => ExportFormat::Dotenv,
-        Some("json") => ExportFormat::Json,
+        None | Some("dotenv") => Format::Dotenv,
+        Some("docker") => Format::Docker,
+        Some("shell") => Format::Shell,
+        Some("json") => Format::Json,
         Some(other) => {
-            let text = format!("'format' must be dotenv or json, got {}", quoted(other));
+            let text =
+                format!("'format' must be dotenv, docker, shell or json, got {}", quoted(other));
             return Err(ApiError::InvalidArgument(text));
         }
     };
-    let Values { by_name, mut warnings } =
-        reader::read(call, |reader| reader.open_folder(folder, Activity::Export))?;
+    let skips_subfolders = call.boolean("skip_subfolders")?;
+    let Values { by_name, mut warnings } = reader::read(call, |reader| {
+        if format != Format::Json || skips_subfolders {
+            return open_own_keys(reader, folder, !skips_subfolders);
+        }
+        let keys = reader.keys_to_read(folder)?;
+        if keys.is_empty() {
+            return Err(ApiError::not_found(folder));
+        }
+        reader.open_all(&keys, Activity::Export)
+    })?;
     let values = by_name.iter().map(|(name, value)| (name.as_str(), value.bytes.expose_secret()));
-    let Written { text, unsafe_in_shell } = write(format, values).map_err(refusal)?;
-    warnings.extend(listed(unsafe_in_shell).map(|names| {
-        format!(
-            "load this file with a dotenv library, not with a shell, which could change or execute \
-             the values of {names}"
-        )
+    let Written { text, count, problems } = format.write(Style::Plain, values);
+    warnings.extend(problems.into_iter().map(|(problem, keys)| {
+        let start = if problem.omits_key() { "some keys are omitted, because " } else { "" };
+        [start, &problem.explain(&first_names(keys.into_iter()))].concat()
     }));
-    let content = SecretText(text);
-    Ok(ApiResponse::secret_json(&FolderExport { content, count: by_name.len(), warnings }))
+    Ok(ApiResponse::secret_json(&FolderExport { content: SecretText(text), count, warnings }))
 }
 
-fn refusal(keys: Unwritable<'_>) -> ApiError {
-    let causes = [
-        listed(keys.not_text).map(|names| {
-            format!(
-                "the values of {names} are not valid UTF-8; read them individually, or store them \
-                 in Base64"
-            )
-        }),
-        listed(keys.invalid_name).map(|names| {
-            format!(
-                "dotenv libraries cannot read the names {names}; export the folder as JSON, or \
-                 export each subfolder separately"
-            )
-        }),
-        listed(keys.no_quoting).map(|names| {
-            format!(
-                "there is no quoting in which dotenv libraries read the values of {names} \
-                 unchanged; export the folder as JSON"
-            )
-        }),
-    ];
-    ApiError::Unprocessable(causes.into_iter().flatten().collect::<Vec<_>>().join("; also, "))
+/// The values directly in a folder, which are also those that `conclave run --from` delivers.
+fn open_own_keys(
+    reader: &mut Reader<'_>,
+    folder: &ResourceId,
+    mentions_subfolders: bool,
+) -> Result<Values, ApiError> {
+    let Contents { keys, subfolders } = Contents::of(reader, folder, None)?;
+    check_read_count(folder, keys.len())?;
+    let names = first_names(subfolders.iter().map(String::as_str));
+    if keys.is_empty() && subfolders.is_empty() {
+        return Err(ApiError::not_found(folder));
+    }
+    if keys.is_empty() {
+        return Err(ApiError::Unprocessable(format!(
+            "the folder {} contains only the subfolders {names}; export one of them, or use JSON, \
+             which includes subfolders",
+            display(folder)
+        )));
+    }
+    let mut values = reader.open_all(&keys, Activity::Export)?;
+    if mentions_subfolders && !subfolders.is_empty() {
+        values.warnings.push(format!(
+            "subfolders are not included: {names}; export them separately, or use JSON"
+        ));
+    }
+    Ok(values)
+}
+
+fn first_names<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let first = listed(names.by_ref().take(NAMED_MAX)).unwrap_or_default();
+    match names.len() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
 }

@@ -148,7 +148,9 @@ fn import(
         decode(&file.content).ok_or_else(|| invalid("'file.content' is not valid Base64"))?;
     let format = file.format.unwrap_or_else(|| format_of(&file.name));
     let mut values = BTreeMap::new();
-    for (name, entry) in read(&file.name, format, content.expose_secret()).map_err(invalid)? {
+    for (name, entry) in
+        read(&file.name, format, file.expand, content.expose_secret()).map_err(invalid)?
+    {
         let line = entry.line;
         let value = checked(folder, &name, into_secret(entry.value), bytes_max)
             .map_err(|cause| invalid(format!("{}: {cause}", location(&file.name, line))))?;

@@ -28,8 +28,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let limit = call.number("limit", 0..=PAGE_KEYS_MAX)?.unwrap_or(PAGE_KEYS_MAX) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
     let only = call.query.value("key").map(str::to_owned);
+    let search = call.query.value("search").map(str::to_lowercase);
     let mut listing = reader::read(call, |reader| {
-        let Contents { keys, subfolders } = Contents::of(reader, &folder, only.as_deref())?;
+        let Contents { mut keys, subfolders } = Contents::of(reader, &folder, only.as_deref())?;
+        if let Some(search) = &search {
+            keys.retain(|(name, _)| name.to_lowercase().contains(search));
+        }
         let page = keys.iter().skip(offset).take(limit);
         Ok(Folder {
             id: folder.to_text(),
@@ -72,14 +76,18 @@ fn can_share(reader: &Reader<'_>, folder: &ResourceId) -> bool {
 }
 
 #[derive(Default)]
-struct Contents<'a> {
-    keys: Vec<(&'a str, &'a ResourceId)>,
-    subfolders: BTreeSet<String>,
+pub(super) struct Contents<'a> {
+    pub(super) keys: Vec<(&'a str, &'a ResourceId)>,
+    pub(super) subfolders: BTreeSet<String>,
 }
 
 impl<'a> Contents<'a> {
     /// With `only`, just the variable and the subfolder of that name.
-    fn of(reader: &Reader<'a>, folder: &ResourceId, only: Option<&str>) -> Result<Self, ApiError> {
+    pub(super) fn of(
+        reader: &Reader<'a>,
+        folder: &ResourceId,
+        only: Option<&str>,
+    ) -> Result<Self, ApiError> {
         let from = |name: &str| {
             let first = [folder.identifier(), "/", name].concat();
             let following = reader.state.variables_from(folder.account(), &first);

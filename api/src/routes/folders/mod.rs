@@ -10,4 +10,4 @@ pub(crate) mod list;
 pub(crate) mod moves;
 mod names;
 mod plan;
-mod reader;
+pub(crate) mod reader;

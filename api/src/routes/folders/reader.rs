@@ -16,9 +16,11 @@ use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::ResourceId;
 
 use super::audit::{self, Activity, REFUSED_MAX};
-use super::names::{display, listed, relative};
+use super::names::{display, listed, quoted, relative};
 use crate::dynamic::variable::is_dynamic;
 
+/// Most keys of a folder that one request reads. They come from one view, and each gets an audit record.
+pub(crate) const READ_KEYS_MAX: usize = 20_000;
 /// Most bytes of all values that one request opens.
 const OPENED_BYTES_MAX: usize = 32 << 20;
 
@@ -71,6 +73,17 @@ pub(super) fn read<R>(
     outcome
 }
 
+pub(super) fn check_read_count(folder: &ResourceId, count: usize) -> Result<(), ApiError> {
+    if count <= READ_KEYS_MAX {
+        return Ok(());
+    }
+    Err(ApiError::Unprocessable(format!(
+        "the folder {} contains more than {READ_KEYS_MAX} secrets; specify one of its subfolders, or \
+         move some of its secrets to another folder",
+        display(folder)
+    )))
+}
+
 impl<'a> Reader<'a> {
     pub(super) fn record(&mut self, activity: Activity, id: &ResourceId) {
         self.activities.push((activity, id.clone()));
@@ -100,10 +113,42 @@ impl<'a> Reader<'a> {
         rbac::authorize(self.state, self.caller, "execute", id).ok()
     }
 
-    /// The visible variables in a folder and its subfolders, by their relative names.
+    /// The visible variables in a folder and its subfolders, by their relative names, for one atomic change.
     pub(super) fn keys_in(
         &self,
         folder: &ResourceId,
+    ) -> Result<Vec<(&'a str, &'a ResourceId)>, ApiError> {
+        let keys = self.first_keys(folder, KEYS_MAX + 1)?;
+        if keys.len() <= KEYS_MAX {
+            return Ok(keys);
+        }
+        let subfolder = keys.iter().find_map(|(name, _)| name.split_once('/'));
+        let subfolders = subfolder.map(|(name, _)| {
+            let example = quoted(&format!("{}/{name}/", folder.identifier()));
+            format!("specify one subfolder at a time, such as {example}, or ")
+        });
+        Err(ApiError::Unprocessable(format!(
+            "the folder {} contains more than {KEYS_MAX} secrets, which is the limit for one atomic \
+             change; {}name its secrets individually, or select up to {KEYS_MAX} of them in the console",
+            display(folder),
+            subfolders.unwrap_or_default()
+        )))
+    }
+
+    /// The same variables, for a request that only reads them.
+    pub(super) fn keys_to_read(
+        &self,
+        folder: &ResourceId,
+    ) -> Result<Vec<(&'a str, &'a ResourceId)>, ApiError> {
+        let keys = self.first_keys(folder, READ_KEYS_MAX + 1)?;
+        check_read_count(folder, keys.len())?;
+        Ok(keys)
+    }
+
+    fn first_keys(
+        &self,
+        folder: &ResourceId,
+        count: usize,
     ) -> Result<Vec<(&'a str, &'a ResourceId)>, ApiError> {
         let mut keys = Vec::new();
         for (id, _) in self.state.variables_in(folder) {
@@ -111,11 +156,8 @@ impl<'a> Reader<'a> {
             keys.extend(
                 relative(folder, id).filter(|_| self.is_visible(id)).map(|name| (name, id)),
             );
-            if keys.len() > KEYS_MAX {
-                return Err(ApiError::Unprocessable(format!(
-                    "the folder {} contains more than {KEYS_MAX} secrets; specify one of its subfolders",
-                    display(folder)
-                )));
+            if keys.len() == count {
+                break;
             }
         }
         Ok(keys)

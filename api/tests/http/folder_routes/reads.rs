@@ -24,6 +24,8 @@ async fn listing_shows_what_the_caller_can_see_and_do() {
     for (query, count, first, folders) in [
         ("offset=2", 3, json!("db-host"), json!(["db"])),
         ("key=A", 1, json!("A"), json!([])),
+        ("search=B-HO", 1, json!("db-host"), json!(["db"])),
+        ("search=none", 0, Value::Null, json!(["db"])),
         ("key=db", 0, Value::Null, json!(["db"])),
     ] {
         let found = shop.get("viewer", &format!("{DEV}?{query}")).await.ok();
@@ -57,12 +59,11 @@ async fn subfolder_is_listed_for_a_permit_or_for_one_visible_variable_among_many
     assert_eq!(subfolders("dev").await, json!(["dev", "prod"]));
 
     let export = "/folder-exports/demo/shop/prod?format=json";
-    assert!(shop.get("admin", export).await.error(422).contains("more than 1000"));
     assert_eq!(shop.get("eve", export).await.ok()["count"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn export_is_complete_or_fails_with_the_names_of_the_keys() {
+async fn export_names_every_key_that_it_omits_or_cannot_read() {
     let shop = Shop::start().await;
     let export = "/folder-exports/demo/shop%2Fdev";
     shop.get("dev", export).await.error(404);
@@ -80,16 +81,54 @@ async fn export_is_complete_or_fails_with_the_names_of_the_keys() {
     shop.get("dev", &format!("{export}?format=yaml")).await.error(422);
 
     shop.set(DEV, json!({"db/user": "1", "URL": "${s3cret}"})).await;
-    let message = shop.get("dev", export).await.error(422);
-    assert!(
-        message.contains("names 'db/user'") && message.contains("values of 'URL'"),
-        "{message}"
-    );
+    for (query, content, warnings) in [
+        (
+            "format=dotenv",
+            "A='s3cret #1'\nEMPTY=\nURL='${s3cret}'\n",
+            &["UNSET", "'db'", "'URL'"][..],
+        ),
+        ("format=docker", "A=s3cret #1\nEMPTY=\nURL=${s3cret}\n", &["UNSET", "'db'"]),
+        (
+            "format=shell&skip_subfolders=true",
+            "export A='s3cret #1'\nexport EMPTY=''\nexport URL='${s3cret}'\n",
+            &["UNSET"],
+        ),
+    ] {
+        let exported = shop.get("dev", &format!("{export}?{query}")).await;
+        assert_eq!(exported.audit.len(), 3, "the subfolder is not read");
+        let exported = exported.ok();
+        assert_eq!(exported["content"], content);
+        let found = exported["warnings"].as_array().unwrap();
+        assert_eq!(found.len(), warnings.len(), "{found:?}");
+        assert!(found.iter().zip(warnings).all(|(text, name)| text.to_string().contains(name)));
+    }
+    assert!(shop.get("admin", "/folder-exports/demo/shop").await.error(422).contains("'dev'"));
     let exported = shop.get("dev", &format!("{export}?format=json")).await.ok();
     let imported =
         shop.post("dev", DEV, file("a.json", exported["content"].as_str().unwrap())).await;
     let unchanged = ["A", "EMPTY", "URL", "db/user"].map(|name| format!("{name} unchanged 1"));
     assert_eq!(imported.keys(), unchanged);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tree_of_2000_keys_is_exported_and_compared_and_copied_by_subfolder() {
+    let shop = Shop::start().await;
+    for half in [0..1000, 1000..2000] {
+        let keys = half.map(|at| (format!("f{}/K{at}", at / 20), json!(at.to_string())));
+        shop.set(DEV, keys.collect::<Map<_, _>>().into()).await;
+    }
+    let exported = shop.get("dev", "/folder-exports/demo/shop/dev?format=json").await;
+    assert_eq!(exported.audit.len(), 2000);
+    let values: Value = serde_json::from_str(exported.ok()["content"].as_str().unwrap()).unwrap();
+    assert_eq!((values.as_object().unwrap().len(), &values["f99/K1999"]), (2000, &json!("1999")));
+
+    let refusal = shop.post("admin", PROD, json!({"copy_from": "shop/dev"})).await.error(422);
+    assert!(refusal.contains("'shop/dev/f0/'"), "{refusal}");
+    shop.post("admin", &format!("{PROD}%2Ff0"), json!({"copy_from": "shop/dev/f0"})).await.ok();
+    let diff = shop.get("admin", "/folder-diffs/demo/shop/dev?with=shop/prod").await.ok();
+    let keys = diff["keys"].as_array().unwrap();
+    let equal = keys.iter().filter(|key| key["cells"][1]["value_group"] == 0);
+    assert_eq!((keys.len(), equal.count()), (2000, 20));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -31,6 +31,8 @@ pub struct ClientResponse {
     pub(crate) undo_index: Option<u64>,
     /// The newest log index that the response depends on.
     pub(crate) index: Option<u64>,
+    /// The cluster whose log that index belongs to, if the request named an index.
+    pub(crate) cluster: Option<String>,
     /// The time since the node was last in sync with its leader, if the route reports it.
     pub(crate) stale_ms: Option<u64>,
     /// The validator for a conditional request.
@@ -53,6 +55,7 @@ impl ClientResponse {
         let reason = header(retry::REASON).map(str::to_owned);
         let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
         let index = header(INDEX).and_then(|index| index.parse().ok());
+        let cluster = header("x-conclave-cluster").map(str::to_owned);
         let stale_ms = header("x-conclave-stale-ms").and_then(|text| text.parse().ok());
         let etag = header("etag").map(str::to_owned);
         for warning in response
@@ -73,6 +76,7 @@ impl ClientResponse {
             has_warnings,
             undo_index,
             index,
+            cluster,
             stale_ms,
             etag,
             reason,

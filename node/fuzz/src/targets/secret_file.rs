@@ -9,23 +9,27 @@ pub(super) const TARGET: Target = Target {
     seeds: || SEEDS.map(Into::into).into(),
     dictionary: include_str!("../../dictionaries/secret_file.json"),
     check,
-    memory_bytes_max: 1 << 20,
+    // Expansion adds up to 1 MiB, which is then copied and escaped.
+    memory_bytes_max: 32 << 20,
 };
 
-const SEEDS: [&str; 3] = [
+const SEEDS: [&str; 4] = [
     "# Comment\nexport A = b # c\nLogging:Level='d\ne'\nEMPTY=\nB=\"\\n\\\"$é\"\r\n",
     "{\n  \"A\": \"b\\n\\ud83d\\udd11\",\n  \"db/port\": 1.10,\n  \"C\": true\n}\n",
     "---\nA: b # c\nB: |\n  d\n  é\n'C': \"\\t\"\nD:\nE: !!str 007\n",
+    "A=b\nB=\"${A}\\n\\$A\"\nC=$B${D:-e}${A-f}'\nD='${A}'\n",
 ];
 
 fn check(input: &[u8]) -> bool {
     let mut is_accepted = false;
-    for values in [".env", ".json", ".yml"].iter().filter_map(|file| read_secret_file(file, input))
-    {
+    for (file, expands) in [(".env", false), (".env", true), (".json", false), (".yml", false)] {
+        let Some(values) = read_secret_file(file, expands, input) else { continue };
         let json = write_json(&values).expect("JSON can represent any text");
-        assert_eq!(read_secret_file(".json", json.as_bytes()).as_ref(), Some(&values));
+        assert_eq!(read_secret_file(".json", false, json.as_bytes()).as_ref(), Some(&values));
         if let Some(dotenv) = write_dotenv(&values) {
-            assert_eq!(read_secret_file(".env", dotenv.as_bytes()), Some(values));
+            assert_eq!(read_secret_file(".env", false, dotenv.as_bytes()), Some(values));
+        } else {
+            assert_ne!(file, ".env", "a dotenv file can be exported as dotenv");
         }
         is_accepted = true;
     }

@@ -131,6 +131,19 @@ async function testTasks(browser) {
     await button(page, 'Undo').waitFor();
     for (const key of ['DECLARED', 'TOKEN']) await assert.rejects(read(`shop/prod/${key}`), /: 404/);
   });
+  await test('variables are expanded on request, and the filter finds a key that is not on the first page', async () => {
+    await store('wide', Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`KEY_${at}`, 'x'])));
+    await visit(page, 'import-secrets?under=wide');
+    await page.getByLabel('Or paste the contents').fill('Z_HOST=db\nZ_URL=pg://$Z_HOST/a b');
+    await page.getByLabel('Expand variables').check();
+    await sees(page, /without braces was expanded/);
+    await button(page, 'Import').click();
+    await page.getByLabel('Filter keys').fill('z_u');
+    await link(page, 'Z_URL').waitFor();
+    await sees(page, '1 of 1,002 secrets');
+    await button(page, 'Download').click();
+    assert.match(await downloaded(page, () => button(page, 'Docker env file').click()), /^Z_URL=pg:\/\/db\/a b$/m);
+  });
   await test('the policy editor previews a folder permit, and the application form says when its list is incomplete', async () => {
     await store('many', Object.fromEntries(Array.from({ length: 31 }, (_, at) => [`KEY_${at}`, 'x'])));
     await visit(page, 'policy/root');

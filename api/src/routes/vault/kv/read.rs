@@ -9,7 +9,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::open_value;
 use conclave_domain::access::rbac::{self, Denial};
 use conclave_domain::model::records::Version;
-use conclave_domain::rules::kv::{self, KEYS_MAX};
+use conclave_domain::rules::kv;
 use conclave_domain::types::id::ResourceId;
 use http::StatusCode;
 use serde::{Serialize, Serializer};
@@ -20,6 +20,7 @@ use super::change::add_path_event;
 use super::json::subkeys;
 use super::target::{Endpoint, Target, descendants, response, response_with_lease};
 use super::versions::{SeenPath, VersionMetadata, VersionState};
+use crate::routes::folders::reader::READ_KEYS_MAX;
 use crate::routes::secrets::get::add_audit_event;
 use crate::routes::vault::body::{refused, to_duration};
 
@@ -51,7 +52,7 @@ pub(super) async fn show(
     let _turn = call.scan_turn().await?;
     off_runtime(|| respond(call, target, VALUE_BYTES_MAX))?.ok_or_else(|| {
         refused(format!(
-            "the path has more than {KEYS_MAX} keys or {} MiB of values; split it over several paths",
+            "the path has more than {READ_KEYS_MAX} keys or {} MiB of values; split it over several paths",
             VALUE_BYTES_MAX >> 20
         ))
     })
@@ -168,7 +169,7 @@ impl<'a> Values<'a> {
                         ApiError::Internal(format!("the value of {id} is missing"))
                     })?;
                     bytes += value.expose_secret().len();
-                    if bytes > bytes_max || values.opened.len() == KEYS_MAX {
+                    if bytes > bytes_max || values.opened.len() == READ_KEYS_MAX {
                         return Ok(None);
                     }
                     values.is_any_allowed = true;

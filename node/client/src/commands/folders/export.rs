@@ -26,11 +26,23 @@ pub struct ExportFolderArgs {
     /// Write to this file (mode 0600) instead of standard output. An existing file is replaced atomically.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Omit the subfolders without a warning. Otherwise, JSON includes them, and the other formats warn about them.
+    #[arg(long)]
+    skip_subfolders: bool,
+    /// Write nothing, and exit with code 7, if there is a warning.
+    #[arg(long)]
+    strict: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Format {
+    /// For dotenv libraries.
     Dotenv,
+    /// For `docker run --env-file`.
+    Docker,
+    /// For `source` and `eval` in a POSIX shell.
+    Shell,
+    /// An object with a string for each key.
     Json,
 }
 
@@ -50,23 +62,32 @@ pub(crate) async fn export(args: ExportFolderArgs, output: OutputFormat) -> Resu
     let extension = path.and_then(Path::extension);
     let ends_in = |wanted: &str| extension.is_some_and(|name| name.eq_ignore_ascii_case(wanted));
     if args.format.is_none() && (ends_in("yml") || ends_in("yaml")) {
-        let message = "--out names a YAML file, but the formats are dotenv and JSON; use a name that ends in \
+        let message = "--out names a YAML file, but an export cannot be YAML; use a name that ends in \
                        .env or .json, or specify --format";
         return Err(Failure::new(Exit::Usage, message));
     }
     let format = match (args.format, ends_in("json")) {
         (Some(Format::Json), _) | (None, true) => "json",
+        (Some(Format::Docker), _) => "docker",
+        (Some(Format::Shell), _) => "shell",
         (Some(Format::Dotenv), _) | (None, false) => "dotenv",
     };
     let file = path.map(open).transpose()?;
     let session = Session::open().await?;
     let folder = route::parse(&session, &args.folder)?;
-    let request = route::request(Method::GET, "folder-exports", &folder).query("format", format);
+    let request = route::request(Method::GET, "folder-exports", &folder)
+        .query("format", format)
+        .query_opt("skip_subfolders", args.skip_subfolders.then_some(true));
     let export: FolderExport =
         parse_response(&route::send(&session, &folder, request).await?.success()?)?;
     route::print_warnings(&export.warnings);
     if export.count == 0 {
         return Err(route::no_secrets(&folder));
+    }
+    if args.strict && !export.warnings.is_empty() {
+        let message =
+            "nothing was exported, because of the warnings; resolve them, or omit --strict";
+        return Err(Failure::new(Exit::Refused, message));
     }
     let content = export.content.0.as_str();
     match file {

@@ -24,6 +24,9 @@ pub struct ImportFolderArgs {
     /// Format of the file. Defaults to json for *.json, to yaml for *.yml and *.yaml, and otherwise to dotenv.
     #[arg(long, value_enum)]
     format: Option<Format>,
+    /// In a dotenv file, replace references such as ${NAME} with the values of earlier keys of the file.
+    #[arg(long)]
+    expand: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -44,6 +47,7 @@ pub(crate) async fn import(args: ImportFolderArgs, output: OutputFormat) -> Resu
             Format::Yaml => FileFormat::Yaml,
         }),
         content: STANDARD.encode(input::read_bytes(&args.file)?).into(),
+        expand: args.expand,
     };
     let session = Session::open().await?;
     let folder = route::parse(&session, &args.folder)?;

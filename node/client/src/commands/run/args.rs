@@ -4,12 +4,14 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_api_types::file_writer::Format;
 use conclave_common::exit::{Exit, Failure};
 use rustix::process::Signal;
 
 use super::entry::is_word_character;
 use super::manifest::{Manifest, ManifestParser};
-use super::signals;
+use super::rendered::ENV_FILE_PLACEHOLDER;
+use super::{format, signals};
 use crate::terminal::output::print_note;
 
 const DEFAULT_FILE: &str = "secrets.yml";
@@ -33,6 +35,13 @@ pub struct RunArgs {
     /// With --from, use the names of the secrets as they are, instead of converting them to uppercase.
     #[arg(long, requires = "from")]
     pub(super) keep_case: bool,
+    /// With --from, replace environment variables that are already set, instead of skipping those secrets.
+    #[arg(long = "override", requires = "from")]
+    pub(super) overrides: bool,
+    /// Format of the file that replaces @SUMMONENVFILE in the command: docker, dotenv, shell, json, yaml or
+    /// properties. Defaults to Summon's format.
+    #[arg(long, value_name = "FORMAT", value_parser = format::parse)]
+    env_file_format: Option<Format>,
     /// Update the files and restart the command when a secret changes.
     #[arg(long)]
     pub(super) watch: bool,
@@ -75,6 +84,22 @@ impl RunArgs {
             ));
         }
         Ok(manifest)
+    }
+
+    /// `None` if the command does not use `@SUMMONENVFILE`.
+    pub(super) fn env_file_format(&self) -> Result<Option<Format>, Failure> {
+        let mut arguments = self.command.iter().filter_map(|argument| argument.to_str());
+        if arguments.any(|argument| argument.contains(ENV_FILE_PLACEHOLDER)) {
+            return Ok(Some(self.env_file_format.unwrap_or(Format::SummonEnvFile)));
+        }
+        if self.env_file_format.is_none() {
+            return Ok(None);
+        }
+        let message = format!(
+            "--env-file-format has no effect; write {ENV_FILE_PLACEHOLDER} in the command where it \
+             takes the path of the file"
+        );
+        Err(Failure::new(Exit::Usage, message))
     }
 
     fn path(&self) -> Result<Option<&Path>, Failure> {

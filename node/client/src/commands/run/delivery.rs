@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use conclave_api_types::file_writer::Format;
 use conclave_common::exit::{Context, Exit, Failure};
 use tempfile::{NamedTempFile, TempDir};
 
@@ -26,20 +27,25 @@ pub(super) enum Change {
 
 pub(super) struct Delivery<'a> {
     manifest: &'a Manifest,
-    has_env_file: bool,
+    /// The format of `@SUMMONENVFILE`, if the command uses it.
+    env_file_format: Option<Format>,
     private_directory: Option<TempDir>,
     current: Rendered,
     written: BTreeSet<&'a Path>,
 }
 
 impl<'a> Delivery<'a> {
-    pub(super) fn new(manifest: &'a Manifest, has_env_file: bool) -> Result<Self, Failure> {
+    pub(super) fn new(
+        manifest: &'a Manifest,
+        env_file_format: Option<Format>,
+    ) -> Result<Self, Failure> {
         manifest.files.iter().try_for_each(check_destination)?;
-        let needs_directory = has_env_file || manifest.entries().any(|entry| entry.is_file);
+        let needs_directory =
+            env_file_format.is_some() || manifest.entries().any(|entry| entry.is_file);
         let private_directory = needs_directory.then(create_private_directory).transpose()?;
         Ok(Self {
             manifest,
-            has_env_file,
+            env_file_format,
             private_directory,
             current: Rendered::default(),
             written: BTreeSet::new(),
@@ -59,12 +65,15 @@ impl<'a> Delivery<'a> {
     }
 
     pub(super) fn update(&mut self, values: &Values) -> Result<Change, Failure> {
-        let next = Rendered::new(self.manifest, values, self.directory(), self.has_env_file)
+        let next = Rendered::new(self.manifest, values, self.directory(), self.env_file_format)
             .map_err(|message| Failure::new(Exit::Configuration, message))?;
         if next == self.current {
             return Ok(Change::Nothing);
         }
         self.write(&next)?;
+        for warning in next.warnings.difference(&self.current.warnings) {
+            print_note(format_args!("conclave: warning: {warning}"));
+        }
         let change = if next.environment == self.current.environment {
             Change::Files
         } else {

@@ -9,6 +9,7 @@ use conclave_common::exit::{Exit, Failure};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::args::RunArgs;
 use super::layer;
 use super::manifest::Entries;
 use super::outage::Outage;
@@ -23,6 +24,8 @@ pub(super) struct Keys<'a> {
     /// Later folders override earlier ones.
     pub(super) paths: &'a [String],
     keeps_case: bool,
+    /// Whether keys replace inherited environment variables.
+    overrides: bool,
     /// The environment variables of `secrets.yml`, which take precedence.
     declared: &'a Entries,
     /// By the name of the environment variable.
@@ -41,9 +44,10 @@ struct Key {
 }
 
 impl<'a> Keys<'a> {
-    pub(super) fn new(paths: &'a [String], keeps_case: bool, declared: &'a Entries) -> Self {
+    pub(super) fn new(args: &'a RunArgs, declared: &'a Entries) -> Self {
+        let (paths, keeps_case, overrides) = (&args.from[..], args.keep_case, args.overrides);
         let (current, warnings, mentioned) = Default::default();
-        Self { paths, keeps_case, declared, current, warnings, mentioned }
+        Self { paths, keeps_case, overrides, declared, current, warnings, mentioned }
     }
 
     pub(super) fn values(&self) -> BTreeMap<String, Secret> {
@@ -51,39 +55,47 @@ impl<'a> Keys<'a> {
     }
 
     pub(super) async fn read(&mut self, server: &Server) -> Result<(), Failure> {
-        let mut warnings = BTreeSet::new();
-        let mut keys = self.read_layers(server, &mut warnings).await?;
+        let (mut warnings, mut listed) = (BTreeSet::new(), BTreeSet::new());
+        let mut keys = self.read_layers(server, &mut warnings, &mut listed).await?;
         keys.retain(|name, key| {
             let Some(reason) = self.reason_to_skip(name) else { return true };
             let id = format!("{}/{}", self.paths[key.layer], key.name);
             warnings.insert(format!("skipping {id}, because {name} {reason}"));
             false
         });
+        let (mut lost, mut readable) = (BTreeSet::new(), vec![None; self.paths.len()]);
         for (name, old) in &self.current {
-            let is_lost = match keys.get(name) {
-                None => true,
-                // A revoked privilege must not replace a production value with a default.
-                Some(new) if new.layer < old.layer => {
-                    !layer::is_fully_readable(server, &self.paths[old.layer]).await?
-                }
-                Some(_) => false,
+            let new = keys.get(name);
+            if new.is_some_and(|new| new.layer >= old.layer) {
+                continue;
+            }
+            // A revoked privilege must neither remove a production value nor replace it with a default.
+            let is_deleted = match readable[old.layer] {
+                _ if new.is_none() && listed.contains(name) => false,
+                Some(is_readable) => is_readable,
+                None => *readable[old.layer]
+                    .insert(layer::is_fully_readable(server, &self.paths[old.layer]).await?),
             };
-            if is_lost {
+            if !is_deleted {
                 keys.remove(name);
+                lost.insert(name.clone());
                 warnings.insert(format!("{name} can no longer be read; keeping its last value"));
             }
         }
         warnings.difference(&self.warnings).for_each(|text| warn(text));
         self.warnings = warnings;
         self.mention_case(&keys);
+        self.current.retain(|name, _| lost.contains(name));
         self.current.extend(keys);
         Ok(())
     }
 
+    /// Adds the names that have a value in a listing to `with_value`, even if they cannot be read.
     async fn read_layers(
         &mut self,
         server: &Server,
         warnings: &mut BTreeSet<String>,
+        with_value: &mut BTreeSet<String>,
     ) -> Result<BTreeMap<String, Key>, Failure> {
         let (paths, mut empty) = (self.paths, Vec::new());
         let mut keys = BTreeMap::<String, Key>::new();
@@ -103,7 +115,9 @@ impl<'a> Keys<'a> {
             let listed = listing.iter().flat_map(|folder| &folder.keys);
             for key in listed {
                 if key.version.is_some() {
-                    keys.remove(&variable_name(&key.name, self.keeps_case));
+                    let name = variable_name(&key.name, self.keeps_case);
+                    keys.remove(&name);
+                    with_value.insert(name);
                 } else if key.policy.is_some() && !key.is_dynamic {
                     warnings
                         .insert(format!("skipping {path}/{}, because it has no value", key.name));
@@ -141,8 +155,11 @@ impl<'a> Keys<'a> {
     fn reason_to_skip(&self, name: &str) -> Option<&'static str> {
         if name.starts_with("LD_") {
             Some("is reserved for the dynamic linker")
+        } else if self.declared.contains_key(name) {
+            Some("is already set by the file")
         } else {
-            (is_set(name) || self.declared.contains_key(name)).then_some("is already set")
+            (!self.overrides && is_set(name))
+                .then_some("is already set; to replace it, use --override")
         }
     }
 

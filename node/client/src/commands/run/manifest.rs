@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{self, Path, PathBuf};
 
+use conclave_api_types::file_writer::Format;
 use conclave_common::exit::{Exit, Failure};
 
 use super::entry::{Definitions, Entry};
-use super::format::Format;
+use super::format;
 use super::template::Template;
 use crate::commands::import::yaml::{self, YamlError, YamlNode, YamlValue};
 use crate::terminal::input;
@@ -167,15 +168,19 @@ impl ManifestParser<'_> {
 fn layout(fields: &Mapping<'_>, entries: &Entries, line: usize) -> Result<Layout, YamlError> {
     if let Some(node) = fields.get("template") {
         field(fields, "format", |name| {
-            if name == "template" { Ok(()) } else { Format::parse(name).map(drop) }
+            if name == "template" { Ok(()) } else { format::parse(name).map(drop) }
         })?;
         let is_block = matches!(node.value, YamlValue::Scalar { is_block: true, .. });
         let line = node.line + usize::from(is_block);
         let is_alias = |alias: &str| entries.contains_key(alias);
         return Template::parse(scalar("template", node)?, line, is_alias).map(Layout::Template);
     }
-    let format = field(fields, "format", Format::parse)?.unwrap_or(Format::Yaml);
-    match entries.keys().find(|alias| !format.allows(alias)) {
+    let format = field(fields, "format", |name| match name {
+        "template" => Err("the template format requires a template field".to_owned()),
+        _ => format::parse(name),
+    })?;
+    let format = format.unwrap_or(Format::Yaml);
+    match entries.keys().find(|alias| !format.allows_name(alias)) {
         Some(alias) => Err((
             line,
             format!(

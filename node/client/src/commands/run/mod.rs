@@ -52,11 +52,11 @@ use values::Values;
 /// When the initial values cannot be read or delivered, or the command cannot be started.
 pub async fn run(args: RunArgs) -> Result<ExitCode, Failure> {
     let manifest = args.manifest()?;
-    process::check_program(&args.command, &manifest)?;
+    let env_file_format = args.env_file_format()?;
+    process::check_program(&args, &manifest)?;
     let server = Server::new(Session::open().await?);
     let mut signals = Signals::listen()?;
-    let has_env_file = args.command.iter().any(|argument| process::uses_env_file(argument));
-    let mut delivery = Delivery::new(&manifest, has_env_file)?;
+    let mut delivery = Delivery::new(&manifest, env_file_format)?;
     let values = watch::Sender::default();
     let dynamic = DynamicSecrets::new(&server, &values);
     let result = Box::pin(async {
@@ -94,7 +94,7 @@ async fn fetch<'a>(
         manifest.variables().into_iter().partition(|id| id.starts_with(DYNAMIC_PREFIX));
     // Static secrets are read first, so that no database user is created if one is missing.
     let mut batches = Batch::read_all(server, &static_ids).await?;
-    let mut keys = Keys::new(&args.from, args.keep_case, &manifest.environment);
+    let mut keys = Keys::new(args, &manifest.environment);
     keys.read(server).await?;
     let mut renewals = Vec::new();
     for id in dynamic_ids {

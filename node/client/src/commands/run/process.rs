@@ -1,7 +1,9 @@
 //! Starts, signals and stops the command.
 
 use std::ffi::{OsStr, OsString};
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{self, Path};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -13,42 +15,42 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout_at};
 
+use super::args::RunArgs;
 use super::delivery::Delivery;
 use super::descendants::Descendants;
 use super::group_probe::GroupProbe;
 use super::manifest::Manifest;
+use super::rendered::ENV_FILE_PLACEHOLDER;
 use crate::environment::CREDENTIAL_VARIABLES;
 use crate::terminal::output::print_note;
 
-const ENV_FILE_PLACEHOLDER: &str = "@SUMMONENVFILE";
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-pub(super) fn uses_env_file(argument: &OsStr) -> bool {
-    argument.to_str().is_some_and(|text| text.contains(ENV_FILE_PLACEHOLDER))
-}
-
 /// Reports a mistyped command before any file is overwritten or any lease is requested.
-pub(super) fn check_program(command_line: &[OsString], manifest: &Manifest) -> Result<(), Failure> {
-    let Some(program) = command_line.first().map(Path::new) else { return Ok(()) };
-    let will_exist = |path: &Path| {
-        path.exists()
+pub(super) fn check_program(args: &RunArgs, manifest: &Manifest) -> Result<(), Failure> {
+    let Some(program) = args.command.first().map(Path::new) else { return Ok(()) };
+    let may_set_path = args.overrides || manifest.environment.contains_key("PATH");
+    let candidates = if program.as_os_str().as_bytes().contains(&b'/') {
+        vec![program.to_owned()]
+    } else if let Some(all) = path_var("PATH").filter(|_| !may_set_path) {
+        std::env::split_paths(&all).map(|directory| directory.join(program)).collect()
+    } else {
+        return Ok(());
+    };
+    let will_run = |path: &Path| {
+        path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
             || path::absolute(path)
                 .is_ok_and(|path| manifest.files.iter().any(|file| file.path == path))
     };
-    let search_path = path_var("PATH").filter(|_| !manifest.environment.contains_key("PATH"));
-    let is_found = if program.as_os_str().as_bytes().contains(&b'/') {
-        will_exist(program)
+    if candidates.iter().any(|path| will_run(path)) {
+        return Ok(());
+    }
+    let (exit, cause) = if candidates.iter().any(|path| path.exists()) {
+        (Exit::CannotExecute, "it is not an executable file")
     } else {
-        search_path.is_none_or(|all| {
-            std::env::split_paths(&all).any(|directory| will_exist(&directory.join(program)))
-        })
+        (Exit::CommandNotFound, "command not found")
     };
-    is_found.then_some(()).ok_or_else(|| {
-        Failure::new(
-            Exit::Usage,
-            format!("cannot run \"{}\": command not found", program.display()),
-        )
-    })
+    Err(Failure::new(exit, format!("cannot run \"{}\": {cause}", program.display())))
 }
 
 pub(super) struct Process {
@@ -77,8 +79,9 @@ impl Process {
             delivery.environment().iter().map(|(name, value)| (name, OsStr::from_bytes(value))),
         );
         let child = command.args(arguments).kill_on_drop(true).spawn();
-        let child =
-            child.context(Exit::Usage, format_args!("cannot run \"{}\"", program.display()))?;
+        let is_missing = child.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        let exit = if is_missing { Exit::CommandNotFound } else { Exit::CannotExecute };
+        let child = child.context(exit, format_args!("cannot run \"{}\"", program.display()))?;
         // Started second, so that it receives no signal that the command has missed.
         let probe = GroupProbe::start();
         Ok(Self { child, descendants: Descendants::default(), probe, kill_at: None })

@@ -1,10 +1,12 @@
 //! Combines the manifest and the values into the environment and the file contents that the command receives.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 
-use super::format::Format;
+use conclave_api_types::file_writer::{Format, Style};
+
+use super::format;
 use super::manifest::{Entries, Layout, Manifest};
 use super::values::Values;
 use crate::api::escape_segment;
@@ -12,6 +14,7 @@ use crate::routes::batch::Secret;
 
 /// The name of the file for `@SUMMONENVFILE` in the private directory.
 pub(super) const ENV_FILE: &str = "environment";
+pub(super) const ENV_FILE_PLACEHOLDER: &str = "@SUMMONENVFILE";
 /// Linux's limit for `NAME=VALUE` and its terminator.
 const VARIABLE_BYTES_MAX: usize = 128 << 10;
 
@@ -22,6 +25,8 @@ pub(super) struct Rendered {
     pub(super) private_files: BTreeMap<String, Secret>,
     /// The contents of [`Manifest::files`], in the same order.
     pub(super) files: Vec<Secret>,
+    /// About values that some readers of the files would change.
+    pub(super) warnings: BTreeSet<String>,
 }
 
 impl Rendered {
@@ -29,7 +34,7 @@ impl Rendered {
         manifest: &Manifest,
         values: &Values,
         directory: &Path,
-        has_env_file: bool,
+        env_file: Option<Format>,
     ) -> Result<Self, String> {
         let mut private_files = BTreeMap::new();
         let mut resolve = |entries: &Entries, scope: &str| -> Result<BTreeMap<_, _>, String> {
@@ -51,19 +56,26 @@ impl Rendered {
             environment.insert("SUMMON_ENV".to_owned(), section.as_bytes().to_vec().into());
         }
         environment.iter().try_for_each(|(name, value)| check_variable(name, value))?;
-        let mut files = Vec::new();
+        let (mut files, mut warnings) = (Vec::new(), BTreeSet::new());
         for (number, file) in manifest.files.iter().enumerate() {
             let values = resolve(&file.entries, &number.to_string())?;
-            let contents = match &file.layout {
-                Layout::Format(format) => format.render(&values),
-                Layout::Template(template) => template.render(&values),
-            };
-            files.push(contents.map_err(|message| format!("{}: {message}", file.path.display()))?);
+            let name = file.path.display().to_string();
+            files.push(match &file.layout {
+                Layout::Format(kind) => {
+                    format::render(&name, (*kind, Style::Summon), &values, &mut warnings)?
+                }
+                Layout::Template(template) => {
+                    template.render(&values).map_err(|message| format!("{name}: {message}"))?
+                }
+            });
         }
-        if has_env_file {
-            private_files.insert(ENV_FILE.to_owned(), Format::EnvFile.render(&environment)?);
+        if let Some(kind) = env_file {
+            let layout = (kind, Style::Plain);
+            let contents =
+                format::render(ENV_FILE_PLACEHOLDER, layout, &environment, &mut warnings)?;
+            private_files.insert(ENV_FILE.to_owned(), contents);
         }
-        Ok(Self { environment, private_files, files })
+        Ok(Self { environment, private_files, files, warnings })
     }
 }
 

@@ -1,26 +1,30 @@
-//! The session that all requests of `conclave run` share. It never reads older data than it has already seen.
+//! The session that all requests of `conclave run` share. It never reads older data than it has already seen,
+//! unless the cluster has been restored from a backup.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use reqwest::StatusCode;
 use tokio::sync::Mutex;
 
 use crate::api::staleness::SyncStatus;
 use crate::api::{Caller, ClientRequest, ClientResponse, HttpsClient, Token};
 use crate::session::Session;
+use crate::terminal::output::print_note;
 
 pub(super) struct Server {
     api: HttpsClient,
     session: Mutex<Session>,
     index: AtomicU64,
+    /// The clusters that have responded. The index belongs to the last one.
+    clusters: Mutex<Vec<String>>,
     sync: Mutex<SyncStatus>,
 }
 
 impl Server {
     pub(super) fn new(session: Session) -> Self {
-        let (index, sync) = Default::default();
-        Self { api: session.api.clone(), session: Mutex::new(session), index, sync }
+        let (index, clusters, sync) = Default::default();
+        Self { api: session.api.clone(), session: Mutex::new(session), index, clusters, sync }
     }
 
     pub(super) fn account(&self) -> &str {
@@ -63,13 +67,48 @@ impl Server {
         caller: Caller<'_>,
         request: ClientRequest,
     ) -> Result<ClientResponse, Failure> {
+        let clusters = self.clusters.lock().await;
         let index = self.index.load(Ordering::Relaxed).to_string();
-        let response = self.api.send(caller, request.header("x-conclave-index", &index)).await?;
+        let mut request = request.header("x-conclave-index", &index);
+        if let Some(cluster) = clusters.last() {
+            request = request.header("x-conclave-cluster", cluster);
+        }
+        drop(clusters);
+        let response = self.api.send(caller, request).await?;
+        self.follow_cluster(&response).await?;
         self.observe(response.index.unwrap_or(0));
         if let Some(stale_ms) = response.stale_ms {
             self.sync.lock().await.observe(self.api.url(), stale_ms);
         }
         Ok(response)
+    }
+
+    /// A restore creates a new cluster, whose indexes can be lower than those of the old one.
+    async fn follow_cluster(&self, response: &ClientResponse) -> Result<(), Failure> {
+        let (Some(cluster), Some(index)) = (&response.cluster, response.index) else {
+            return Ok(());
+        };
+        let mut clusters = self.clusters.lock().await;
+        if clusters.last() == Some(cluster) {
+            return Ok(());
+        }
+        if clusters.contains(cluster) && index < self.index.load(Ordering::Relaxed) {
+            self.api.reconnect();
+            let message = format!(
+                "{} leads to a node of the cluster from before the restore; stop that node",
+                self.api.url()
+            );
+            return Err(Failure::new(Exit::Unavailable, message));
+        }
+        if !clusters.is_empty() {
+            print_note(
+                "conclave: the cluster was restored from a backup; continuing with its values",
+            );
+        }
+        clusters.retain(|known| known != cluster);
+        clusters.push(cluster.clone());
+        self.index.store(index, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn token(&self) -> Result<Token, Failure> {

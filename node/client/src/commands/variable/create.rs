@@ -5,7 +5,6 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Declaration, Edit};
 use serde_json::{Value, json};
-use zeroize::Zeroizing;
 
 use super::writes::{SetArgs, describe, store};
 use crate::args::ids;
@@ -34,17 +33,6 @@ impl CreateArgs {
         let description = self.description.clone().map(|text| ("description".to_owned(), text));
         let annotations = description.into_iter().collect();
         Edit::Declare(Declaration { id: id.clone(), annotations, body: Vec::new() })
-    }
-
-    fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        let value = self.set.take_value()?;
-        if value.trim_ascii().is_empty() {
-            return Err(Failure::new(
-                Exit::Usage,
-                "the value is empty; provide one with --value or --file, or use --generate",
-            ));
-        }
-        Ok(value)
     }
 }
 
@@ -79,7 +67,7 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
         if args.edit.is_preview() {
             return preview_declaration(&session, &args, &id, output).await;
         }
-        let version = store_first(&session, &id, &args.take_value()?).await?;
+        let version = store_first(&session, &id, &args.set.take_value()?).await?;
         return show_first_value(&id, version, output);
     }
     if args.edit.policy(&session)?.is_none()
@@ -93,7 +81,7 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }
-    let value = args.take_value()?;
+    let value = args.set.take_value()?;
     load.apply(&session).await?;
     let version = store_first(&session, &id, &value).await?;
     output.show(&json!({ "id": id.identifier(), "created": true, "version": version }), || {
@@ -111,7 +99,7 @@ async fn add_to_folder(
     if args.edit.is_preview() {
         return key.preview_addition(session, args.description, output).await;
     }
-    let value = args.take_value()?;
+    let value = args.set.take_value()?;
     let added = key.add(session, &value, args.description).await?;
     let document = json!({ "id": id.identifier(), "created": true, "version": added.version });
     output.show(&document, || format!("Created {}", describe(id, added.version)))

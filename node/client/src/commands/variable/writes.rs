@@ -76,7 +76,7 @@ impl SetArgs {
             return Ok(());
         }
         if !std::io::stdin().is_terminal() {
-            let value = self.take_value()?;
+            let value = self.read_input()?;
             if !value.trim_ascii().is_empty() {
                 self.piped = Some(PipedValue(value));
                 return Ok(());
@@ -106,6 +106,17 @@ impl SetArgs {
         if let Some(value) = self.value.take() {
             return Ok(Zeroizing::new(value.into_bytes()));
         }
+        let value = self.read_input()?;
+        // The command that should have produced the value has probably failed.
+        if value.trim_ascii().is_empty() {
+            let message = "the value is empty; provide one with --value or --file, or use \
+                           --generate. To store an empty value, specify --value ''";
+            return Err(Failure::new(Exit::Usage, message));
+        }
+        Ok(value)
+    }
+
+    fn read_input(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let file = self.file.as_deref();
         let value = input::read_value(file, &format!("Value of {}: ", self.id.text()))?;
         let is_piped = file.is_none_or(|file| file == Path::new("-"));
@@ -187,7 +198,7 @@ pub(crate) async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(
     let session = Session::open().await?;
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
     let value = lookup::value(&session, &id, Some(args.version)).await?;
-    // Only a write to a folder can store an empty value.
+    // A server of release 0.2.0 accepts an empty value only in a write to a folder.
     let (version, is_changed) = match Key::of(&id).filter(|_| value.trim_ascii().is_empty()) {
         Some(key) => {
             let change = key.set(&session, &value).await?;
@@ -252,6 +263,11 @@ pub(crate) async fn store(
     id: &Id,
     value: &[u8],
 ) -> Result<Option<u32>, Failure> {
+    // As in Conjur, an unconditional write refuses an empty value.
+    if value.trim_ascii().is_empty() {
+        let current = current_version(session, id).await?.unwrap_or(0);
+        return Ok(replace(session, id, current, value).await?.0);
+    }
     let result = session.api.set_secret(&session.token, id.identifier(), value).await;
     result.map_err(|failure| explain(id, failure))?;
     Ok(current_version(session, id).await.ok().flatten())
