@@ -10,7 +10,7 @@ use conclave_domain::journal::RowChange;
 use conclave_domain::types::id::{AccountName, ResourceId};
 use conclave_domain::types::time::LogIndex;
 
-use super::journal::row_document;
+use super::journal::{path_prefix, row_document};
 use super::past::{describe, for_auditor, moment};
 use crate::footprint;
 use crate::past::{Moment, PastError, Versions};
@@ -56,7 +56,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         ApiError::InvalidArgument("'from' is required; specify a time or a log index".into())
     })?;
     let end = moment(call, "to")?;
-    let prefix = call.query.value("prefix").unwrap_or_default().trim_matches('/').to_owned();
+    let prefix = path_prefix(call)?.unwrap_or_default();
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
     let cache = call.services.page_cache.clone();

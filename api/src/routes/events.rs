@@ -16,7 +16,7 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::journal::{require_journal, unreadable};
+use super::journal::{path_prefix, require_journal, unreadable};
 use crate::events::batch::{check_position, oldest_position};
 use crate::events::feed::{Feed, SILENCE_MAX};
 use crate::events::reader::Hub;
@@ -105,10 +105,9 @@ fn filter(call: &RequestContext) -> Result<Filter, ApiError> {
     if call.query.values("prefix").count() > 1 {
         return Err(ApiError::InvalidArgument("'prefix' can be specified only once".into()));
     }
-    let prefix = call.query.value("prefix").map(|prefix| prefix.trim_matches('/'));
     Ok(Filter {
         resources: resources.collect::<Result<_, _>>()?,
-        prefix: prefix.filter(|prefix| !prefix.is_empty()).map(str::to_owned),
+        prefix: path_prefix(call)?,
         events: events.collect::<Result<_, _>>()?,
     })
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::ids::TypedId;
 use conclave_api_types::journal::{RowAttributes, RowDifference};
 use conclave_api_types::undo::{SecretAction, SecretChange};
 use conclave_domain::journal::rows::declaring_policy;
@@ -150,4 +152,16 @@ fn attributes(row: &Row) -> RowAttributes {
         _ => {}
     }
     attributes
+}
+
+/// The parameter `prefix`, without its outer slashes. `None` if it selects everything.
+pub(super) fn path_prefix(call: &RequestContext) -> Result<Option<String>, ApiError> {
+    let path = call.query.value("prefix").unwrap_or_default().trim_matches('/');
+    // Elsewhere in a path, the character has always been literal.
+    if path.ends_with('*') {
+        TypedId::split(path).refuse_wildcard().map_err(|problem| {
+            ApiError::InvalidArgument(format!("invalid value {path:?} in 'prefix': {problem}"))
+        })?;
+    }
+    Ok((!path.is_empty()).then(|| path.to_owned()))
 }

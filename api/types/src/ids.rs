@@ -166,7 +166,8 @@ mod tests {
             ("folder:s/p/.", &[]),
         ] {
             let all = ids.into_iter().chain(others);
-            assert_eq!(Vec::from_iter(all.filter(|id| IdFilter::new(text).matches(id))), selected);
+            let found: Vec<_> = all.filter(|id| IdFilter::new(text).matches(id)).collect();
+            assert_eq!(found, selected, "{text}");
         }
     }
 

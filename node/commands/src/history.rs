@@ -6,6 +6,7 @@ use conclave_api_types::event_types::EVENT_TYPES;
 use conclave_api_types::filters::HistoryFilter;
 use conclave_client::events::text::event_line;
 use conclave_client::terminal::output::{OutputFormat, print, print_note};
+use conclave_client::terminal::progress::while_waiting;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::HistoryItem;
@@ -87,7 +88,7 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
         let to = to.into_iter().chain((end < u64::MAX).then_some(end)).min();
         read_to_end(&mut connection, HistoryFilter { from, to, ..filter.clone() }, keep).await
     });
-    let newest = newest.await?;
+    let newest = while_waiting("Searching the history", Box::pin(newest)).await?;
     newest.items.iter().try_for_each(|entry| show(entry, output))?;
     if newest.is_truncated {
         print_note(format_args!(

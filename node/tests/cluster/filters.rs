@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::Value;
 
-use crate::fixture::{DevCluster, Output, run, wait_until};
+use crate::fixture::{DevCluster, Output, Terminal, run, wait_until};
 
 const POLICY: &str = "
 - !webservice conjur/audit
@@ -77,6 +77,14 @@ async fn folder_means_everything_below_it_in_every_filter() {
         assert!(names_only_the_folder(admin.get(&path).send().await.text()), "{subject}");
     }
     assert_eq!(remote("list users").await.assert_success(), remote("list -k user").await.stdout);
+    for line in ["policy list", "list -k host", "role memberships user:admin"] {
+        let terminal = Terminal::start(&cluster.admin_command(&admin, &words(line)));
+        let (_, screen) = terminal.finish().await;
+        let piped = remote(line).await;
+        assert!(piped.assert_success().lines().all(|id| id.starts_with("dev:")), "{line}");
+        assert!(screen.starts_with("KIND ") && !screen.contains("dev:"), "{line}: {screen}");
+        assert_eq!(screen.lines().count(), piped.stdout.lines().count() + 1, "{line}");
+    }
     let allowed = remote("check shop/prod/DB execute -r app:shop/web").await;
     assert_eq!(allowed.assert_success(), "true\n");
 
@@ -90,6 +98,7 @@ async fn folder_means_everything_below_it_in_every_filter() {
         ("audit query shop/prod/ --operation fecth", 2, "fetch"),
         ("audit query shop/gone", 0, "shop/gone/"),
         ("check shop/prod execute -r host:shop/web", 0, "shop/prod/"),
+        ("access shop/prod/ write", 0, "update (set it)"),
         ("secret get shop/none", 6, "conclave: Variable"),
     ] {
         let output = remote(line).await;
@@ -102,6 +111,7 @@ async fn folder_means_everything_below_it_in_every_filter() {
         "/audit/records?operation=fecth",
         "/audit/records?user=usr:alice",
         "/history?about=shop//",
+        "/diff/dev?from=5&prefix=shop/*",
     ] {
         admin.get(path).send().await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
     }

@@ -171,7 +171,7 @@ fn released_commands_and_options_are_still_accepted() {
         let (options, command): (Vec<&str>, Vec<&str>) =
             line.split(' ').partition(|word| word.starts_with('-'));
         assert_recognized(&mut root, &command.join(" "));
-        let path = Vec::from_iter(command.into_iter().filter(|word| *word != "ARG"));
+        let path: Vec<_> = command.into_iter().filter(|word| *word != "ARG").collect();
         let found = path.iter().fold(&root, |parent, name| parent.find_subcommand(name).unwrap());
         let switches: BTreeSet<String> = found
             .get_arguments()
@@ -198,5 +198,5 @@ fn manual_lists_the_exit_codes_of_the_help() {
     let (_, codes) = help.split_once("Exit codes:\n").unwrap();
     let codes = codes.lines().map_while(|line| line.split_whitespace().next());
     let listed = table("Exit codes").into_iter().flat_map(|[code, _]| code);
-    assert_eq!(Vec::from_iter(listed), Vec::from_iter(codes));
+    assert_eq!(listed.collect::<Vec<_>>(), codes.collect::<Vec<_>>());
 }

@@ -157,6 +157,7 @@ fn failure_from_response(status: StatusCode, body: &str) -> Failure {
         .iter()
         .find_map(|field| document.as_ref()?.pointer(field)?.as_str());
     let (code, cause) = split_code(message.unwrap_or(body).trim());
+    let cause = cause.strip_suffix('.').filter(|_| code.is_some()).unwrap_or(cause);
     let is_blank = cause.is_empty() || Some(cause) == status.canonical_reason();
     let mut text = if is_blank { general_cause(exit) } else { cause }.to_owned();
     if let Some((line, column)) = error.and_then(parse_position) {

@@ -257,7 +257,7 @@ pub(crate) async fn list_as(
     } else {
         let ids: Vec<&str> =
             documents.iter().filter_map(|document| document["id"].as_str()).collect();
-        output.show(&ids, || Text::lines(&ids))?;
+        output.show(&ids, || output::id_lines(&ids))?;
     }
     if let Some(branch) = args.under.filter(|_| documents.is_empty() && offset == 0) {
         let (what, remedy) = if kind == Some("variable") {

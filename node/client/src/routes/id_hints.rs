@@ -39,6 +39,17 @@ pub(crate) async fn suggest_for_policy(
     }
 }
 
+/// Any word is a valid privilege, and owners hold them all, so a misspelled one causes no error.
+pub(crate) fn warn_if_unknown_privilege(resource: &Id, privilege: &str) {
+    let is_secret = matches!(resource.kind(), ResourceKind::Variable | ResourceKind::Folder);
+    if is_secret && !folder::PRIVILEGES.contains(&privilege) {
+        print_note(format_args!(
+            "Warning: the privilege {privilege:?} has no effect on secrets. Use execute (get the \
+             value), update (set it), read (view metadata) or create (add to a folder)."
+        ));
+    }
+}
+
 /// Any path is a valid folder, so a misspelled one causes no error.
 pub(crate) async fn warn_if_empty(session: &Session, resource: &Id) {
     if resource.kind() == ResourceKind::Folder

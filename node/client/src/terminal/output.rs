@@ -2,10 +2,11 @@
 //! everything else goes to standard error. All of it is [`Text`], except secret values and files.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
+use conclave_api_types::ids::TypedId;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 pub use conclave_common::text::shell_word;
@@ -168,10 +169,23 @@ pub fn pretty_json(document: &Value) -> Text {
     Text::document(&format!("{document:#}"))
 }
 
-/// Formats a JSON array of strings as sorted lines.
+/// Formats a JSON array of full IDs as sorted [`id_lines`].
 pub fn sorted_lines(document: &Value) -> Text {
     let mut lines: Vec<&str> =
         document.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     lines.sort_unstable();
-    Text::lines(lines)
+    id_lines(&lines)
+}
+
+/// Formats full IDs: one on each line for scripts, and as a table on a terminal.
+pub(crate) fn id_lines(ids: &[&str]) -> Text {
+    if ids.is_empty() || !io::stdout().is_terminal() {
+        return Text::lines(ids);
+    }
+    let account = |id| TypedId::split(id).account;
+    let has_accounts = ids.iter().any(|id| account(id) != account(ids[0]));
+    let rows = std::iter::once(&"ACCOUNT:KIND:ID")
+        .chain(ids)
+        .map(|id| id.splitn(3, ':').skip(usize::from(!has_accounts)).map(str::to_owned).collect());
+    Text::table(&rows.collect::<Vec<_>>())
 }

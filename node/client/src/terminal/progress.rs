@@ -75,7 +75,7 @@ impl Progress {
 }
 
 /// Shows on a terminal how long a request has been running, for work that the server does in one step.
-pub(crate) async fn while_waiting<T>(label: &str, work: impl Future<Output = T>) -> T {
+pub async fn while_waiting<T>(label: &str, work: impl Future<Output = T>) -> T {
     if !std::io::stderr().is_terminal() {
         return work.await;
     }

@@ -6,9 +6,10 @@ use std::io::{IsTerminal, stdout};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conclave_admin::audit::export::chain_record_line;
-use conclave_api_types::audit::ChainRecord;
+use conclave_api_types::audit::{ChainPage, ChainRecord};
 use conclave_api_types::filters::{AuditFilter, RESULTS};
 use conclave_client::terminal::output::{OutputFormat, print, print_note};
+use conclave_client::terminal::progress::while_waiting;
 use conclave_common::exit::{Exit, Failure};
 use conclave_operations::audit_terms;
 use serde_json::Value;
@@ -99,15 +100,14 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
     let names = node_names(&mut connection, output).await;
     let mut shown = 0;
     loop {
-        let page = connection.audit(&filter).await;
+        let search = Box::pin(next_matches(&mut connection, filter.clone()));
+        let page = while_waiting("Searching the audit trail", search).await;
         if filter.from == 0 && !page.as_ref().is_ok_and(|page| !page.records.is_empty()) {
             audit_terms::check(&filter).map_err(|message| Failure::new(Exit::Usage, message))?;
         }
         let page = page?;
-        let (subject, user) = (filter.subject.as_deref(), filter.user.as_deref());
-        check_folders(subject, user, page.has_folder)?;
         if filter.from == 0 {
-            note_widening(subject, user, page.has_folder);
+            note_widening(filter.subject.as_deref(), filter.user.as_deref(), page.has_folder);
         }
         if page.has_expired {
             print_note(
@@ -139,6 +139,23 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         }
     }
     Ok(())
+}
+
+/// The next page that has records, or else the last page.
+async fn next_matches(
+    connection: &mut Connection,
+    mut filter: AuditFilter,
+) -> Result<ChainPage, Failure> {
+    let mut has_expired = false;
+    loop {
+        let page = connection.audit(&filter).await?;
+        check_folders(filter.subject.as_deref(), filter.user.as_deref(), page.has_folder)?;
+        has_expired |= page.has_expired;
+        match page.next.filter(|_| page.records.is_empty()) {
+            Some(next) => filter.from = next,
+            None => return Ok(ChainPage { has_expired, ..page }),
+        }
+    }
 }
 
 /// A number is not looked up, because the records of a removed node remain.

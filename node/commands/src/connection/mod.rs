@@ -12,6 +12,7 @@ use conclave_api_types::audit::ChainPage;
 use conclave_api_types::filters::{AuditFilter, HistoryFilter};
 use conclave_client::api::parse_response;
 use conclave_client::routes::operator::{AUDIT, OperationRequest, Operator};
+use conclave_client::terminal::progress::while_waiting;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::{AdminStatus, HistoryPage};
@@ -70,7 +71,7 @@ pub(super) async fn send<O: Operation>(
     request: &O,
 ) -> Result<O::Response, Failure> {
     if O::SPEC.route.is_none() {
-        return client::send(&config.data_directory()?, request).await;
+        return Connection::Socket(config.data_directory()?).send(request).await;
     }
     Connection::open(config).await?.send(request).await
 }
@@ -115,6 +116,10 @@ impl Connection {
 
     /// Sends one operation.
     pub async fn send<O: Operation>(&mut self, request: &O) -> Result<O::Response, Failure> {
+        while_waiting("Waiting for the node", Box::pin(self.exchange(request))).await
+    }
+
+    async fn exchange<O: Operation>(&mut self, request: &O) -> Result<O::Response, Failure> {
         let (operator, node) = match self {
             Self::Socket(data) => return client::send(data, request).await,
             Self::Https(operator, node) => (operator, node.as_deref()),
@@ -145,14 +150,14 @@ impl Connection {
 
     pub(super) async fn history(&mut self, filter: &HistoryFilter) -> Result<HistoryPage, Failure> {
         match self {
-            Self::Socket(_) => self.send(&SearchHistory { filter: filter.clone() }).await,
+            Self::Socket(_) => self.exchange(&SearchHistory { filter: filter.clone() }).await,
             Self::Https(operator, _) => operator.get(AUDIT, "/history", filter).await,
         }
     }
 
     pub(super) async fn audit(&mut self, filter: &AuditFilter) -> Result<ChainPage, Failure> {
         match self {
-            Self::Socket(_) => self.send(&SearchAudit { filter: filter.clone() }).await,
+            Self::Socket(_) => self.exchange(&SearchAudit { filter: filter.clone() }).await,
             Self::Https(operator, _) => operator.get(AUDIT, "/audit/records", filter).await,
         }
     }

@@ -37,6 +37,7 @@ Examples (a trailing slash means a folder and everything below it):
   conclave secret restore shop/prod/DB_PASSWORD --version 1
   conclave run --from shop/dev/ -- ./server
   conclave app create shop/web --secret shop/prod/
+  conclave group add-member developers alice
   conclave grant group:developers shop/dev/ --write
   conclave request create on-call --ttl 2h --reason INC-42
   conclave audit query shop/prod/ --operation read --since 7d

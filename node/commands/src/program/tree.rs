@@ -119,7 +119,7 @@ pub(super) fn find<'a>(root: &'a Command, path: &[&str]) -> Option<&'a Command> 
 
 /// The visible subcommands, in the order of the help.
 pub(super) fn visible(command: &Command) -> Vec<&Command> {
-    let mut children = Vec::from_iter(command.get_subcommands().filter(|one| !one.is_hide_set()));
+    let mut children: Vec<_> = command.get_subcommands().filter(|one| !one.is_hide_set()).collect();
     children.sort_by_key(|child| child.get_display_order());
     children
 }

@@ -86,8 +86,8 @@ pub(crate) fn add(mut error: Error, definition: &Command, args: &[OsString]) -> 
                 error.remove(ContextKind::SuggestedSubcommand);
             }
             if !path.is_empty() {
-                let verbs =
-                    Vec::from_iter(tree::visible(command).into_iter().map(Command::get_name));
+                let verbs: Vec<_> =
+                    tree::visible(command).into_iter().map(Command::get_name).collect();
                 hints.push(format!("`conclave {}` has: {}", path.join(" "), verbs.join(", ")));
             }
             hints
@@ -132,6 +132,6 @@ fn for_unknown_command(
     } else {
         Vec::from_iter(named(root, word))
     };
-    let found = Vec::from_iter(found.iter().map(|command| format!("`conclave {command}`")));
+    let found: Vec<_> = found.iter().map(|command| format!("`conclave {command}`")).collect();
     (!found.is_empty()).then(|| format!("try {}", found.join(" or ")))
 }

@@ -77,12 +77,18 @@ await inBrowser(async (browser) => {
     const { lines } = await exported(() => user.click(button(page, 'Export as CSV')));
     assert.deepEqual([...new Set(lines.map((line) => line.split(',')[1]))], ['"Actor"', `"${account}:host:pay/web"`]);
   });
+  await test('a filter that cannot match is an error', async () => {
+    const other = await browser.openAs(admin, '', { meetsErrors: true });
+    await visit(other, 'audit?about=pay/*');
+    await sees(other, 'wildcards are not supported');
+  });
   await test('the command finds the same events as the page', async () => {
     for (const [query, count] of Object.entries({
       'user=host/pay/web&sort=fetch&range=1h': 2,
       'about=payroll&failed=1&since=2020-01-01T00:00': 1,
       'words=FETCHED+%3D1%2B1&views=1': 1,
       'about=secret:payroll&sort=resource': 0,
+      'user=host/pay/&sort=fetch': 2,
       "words=--it's+$HOME": 0,
     })) {
       await visit(page, `audit?${query}`);

@@ -43,6 +43,7 @@ pub struct AccessArgs {
 pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
     let resource = ids::resource_or_folder(session.api.account(), &args.id)?;
+    id_hints::warn_if_unknown_privilege(&resource, &args.privilege);
     let command = |folder: &str| {
         let at = args.at.as_deref().map(|at| format!(" --at {}", shell_word(at)));
         let privilege = shell_word(&args.privilege);

@@ -2,7 +2,6 @@
 
 use clap::{Args, Subcommand};
 use conclave_common::exit::Failure;
-use conclave_common::text::Text;
 use conclave_domain::types::id::ResourceKind;
 use reqwest::Method;
 use serde_json::Value;
@@ -113,7 +112,7 @@ async fn grants(
     ids.sort_unstable();
     // An owner that is also a member has two rows.
     ids.dedup();
-    output.show(&ids, || Text::lines(&ids))
+    output.show(&ids, || output::id_lines(&ids))
 }
 
 fn path(account: &str, id: &str) -> Result<String, Failure> {

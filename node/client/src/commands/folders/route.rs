@@ -14,6 +14,7 @@ use crate::args::ids;
 use crate::routes::lookup;
 use crate::session::Session;
 use crate::terminal::output::{print_note, shell_word, with_hint};
+use crate::terminal::progress::while_waiting;
 
 /// Parses an argument that can only be a folder, so that the trailing slash is optional.
 pub(super) fn parse(session: &Session, text: &str) -> Result<Id, Failure> {
@@ -73,7 +74,9 @@ pub(super) async fn send(
     folder: &Id,
     request: ClientRequest,
 ) -> Result<ClientResponse, Failure> {
-    let response = session.api.send(Caller::Token(&session.token), request).await?;
+    let sent = Box::pin(session.api.send(Caller::Token(&session.token), request));
+    let label = "Waiting for the server";
+    let response = while_waiting(label, sent).await?;
     if response.status == StatusCode::NOT_FOUND && listing(session, folder, None).await?.is_none() {
         let message = format!("{} does not support folders; upgrade the server", session.api.url());
         return Err(Failure::new(Exit::NotFound, message));

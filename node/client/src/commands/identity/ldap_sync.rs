@@ -14,6 +14,7 @@ use crate::api::{
 use crate::args::ids::FullId;
 use crate::session;
 use crate::terminal::output::{self, OutputFormat};
+use crate::terminal::progress::while_waiting;
 
 /// Time limit of a run. It is longer than the server's own limits (30 s for the directory, 10 s for the policy
 /// change), so that the server can report which one was exceeded.
@@ -99,30 +100,28 @@ impl LdapSyncArgs {
 pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         LdapSyncCommand::Show(args) => {
-            let answer = session::send(|api| {
+            let request = Box::pin(session::send(|api| {
                 Ok(ClientRequest::new(Method::GET, args.profile.path(api))
                     .query_opt("user_filter", args.user_filter.as_ref())
                     .query_opt("group_filter", args.group_filter.as_ref())
                     .query_opt("rebind", args.rebind.rebind.then_some("true"))
                     .query_opt("rebind_only", args.rebind.full_id(api)?)
                     .timeout(TIMEOUT))
-            })
-            .await?
-            .success()?;
+            }));
+            let answer = while_waiting("Reading the directory", request).await?.success()?;
             output::show_typed(&parse_response(&answer)?, output, |draft| {
                 draft_text(&draft, args.whole)
             })
         }
         LdapSyncCommand::Apply(args) => {
-            let answer = session::send(|api| {
+            let request = Box::pin(session::send(|api| {
                 let ask = ClientRequest::new(Method::POST, args.profile.path(api))
                     .query_opt("rebind", args.rebind.rebind.then_some("true"))
                     .query_opt("rebind_only", args.rebind.full_id(api)?)
                     .timeout(TIMEOUT + LARGE_CHANGE_DEADLINE);
                 Ok(ask.query_opt("force", args.force.then_some("true")))
-            })
-            .await?
-            .success()?;
+            }));
+            let answer = while_waiting("Reading the directory", request).await?.success()?;
             output::show_typed(&parse_response(&answer)?, output, |run| run_text(&run))
         }
         LdapSyncCommand::History(args) => {

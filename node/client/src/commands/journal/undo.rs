@@ -17,6 +17,7 @@ use crate::args::ids::{label, without_account};
 use crate::routes::dry_run;
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note, show_typed, with_hint};
+use crate::terminal::progress::while_waiting;
 
 /// Arguments of `undo`.
 #[derive(Debug, Args)]
@@ -51,7 +52,9 @@ pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
         .query_opt("dryRun", args.dry_run.then_some(true))
         .timeout(LARGE_CHANGE_DEADLINE)
         .retry(if args.dry_run { Retry::Always } else { Retry::WithIdempotencyKey });
-    let response = session.api.send(Caller::Token(&session.token), request).await?;
+    let sent = Box::pin(session.api.send(Caller::Token(&session.token), request));
+    let label = if args.dry_run { "Previewing the undo" } else { "Undoing the change" };
+    let response = while_waiting(label, sent).await?;
     if let Ok(Refusal { conflicts }) = serde_json::from_slice(&response.body) {
         let lines = conflicts.iter().map(|conflict| format!("  {}", conflict.message));
         return Err(with_hint(&response.to_failure(), Text::lines(lines)));
