@@ -159,9 +159,11 @@ function Theme() {
 
 function Navigation() {
   const here = PAGES.find((page) => page.name === address.value.page);
+  const waiting = session.value?.requests_to_approve ?? 0;
+  const count = waiting > 0 && html`<span class="tag warn count" title="Waiting for your approval">${waiting}</span>`;
   /** @param {typeof PAGES[0]} page */
   const item = ({ name, title, icon }) => html`<li>
-    <a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${icon && h(Icon, { name: icon })}${title}</a>
+    <a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${icon && h(Icon, { name: icon })}${title}${name === 'requests' && count}</a>
   </li>`;
   const isWriter = session.value?.folders?.some((folder) => folder.can_create);
   const offered = PAGES.filter(({ icon, needs, isForWriters }) => icon && (!needs || session.value?.sees[needs] || (isForWriters && isWriter)));

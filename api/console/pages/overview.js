@@ -23,6 +23,7 @@ export function Overview() {
   const sees = session.value?.sees;
   return html`${h(PageHeader, { title: 'Overview', description: `Account: ${account.value}` }, sees && h(QuickActions, sees))}
     ${h(HealthSummary, { describe: describeCluster })}
+    ${h(WaitingRequests, {})}
     ${session.value?.login === 'admin' && !sees?.audit && !sees?.cluster && h(MonitoringHint, {})}
     ${sees?.root_policy && sees.creates ? h(Totals, {}) : [h(OwnFolders, {}), h(OwnSecrets, {})]}
     ${sees?.certificates && h(ExpiringCertificates, {})}
@@ -38,6 +39,11 @@ function QuickActions({ creates, certificates }) {
     ${action('import-secrets', 'upload', 'Import secrets')}
     ${creates && action('new-application', 'application', 'Add application')}
     ${creates && certificates && action('new-certificate', 'certificate', 'Issue certificate')}`;
+}
+
+function WaitingRequests() {
+  const count = session.value?.requests_to_approve;
+  return count ? html`<p class="callout warn"><a href=${link('requests')}>${counted(count, 'access request')}</a> ${count === 1 ? 'is' : 'are'} waiting for your approval.</p>` : null;
 }
 
 function MonitoringHint() {

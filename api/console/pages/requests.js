@@ -5,7 +5,7 @@ import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
 import { GainsAndLosses } from '../lib/dry-run.js';
 import { Field, FormDialog } from '../lib/form.js';
 import { Card, ChangeButton, Command, EmptyState, IdLink, PAGE, PageHeader, Pages, Result, Tag, Time, counted, shown, split, table } from '../lib/parts.js';
-import { account } from '../lib/session.js';
+import { account, look } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
 const path = (rest = '') => `/requests/${part(account.value)}${rest}`;
@@ -61,6 +61,32 @@ function NewRequest({ groups, close }) {
   );
 }
 
+/** The session has the number of requests in the menu. */
+function refresh() {
+  changes.policy.value += 1;
+  void look().catch(() => null);
+}
+
+/** @param {{id: string, close: () => void}} props */
+function Denial({ id, close }) {
+  const [reason, setReason] = useState('');
+  async function submit() {
+    await get(path(`/${part(id)}/deny`), { method: 'POST', json: reason ? { reason } : undefined });
+    refresh();
+  }
+  return h(
+    FormDialog,
+    { title: 'Deny request', text: 'Deny request', action: useAction(), submit, close },
+    h(Field, { label: 'Reason', value: reason, onChange: setReason, hint: 'Optional. The requester sees this text.' }),
+  );
+}
+
+/** @param {NonNullable<AccessRequest['possible_approvers']>} approvers */
+function approverNames({ users, groups, has_more: hasMore }) {
+  const names = [...users.map((user) => split(user)[1]), ...groups.map((group) => `members of ${split(group)[1]}`)];
+  return [...names, ...(hasMore ? ['others'] : [])].join(', ') || 'Nobody';
+}
+
 /** @param {PageProps} props */
 export const Request = (props) => (props.address.rest ? h(Details, { id: props.address.rest }) : h(Requests, props));
 
@@ -69,6 +95,8 @@ function Details({ id }) {
   /** @type {import('../lib/api.js').Loaded<AccessRequest>} */
   const found = useLoaded(id, (signal) => get(path(`/${part(id)}`), { signal }), ['policy']);
   const action = useAction();
+  const [isDenying, setDenying] = useState(false);
+  const deny = html`<button type="button" key="deny" onClick=${() => setDenying(true)}>Deny</button>`;
   /** @param {string} text @param {string} verb */
   const offer = (text, verb) => h(ChangeButton, {
     action,
@@ -78,7 +106,7 @@ function Details({ id }) {
     onClick: () => action.run(async () => {
       /** @type {{warnings?: string[]}} */
       const changed = await get(path(`/${part(id)}/${verb}`), { method: 'POST' });
-      changes.policy.value += 1;
+      refresh();
       return changed.warnings?.join(' ') ?? '';
     }),
   });
@@ -93,13 +121,15 @@ function Details({ id }) {
       ${fact('Reason', plain(one.reason))}${fact('Granted by', one.granted_by && split(one.granted_by)[1])}
       ${fact('Approvals', !one.granted_by && [`${one.approvers.length} of ${one.approvals_required}`, ...one.approvers.map((role) => split(role)[1])].join(', '))}
       ${fact('Started', time(one.started_at))}${fact(one.closed_at ? 'Closed' : 'Expires', time(one.closed_at ?? one.expires_at))}
-      ${fact('Closed by', one.closed_by && split(one.closed_by)[1])}
+      ${fact('Closed by', one.closed_by && split(one.closed_by)[1])}${fact('Reason for denial', one.denial_reason && plain(one.denial_reason))}
+      ${fact('Can approve', one.possible_approvers && approverNames(one.possible_approvers))}
     </dl>
-    <p class="buttons">${one.can_decide ? [offer('Approve', 'approve'), offer('Deny', 'deny')] : one.can_end && offer(one.started_at ? 'End now' : 'Withdraw', 'end')}</p>
+    <p class="buttons">${one.can_decide ? [offer('Approve', 'approve'), deny] : one.can_end && offer(one.started_at ? 'End now' : 'Withdraw', 'end')}</p>
     ${h(Result, { of: action })}`)}
     ${one.access && h(Card, { title: 'Access that the member would gain', isWide: true }, h(GainsAndLosses, { access: one.access }))}
     ${one.fetched && h(Card, { title: 'Secrets fetched during the membership', isWide: true }, one.fetched.length
       ? html`<ul class="list">${one.fetched.map((variable) => html`<li>${h(IdLink, { id: variable })}</li>`)}</ul>`
       : html`<p>None.</p>`)}`;
-  return html`${h(PageHeader, { title: `Request ${id}`, crumbs: [['Access requests', link('requests')]] })}<div class="cards">${shown({ from: found, show })}</div>`;
+  return html`${h(PageHeader, { title: `Request ${id}`, crumbs: [['Access requests', link('requests')]] })}<div class="cards">${shown({ from: found, show })}</div>
+    ${isDenying && h(Denial, { id, close: () => setDenying(false) })}`;
 }

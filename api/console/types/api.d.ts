@@ -17,6 +17,7 @@ interface Session {
   ends_in: number;
   ways: Way[];
   sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'leases' | 'root_policy' | 'identities' | 'policies' | 'creates' | 'requests', boolean>;
+  requests_to_approve: number;
   takes_writes: boolean;
   leader_url: string | null;
 }
@@ -291,6 +292,8 @@ interface AccessRequest {
   expires_at: string | null;
   closed_at: string | null;
   closed_by: string | null;
+  denial_reason: string | null;
+  possible_approvers?: { users: string[]; groups: string[]; has_more: boolean };
   can_decide: boolean;
   can_end: boolean;
   access: AccessChanges | null;

@@ -40,6 +40,7 @@ kinds! {
     UserApiKey "user-api-key" "conclave user rotate-api-key ID",
     HostApiKey "host-api-key" "conclave host rotate-api-key ID",
     Issuer "issuer" "PATCH /issuers/ACCOUNT/ID",
+    Webhook "webhook" "conclave request webhook create ID",
     VaultCredentials "vault-credentials" "conclave connect ca set-config --config-file FILE",
     Csr "csr" "conclave keys revoke csr --all",
     PreparedRoot "prepared-root" "conclave keys revoke prepared-root --all",

@@ -2,9 +2,11 @@
 
 use conclave_api_types::requests::{
     AccessRequestDetails, AccessRequestDocument, AccessRequestList, ApprovedAccessRequest,
-    NewAccessRequest,
+    NewAccessRequest, RequestDenial,
 };
+use conclave_api_types::webhooks::{NewWebhook, WebhookDocument, WebhookList};
 
+use super::operation::BodyType::Empty;
 use super::operation::ParameterType::{Number, Text};
 use super::operation::{Operation, json, operation};
 
@@ -49,7 +51,27 @@ pub(super) fn operations() -> Vec<Operation> {
         operation("requests.approve", "Approve a request")
             .responds(200, json::<ApprovedAccessRequest>(), "The request after the change")
             .errors([403, 404, 409, 422]),
-        change("requests.deny", "Deny a request"),
+        change("requests.deny", "Deny a request")
+            .accepts(json::<RequestDenial>(), "The reason, which is optional"),
         change("requests.end", "Withdraw a request, or end its membership early"),
+        operation("request_webhooks.list", "List the webhooks for access requests that you manage")
+            .responds(200, json::<WebhookList>(), "The webhooks, without their secrets")
+            .errors([404]),
+        operation("request_webhooks.set", "Create or replace the webhook of a group")
+            .accepts(json::<NewWebhook>(), "The receiver")
+            .responds(200, json::<WebhookDocument>(), "The webhook")
+            .errors([403, 404, 422]),
+        operation(
+            "request_webhooks.test",
+            "Have the leader send a test message to the webhook of a group",
+        )
+        .responds(202, json::<WebhookDocument>(), "The webhook. List it to see the result")
+        .errors([403, 404, 422]),
+        operation(
+            "request_webhooks.delete",
+            "Delete the webhook of a group, with its pending messages",
+        )
+        .responds(204, Empty, "Success")
+        .errors([403, 404, 422]),
     ]
 }

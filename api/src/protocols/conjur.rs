@@ -251,6 +251,14 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::requests::change::deny),
     route!(POST "/requests/:account/:name/end", Token Write, "request" "end", "requests.end"
         => routes::requests::change::end),
+    route!(GET "/request-webhooks/:account", Token Read, "request" "list-webhooks", "request_webhooks.list"
+        => routes::requests::webhooks::list),
+    route!(PUT "/request-webhooks/:account/*id", Token Write, "request" "set-webhook", "request_webhooks.set"
+        => routes::requests::webhooks::set),
+    route!(POST "/request-webhooks/:account/*id", Token Write, "request" "test-webhook", "request_webhooks.test"
+        => routes::requests::webhooks::test),
+    route!(DELETE "/request-webhooks/:account/*id", Token Write, "request" "delete-webhook",
+        "request_webhooks.delete" => routes::requests::webhooks::delete),
     route!(PATCH "/users/:account/*id", Token Write, "user" "change", "users.change"
         => routes::users::change::update),
     route!(PATCH "/hosts/:account/*id", Token Write, "user" "change", "hosts.change"

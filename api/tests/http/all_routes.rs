@@ -40,8 +40,14 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
 ];
 
 /// As [`OPEN_TO_ANY_TOKEN`], for the tokens of the account in the path.
-const OPEN_TO_OWN_ACCOUNT: &[&str] =
-    &["requests.list", "undo.list", "undo.trash", "leases.list", "leases.list_issuers"];
+const OPEN_TO_OWN_ACCOUNT: &[&str] = &[
+    "requests.list",
+    "request_webhooks.list",
+    "undo.list",
+    "undo.trash",
+    "leases.list",
+    "leases.list_issuers",
+];
 
 /// Whether a route is for the clients of a CA, which these tests do not have, or for browsers.
 fn is_for_others(route: &Route) -> bool {

@@ -7,7 +7,9 @@ use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::model::access_request::{AccessCommand, Confirmation};
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::feature_level::{NEWEST, TEMPORARY_ACCESS};
+use conclave_domain::model::webhook::PENDING_MAX;
 use conclave_domain::rules::access_request::due;
+use conclave_domain::types::id::AccountName;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -484,4 +486,132 @@ async fn approver_counts_again_once_another_administrator_has_replaced_the_issue
     assert_eq!(team.act("ben", "approve", &request).await, "422");
     rotate("admin").await;
     assert_eq!(team.act("ben", "approve", &request).await, "pending");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_waits_only_for_those_whose_approval_would_count() {
+    let team = Team::new().await;
+    let request = team.request("eng", "prod").await;
+    let waits_for = async || {
+        let mut counted = Vec::new();
+        for who in ["admin", "ann", "ben", "boss", "deputy", "eng", "keeper", "puppet", "stranger"]
+        {
+            if team.get(who, "/requests/demo").await["to_approve"] == 1 {
+                counted.push(who);
+            }
+        }
+        let listed = team.get("eng", &request).await["possible_approvers"]["users"].clone();
+        let users: Vec<_> = counted.iter().map(|who| format!("demo:user:{who}")).collect();
+        assert_eq!(listed, if users.is_empty() { Value::Null } else { json!(users) });
+        counted
+    };
+    assert_eq!(waits_for().await, ["admin", "ann", "ben", "deputy", "keeper"]);
+    assert_eq!(team.get("host/bot", "/requests/demo").await["to_approve"], 0);
+    team.act("ben", "approve", &request).await;
+    assert_eq!(waits_for().await, ["admin", "ann", "deputy", "keeper"]);
+    team.0.clock.advance(Duration::from_hours(24));
+    assert_eq!(waits_for().await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reason_of_a_denial_is_shown_and_audited_and_is_deleted_with_its_request() {
+    let team = Team::new().await;
+    let request = team.request("eng", "prod").await;
+    let deny = async |who: &str, reason: Value| {
+        let body = json!({ "reason": reason }).to_string();
+        team.send(who, Method::POST, &format!("{request}/deny"), &body).await.status
+    };
+    assert_eq!(deny("ann", json!("x".repeat(1001))).await, 422);
+    assert_eq!(deny("ann", json!(1)).await, 422);
+    assert_eq!(deny("stranger", json!("mine")).await, 404);
+    assert_eq!(deny("ann", json!(REASON)).await, 200);
+    let record = team.0.last_record();
+    assert!(record["message"].as_str().unwrap().contains("<b>Incident</b>"), "{record}");
+    assert_eq!(deny("ben", json!("too late")).await, 422);
+    assert_eq!(team.get("eng", &request).await["denial_reason"], REASON);
+
+    let key = team.0.state.read(|view| {
+        view.state.access_requests().of_account(&AccountName::new("demo").unwrap())[0].0.clone()
+    });
+    team.load(Method::PATCH, "- !delete {record: !group prod}").await;
+    assert!(team.0.state.read(|view| view.state.denial_reason(&key).is_none()));
+}
+
+const WEBHOOKS: &str = "/request-webhooks/demo";
+
+impl Team {
+    async fn set_webhook(&self, who: &str, group: &str, changes: Value) -> Reply {
+        let mut body = json!({
+            "url": "https://chat.invalid/canary",
+            "signing_key": format!("whsec_{}", "canaryAA".repeat(4)),
+            "console_url": "https://conclave.invalid/ui/",
+        });
+        body.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        self.send(who, Method::PUT, &format!("{WEBHOOKS}/{group}"), &body.to_string()).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn webhook_is_managed_by_those_who_read_the_reasons_and_never_reveals_its_secrets() {
+    let team = Team::new().await;
+    team.load(
+        Method::PATCH,
+        "- !permit {role: !user stranger, privilege: update, resource: !group prod}",
+    )
+    .await;
+    for (who, group, status) in [
+        ("ann", "prod", 403),
+        ("stranger", "prod", 403),
+        ("keeper", "leads", 404),
+        ("admin", "none", 404),
+    ] {
+        assert_eq!(team.set_webhook(who, group, json!({})).await.status, status, "{who}");
+    }
+    for bad in [
+        json!({ "url": "http://chat.invalid/canary" }),
+        json!({ "url": "https://user:canary@chat.invalid/" }),
+        json!({ "url": "https://discord.com/api/webhooks/1/canary" }),
+        json!({ "signing_key": "whsec_canaryAA" }),
+        json!({ "format": "canary" }),
+        json!({ "ca_cert": "canary" }),
+        json!({ "console_url": "https://conclave.invalid/<!channel>" }),
+    ] {
+        let reply = team.set_webhook("keeper", "prod", bad.clone()).await;
+        assert!(reply.status == 422 && !reply.text().contains("canary"), "{bad}: {}", reply.text());
+    }
+    let teams = json!({ "url": "https://a.westus.logic.azure.com/canary" });
+    assert_eq!(team.set_webhook("keeper", "prod", teams).await.json()["format"], "teams");
+    assert_eq!(team.set_webhook("keeper", "prod", json!({})).await.json()["format"], "text");
+    let listed = team.get("admin", WEBHOOKS).await;
+    assert_eq!(listed["webhooks"][0]["created_by"], "demo:user:keeper");
+    assert!(!format!("{listed} {:?}", team.0.audit_records_after(0)).contains("canary"));
+    assert_eq!(team.get("ann", WEBHOOKS).await["webhooks"], json!([]));
+
+    // A later group of the same name does not inherit it.
+    team.load(Method::PATCH, "- !delete {record: !group prod}").await;
+    team.load(Method::PATCH, "- !group prod").await;
+    assert_eq!(team.get("admin", WEBHOOKS).await["webhooks"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_request_and_outcome_adds_one_message_up_to_the_limit() {
+    let team = Team::new().await;
+    let counts = async |place: usize| {
+        let webhook = &team.get("admin", WEBHOOKS).await["webhooks"][place];
+        ["pending", "discarded"].map(|field| webhook[field].as_u64().unwrap())
+    };
+    for group in ["leads", "prod"] {
+        assert_eq!(team.set_webhook("admin", group, json!({})).await.status, 200);
+    }
+    let request = team.start_membership().await;
+    team.act("eng", "end", &request).await;
+    assert_eq!(counts(1).await, [2, 0]);
+    team.request("eng", "prod").await;
+    team.0.clock.advance(Duration::from_hours(24));
+    team.expire();
+    assert_eq!(counts(1).await, [4, 0]);
+    for _ in 0..=PENDING_MAX {
+        team.request("stranger", "leads").await;
+    }
+    assert_eq!((counts(0).await, counts(1).await), ([PENDING_MAX as u64, 1], [4, 0]));
 }

@@ -98,6 +98,8 @@ pub struct ConsoleSession {
     pub role: String,
     /// The console pages available to the user.
     pub sees: VisiblePages,
+    /// The number of requests for access that the user can approve, and has not approved yet.
+    pub requests_to_approve: usize,
     /// Whether this node accepts writes.
     pub takes_writes: bool,
     /// The login method used for this session.

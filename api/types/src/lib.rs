@@ -39,3 +39,4 @@ pub mod undo;
 pub mod users;
 pub mod v2;
 pub mod vault;
+pub mod webhooks;

@@ -50,10 +50,35 @@ pub struct AccessRequestDocument {
     pub closed_at: Option<String>,
     /// The role that has denied or ended it.
     pub closed_by: Option<String>,
+    /// Why it was denied. It is untrusted text.
+    #[serde(default)]
+    pub denial_reason: Option<String>,
+    /// Who can approve a pending request. Only the responses that create or show one request have this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub possible_approvers: Option<PossibleApprovers>,
     /// Whether the caller can approve or deny it.
     pub can_decide: bool,
     /// Whether the caller can withdraw or end it.
     pub can_end: bool,
+}
+
+/// Who can approve a request.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct PossibleApprovers {
+    /// Up to 10 users whose approval would count. Those who are approvers only through a mapped group are missing.
+    pub users: Vec<String>,
+    /// Up to 10 groups whose members are approvers.
+    pub groups: Vec<String>,
+    /// Whether there may be more.
+    pub has_more: bool,
+}
+
+/// The denial of a request.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RequestDenial {
+    /// Why it is denied, in at most 1,000 bytes. The requester sees this text.
+    #[serde(default)]
+    pub reason: String,
 }
 
 /// The requests that the caller can see.
@@ -63,6 +88,9 @@ pub struct AccessRequestList {
     pub requests: Vec<AccessRequestDocument>,
     /// The number of requests on all pages.
     pub count: usize,
+    /// The number of requests that the caller can approve, and has not approved yet.
+    #[serde(default)]
+    pub to_approve: Option<usize>,
     /// The groups that the caller can request.
     pub groups: Vec<RequestableGroup>,
 }

@@ -32,6 +32,7 @@ mod production;
 mod readiness;
 mod recovery;
 mod reports;
+mod request_webhooks;
 mod retries;
 mod review;
 mod run_command;

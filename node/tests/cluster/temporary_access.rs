@@ -34,7 +34,10 @@ async fn examples_of_the_manual_have_the_stated_effects() {
     run_examples(
         &cluster,
         cluster.nodes()[0].name(),
-        include_str!("../../docs/access/temporary-access.md"),
+        concat!(
+            include_str!("../../docs/access/temporary-access.md"),
+            include_str!("../../docs/access/temporary-access-reference.md")
+        ),
     )
     .await;
 }

@@ -11,7 +11,7 @@ from machines import WORK
 from rotation_cases import Rotation
 
 STORE, KEY, AUDIT, SOCKET = (WORK / name for name in ["store", "backup.key", "audit.log", "socket"])
-SUSPENDED = {"audit-collector", "audit-outputs", "audit-retention", "backups", "leases", "mesh-vault", "removed-voters", "rotation",
+SUSPENDED = {"audit-collector", "audit-outputs", "audit-retention", "backups", "leases", "mesh-vault", "removed-voters", "request-webhooks", "rotation",
              "voter-addresses", "unseal-check"}
 
 

@@ -15,6 +15,7 @@ use conclave_domain::model::retention_time::Cause;
 use conclave_domain::model::site::SiteCommand;
 use conclave_domain::model::stage::StageCommand;
 use conclave_domain::model::user::UserAction;
+use conclave_domain::model::webhook::WebhookCommand;
 
 /// The name of the command inside any wrapper, such as `SetSecret` or `ServiceCa.Acme.Order`.
 pub fn command_name(envelope: &Envelope) -> String {
@@ -76,6 +77,7 @@ named!(Command:
     User(command) => command.action, UserAction;
     Access(command) => command, AccessCommand;
     Identity(_, command) => command, IdentityCommand;
+    Webhook(_, command) => command, WebhookCommand;
     Stage(command) => command, StageCommand
 );
 named!(CaCommand:
@@ -103,6 +105,7 @@ named!(SiteCommand: Name, Switch, SetLease, ResumeLease, Promote);
 named!(Cause: Uptime, Downtime, Correction);
 named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);
 named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll, RemoveFactor, UseCode);
-named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed);
+named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed, DenyWithReason);
+named!(WebhookCommand: Set, Delete, Test, Record);
 named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind, Confirm);
 named!(StageCommand: Add, Commit, Discard);

@@ -37,6 +37,7 @@ use conclave_domain::model::retention_time::{
 use conclave_domain::model::secret_id::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
 use conclave_domain::model::site::{Promotion, Sites};
 use conclave_domain::model::stage::{Part, StageId, StagedPart};
+use conclave_domain::model::webhook;
 use conclave_domain::state::State;
 use conclave_domain::types::id::ResourceKind;
 use conclave_domain::types::time::{LogIndex, Timestamp};
@@ -393,7 +394,38 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::StagedPart(stage, 300, part), RowKey::StagedPart(stage, 300)));
     rows.extend(identity_rows());
     rows.push((Row::AuditDelivered(300), RowKey::AuditDelivered));
+    rows.extend(notification_rows());
     rows
+}
+
+fn notification_rows() -> [(Row, RowKey); 3] {
+    let full_id = |text: &str| format!("demo:{text}").parse().unwrap();
+    let number = RequestNumber([1, 2, 3, 4, 5, 6]);
+    let key = RequestKey {
+        account: conclave_domain::types::id::AccountName::new("demo").unwrap(),
+        number,
+    };
+    let receiver = webhook::Receiver {
+        secrets: Sealed(vec![1, 2]),
+        format: webhook::Format::Teams,
+        ca_cert: Some("pem".to_owned()),
+        console_url: "https://conclave.example".to_owned(),
+    };
+    let settings =
+        webhook::Webhook { receiver, created_by: full_id("user:admin"), created_at: Timestamp(1) };
+    let messages = [webhook::Message::Test, webhook::Message::Requested, webhook::Message::Decided];
+    let deliveries = webhook::Deliveries {
+        pending: messages.map(|message| message(number)).to_vec(),
+        delivered_at: Some(Timestamp(2)),
+        outage: Some(webhook::Outage { since: Timestamp(3), attempts: 4, error: "503".to_owned() }),
+        discarded: 5,
+    };
+    let group = || full_id("group:ops");
+    [
+        (Row::DenialReason(key.clone(), "why not".to_owned()), RowKey::DenialReason(key)),
+        (Row::Webhook(group(), settings), RowKey::Webhook(group())),
+        (Row::WebhookDeliveries(group(), deliveries), RowKey::WebhookDeliveries(group())),
+    ]
 }
 
 fn identity_rows() -> [(Row, RowKey); 3] {

@@ -13,3 +13,4 @@ pub mod seal_labels;
 pub(crate) mod signed;
 pub mod signing_keys;
 pub mod token_service;
+pub mod webhook_secrets;

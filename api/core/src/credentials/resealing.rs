@@ -7,7 +7,7 @@ use conclave_domain::state::State;
 use conclave_storage::StorageError;
 
 use crate::credentials::seal_labels::{
-    host_factory_token_label, issuer_label, signing_key_label, totp_seed_label,
+    host_factory_token_label, issuer_label, signing_key_label, totp_seed_label, webhook_label,
 };
 use crate::ports::Cipher;
 
@@ -33,6 +33,7 @@ pub fn reseal_value(
         }
         SealedLocation::TotpSeed(user, _) => totp_seed_label(user),
         SealedLocation::Issuer(key, _) => issuer_label(key),
+        SealedLocation::Webhook(group, _) => webhook_label(group),
         SealedLocation::Certificate(key, _) => key.seal_label(),
         SealedLocation::ServiceCa(secret, _) => secret.seal_label(),
     };

@@ -22,3 +22,8 @@ pub fn issuer_label(key: &IssuerKey) -> String {
 pub fn totp_seed_label(user: &RoleId) -> String {
     format!("TOTP seed of {user}")
 }
+
+/// The label of the URL and the signing key of a group's webhook.
+pub fn webhook_label(group: &RoleId) -> String {
+    format!("webhook of {group}")
+}

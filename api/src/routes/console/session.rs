@@ -28,6 +28,8 @@ use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, ResourceId, ResourceKind};
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 
+use crate::routes::requests::approvers::count_awaiting;
+
 const FOLDERS_MAX: usize = 100;
 
 /// Refuses requests of other sites.
@@ -121,6 +123,10 @@ pub(super) async fn document(
     let settings = call.services.settings();
     let sees = call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &settings)))?;
     let folders = call.with_unauthenticated_view(|view| Ok(folders(view.state, &caller)))?;
+    let now = call.now;
+    let requests_to_approve = call.with_unauthenticated_view(|view| {
+        Ok(count_awaiting(view.state, caller.as_subject(), now))
+    })?;
     let wants_details = call.query.has("details");
     let details = call.with_unauthenticated_view(|view| {
         Ok(wants_details.then(|| details(view.state, &caller)))
@@ -134,6 +140,7 @@ pub(super) async fn document(
         ends_in: session.seconds_left(call.now),
         ways: way_documents(call, &caller.account, &ways),
         sees,
+        requests_to_approve,
         folders,
         details,
         takes_writes: call.services.check_takes_writes().is_ok(),

@@ -4,7 +4,7 @@ use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_types::requests::{AccessRequestDocument, NewAccessRequest};
+use conclave_api_types::requests::{AccessRequestDocument, NewAccessRequest, RequestDenial};
 use conclave_domain::model::access_request::{
     AccessCommand, RequestKey, RequestNumber, TemporaryKey, Terms,
 };
@@ -14,6 +14,7 @@ use conclave_domain::rules::access_request::authorize;
 use conclave_domain::types::id::{Id, ResourceKind};
 use http::StatusCode;
 
+use super::approvers;
 use super::document::{describe, find, named};
 
 const BODY_BYTES_MAX: usize = 16 << 10;
@@ -51,7 +52,11 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Terms { key: TemporaryKey { group, member }, ttl_seconds: ttl, reason },
     );
     let command = if is_grant { AccessCommand::Grant } else { AccessCommand::Request };
-    let document = commit(call, id, &key, command(key.clone(), terms)).await?;
+    let mut document = commit(call, id, &key, command(key.clone(), terms)).await?;
+    let version = call.version();
+    let state = version.view().state;
+    document.possible_approvers =
+        state.access_requests().get(&key).and_then(|one| approvers::possible(state, one, call.now));
     if let Some(event) = call.audit_events.first_mut() {
         event.subject.push(("request".into(), document.id.clone()));
         event.success_message.extend([" (request ", &document.id, ")"]);
@@ -65,7 +70,25 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
 
 pub(crate) async fn deny(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let key = named(call, "deny", "denied")?;
-    change(call, &key, AccessCommand::Deny(key.clone())).await
+    let body = call.take_body(BODY_BYTES_MAX).await?;
+    let RequestDenial { reason } = if body.trim_ascii().is_empty() {
+        RequestDenial::default()
+    } else {
+        call.parse_json(&body).map_err(|error| {
+            ApiError::InvalidArgument(format!(
+                "the request body is invalid: {error}; send a JSON object with 'reason', or no body"
+            ))
+        })?
+    };
+    if reason.trim().is_empty() {
+        return change(call, &key, AccessCommand::Deny(key.clone())).await;
+    }
+    let quoted = format!(": {reason:?}");
+    let response = change(call, &key, AccessCommand::DenyWithReason(key.clone(), reason)).await?;
+    if let Some(event) = call.audit_events.first_mut() {
+        event.success_message.push_str(&quoted);
+    }
+    Ok(response)
 }
 
 pub(crate) async fn end(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

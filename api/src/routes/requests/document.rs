@@ -75,6 +75,8 @@ pub(super) fn describe(
         expires_at: request.expires_at().map(whole_seconds),
         closed_at: closure.as_ref().map(|closure| whole_seconds(closure.at)),
         closed_by: closure.as_ref().and_then(|closure| closure.by.as_ref()).map(RoleId::to_text),
+        denial_reason: state.denial_reason(key).map(str::to_owned),
+        possible_approvers: None,
         can_decide: request.is_pending(now)
             && !is_own
             && may_decide(state, viewer, &terms.key.group),

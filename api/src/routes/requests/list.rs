@@ -10,6 +10,7 @@ use conclave_domain::access::rbac;
 use conclave_domain::rules::access_request::{Rules, may_see};
 use conclave_domain::types::id::ResourceKind;
 
+use super::approvers::count_awaiting;
 use super::document::describe;
 
 const LIMIT: u32 = 100;
@@ -51,6 +52,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         Ok(ApiResponse::json(&AccessRequestList {
             requests: page.map(|one| describe(state, viewer, *one, now)).collect(),
             count: found.len(),
+            to_approve: Some(count_awaiting(state, viewer, now)),
             groups: groups.take(LIMIT_MAX as usize).collect(),
         }))
     })

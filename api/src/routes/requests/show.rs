@@ -5,11 +5,11 @@ use std::time::Duration;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_types::requests::AccessRequestDetails;
+use conclave_api_types::requests::{AccessRequestDetails, AccessRequestDocument};
 use tokio::time::{Instant, sleep};
 
-use super::consequences;
 use super::document::{describe, find, named};
+use super::{approvers, consequences};
 
 const WAIT_SECONDS_MAX: u32 = 25;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,7 +36,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             )
         });
         Ok(ApiResponse::json(&AccessRequestDetails {
-            request: describe(view.state, caller.as_subject(), (&key, request), now),
+            request: AccessRequestDocument {
+                possible_approvers: approvers::possible(view.state, request, now),
+                ..describe(view.state, caller.as_subject(), (&key, request), now)
+            },
             access: access.transpose()?,
             fetched: fetched.transpose()?,
             warnings,

@@ -1,5 +1,9 @@
 //! `status`: the configured server, its health, and who is logged in.
 
+use std::io::{IsTerminal, stdout};
+
+use conclave_api_types::authn::WhoAmI;
+use conclave_api_types::requests::AccessRequestList;
 use conclave_api_types::status::Readiness;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -8,9 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::login;
 use crate::api::retry::Retry;
-use crate::api::{Caller, ClientRequest, HttpsClient, parse_response};
+use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use crate::session;
 use crate::terminal::output::OutputFormat;
 
@@ -26,6 +29,8 @@ struct Status<'a> {
     reason: Option<&'a str>,
     login: Option<&'a str>,
     login_error: Option<&'a str>,
+    /// `None` if it is unknown.
+    requests_to_approve: Option<usize>,
 }
 
 /// `conclave status`.
@@ -38,7 +43,8 @@ pub async fn status(output: OutputFormat) -> Result<(), Failure> {
     let health: Value = fetch(&api, "/health").await?;
     // A sealed node serves only its health.
     let info: Value = fetch(&api, "/info").await.unwrap_or_default();
-    let identity = if ready { login::identity().await.map(Some) } else { Ok(None) };
+    let identity = if ready { caller().await.map(Some) } else { Ok(None) };
+    let caller = identity.iter().flatten().next();
     let status = Status {
         url: api.url(),
         account: api.account(),
@@ -48,11 +54,24 @@ pub async fn status(output: OutputFormat) -> Result<(), Failure> {
         ready,
         degraded: health["degraded"] == true,
         reason: reason.as_deref().or(health["writes"]["message"].as_str()),
-        login: identity.iter().flatten().next().map(|identity| identity.username.as_str()),
+        login: caller.map(|(identity, _)| identity.username.as_str()),
         login_error: identity.as_ref().err().map(|failure| failure.message.as_str()),
+        requests_to_approve: caller.and_then(|(_, count)| *count),
     };
     output.show(&status, || status.to_text())?;
     if ready { Ok(()) } else { Err(Failure::new(Exit::Unavailable, "the server is not ready")) }
+}
+
+/// Who is logged in, and how many requests they can approve. A failure to count them is not one of the login.
+async fn caller() -> Result<(WhoAmI, Option<usize>), Failure> {
+    let (api, token) = session::session().await?;
+    let identity = api.send(Caller::Token(&token), ClientRequest::new(Method::GET, "/whoami"));
+    let identity = parse_response(&identity.await?.success()?)?;
+    let list =
+        ClientRequest::new(Method::GET, format!("/requests/{}", escape_segment(api.account())));
+    let list = api.send(Caller::Token(&token), list.query("limit", "1").retry(Retry::Never)).await;
+    let list = list.and_then(|response| parse_response::<AccessRequestList>(&response.success()?));
+    Ok((identity, list.ok().and_then(|list| list.to_approve)))
 }
 
 /// Health routes return their document with an error status too.
@@ -69,6 +88,10 @@ impl Status<'_> {
             (true, true) => "degraded",
             (true, false) => "healthy",
         };
+        let requests =
+            self.requests_to_approve.filter(|count| *count > 0 && stdout().is_terminal());
+        let requests = requests
+            .map(|count| format!("{count} waiting for your approval; see `conclave request list`"));
         let rows = [
             ("Server", Some(self.url)),
             ("Version", self.version),
@@ -78,6 +101,7 @@ impl Status<'_> {
             ("Reason", self.reason),
             ("Account", Some(self.account)),
             ("Login", self.login.or(self.login_error)),
+            ("Requests", requests.as_deref()),
         ];
         let rows = rows
             .into_iter()

@@ -54,6 +54,7 @@ mod stored_settings;
 mod token_expiry;
 mod unseal_check;
 mod verification;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -123,6 +124,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, stored_settings::StoredSettings),
         row(node, unseal_check::UnsealCheck::new),
         row(node, |_| verification::VerifyStorage::default()),
+        row(node, webhooks::Webhooks::new),
     ];
     table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));
     table.extend(conclave_pki::job::jobs(&(node.clone() as Arc<conclave_pki::port::Node>), cas));

@@ -103,6 +103,10 @@ pub(crate) fn read_page(
                     old.push((SealedLocation::TotpSeed(id.clone(), factor), totp.seed.clone()));
                 }
             }
+            if let Some(webhook) = view.state.webhook(id) {
+                let sealed = &webhook.receiver.secrets;
+                old.push((SealedLocation::Webhook(id.clone(), sealed.clone()), sealed.clone()));
+            }
             let versions =
                 view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());
             for (version, record) in versions {

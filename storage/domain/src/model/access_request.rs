@@ -186,6 +186,8 @@ pub enum AccessCommand {
     Expire(Vec<RequestKey>),
     /// The actor approves a request, and a node has asked the directories about everyone involved.
     ApproveConfirmed(RequestKey, Confirmation),
+    /// The actor refuses a request, and says why. The reason is untrusted text.
+    DenyWithReason(RequestKey, String),
 }
 
 /// What their directories say about the requester and the approvers of a request. It can only take groups away.

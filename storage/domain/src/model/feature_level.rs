@@ -156,6 +156,9 @@ pub const DISTANT_MEMBERS: u32 = 28;
 /// The state records how far the cluster's collector has received the audit chain.
 pub const AUDIT_COLLECTOR: u32 = 28;
 
+/// A denial can have a reason, and a group can have a webhook for its requests.
+pub const NOTIFICATIONS: u32 = 28;
+
 /// Members move audit segments into files, which snapshots and the state hash do not include.
 pub const SEALED_SEGMENTS: u32 = 28;
 

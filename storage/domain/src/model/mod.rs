@@ -34,3 +34,4 @@ pub mod stage;
 pub(crate) mod subject;
 pub mod tables;
 pub mod user;
+pub mod webhook;

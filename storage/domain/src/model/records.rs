@@ -390,6 +390,8 @@ pub enum SealedLocation {
     ServiceCa(CaSecret, Sealed),
     /// The seed of a user's authenticator app, by the ID of that factor.
     TotpSeed(RoleId, FactorId),
+    /// The URL and the signing key of a group's webhook, by their previous ciphertext.
+    Webhook(RoleId, Sealed),
 }
 
 /// A value that has been sealed again with another data key. The plaintext is the same.

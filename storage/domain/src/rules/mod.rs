@@ -41,6 +41,7 @@ pub(crate) mod secrets;
 pub(crate) mod stages;
 pub mod unbound_users;
 pub mod user;
+pub mod webhook;
 mod writer;
 
 pub use self::cluster::JOIN_TOKEN_CIDRS_MAX;
@@ -48,6 +49,7 @@ use self::context::{Decision, DecisionContext, done};
 pub use self::keys::RESEAL_VALUES_MAX;
 pub use self::stages::STAGED_BYTES_MAX;
 use self::writer::EffectWriter;
+use crate::model::access_request::AccessCommand;
 use crate::model::command::{Command, Envelope};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
@@ -55,6 +57,7 @@ use crate::model::journal::JournalEvent;
 use crate::model::kv::KvEvent;
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::state::State;
+use crate::types::id::RoleId;
 use crate::types::time::{LogIndex, Timestamp};
 
 /// Decides a command: the events that it causes, and its outcome.
@@ -95,14 +98,14 @@ pub fn evolve(state: &State, index: LogIndex, at: Timestamp, event: &Event) -> V
     writes.effects
 }
 
-/// The writes of an accepted command that only keeps the cluster's own notes, and is therefore not part of the history.
+/// The writes of an accepted command that are not part of the history, such as the cluster's own notes.
 pub(crate) fn effects_without_event(
     state: &State,
     index: LogIndex,
     envelope: &Envelope,
 ) -> Vec<Effect> {
     let mut writes = EffectWriter { state, index, at: envelope.at, effects: Vec::new() };
-    writes.write_command(envelope.unwrapped().1);
+    writes.write_command(envelope.subject().map(|actor| actor.role), envelope.unwrapped().1);
     writes.effects
 }
 
@@ -133,6 +136,7 @@ impl DecisionContext<'_> {
                 secret_id::revoke(self.state, self.caller(), key).map(done)
             }
             Command::Access(command) => self.change_access(command),
+            Command::Webhook(group, command) => self.change_webhook(group, command),
             Command::Identity(webservice, command) => self.change_identity(webservice, command),
             Command::User(command) => self.change_user(command),
             Command::AddMember { role, member } => self.add_member(role, member),
@@ -244,6 +248,7 @@ impl EffectWriter<'_> {
             Event::UserDisabled { role, disabled } => self.user_disabled(role, *disabled),
             Event::Access(event) => {
                 self.extend(access_request::effects_of_event(self.state, event));
+                self.announce(event);
             }
             Event::Factor(user, event) => {
                 self.extend(mfa::effect(self.state, user, event, self.at));
@@ -317,12 +322,16 @@ impl EffectWriter<'_> {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other commands have events")]
-    fn write_command(&mut self, command: &Command) {
+    fn write_command(&mut self, actor: Option<&RoleId>, command: &Command) {
         match command {
             Command::RetentionTime(command) => self.retention_time_set(command),
             Command::RecordRejectedRotation(id, rejection) => self.rotation_rejected(id, rejection),
             Command::MarkAuditDelivered(last) => self.audit_delivered(*last),
             Command::Stage(command) => self.stage_changed(command),
+            Command::Access(AccessCommand::DenyWithReason(key, reason)) => {
+                self.put(Row::DenialReason(key.clone(), reason.clone()));
+            }
+            Command::Webhook(group, command) => self.webhook_changed(actor, group, command),
             _ => {}
         }
     }

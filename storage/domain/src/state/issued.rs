@@ -43,6 +43,12 @@ impl State {
         self.leases.periodic_tokens(role).into_iter().flat_map(Set::iter)
     }
 
+    /// Why a request was denied, if its approver has said so.
+    pub fn denial_reason(&self, key: &RequestKey) -> Option<&str> {
+        self.note_key(|| RowKey::DenialReason(key.clone()));
+        self.plain.denial_reasons.get(key).map(String::as_str)
+    }
+
     /// The requests for a group, or of a member.
     pub(crate) fn access_requests_of(
         &self,

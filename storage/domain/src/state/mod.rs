@@ -29,6 +29,7 @@ mod secret_ids;
 pub(crate) mod slot_view;
 mod slots;
 mod stages;
+mod webhooks;
 mod write;
 
 use std::collections::BTreeMap;

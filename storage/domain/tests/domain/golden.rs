@@ -27,12 +27,13 @@ use crate::support::{
     CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, FACTOR_EVENTS, IDENTITY_COMMANDS,
     JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
     LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS, TIME_CAUSES,
-    USER_ACTIONS, access_command_name, acme_command_name, acme_event_name, ca_command_name,
-    ca_event_name, certificate_command_name, certificate_event_name, cluster_command_name,
-    cluster_event_name, envelopes, events, factor_event_name, id, identity_command_name,
-    journal_command_name, journal_event_name, key_command_name, key_event_name, kv_command_name,
-    kv_event_name, lease_command_name, lease_event_name, policy_load_with, replies, reply_name,
-    site_command_name, stage_command_name, time_cause_name, user_action_name, without_ciphertext,
+    USER_ACTIONS, WEBHOOK_COMMANDS, access_command_name, acme_command_name, acme_event_name,
+    ca_command_name, ca_event_name, certificate_command_name, certificate_event_name,
+    cluster_command_name, cluster_event_name, envelopes, events, factor_event_name, id,
+    identity_command_name, journal_command_name, journal_event_name, key_command_name,
+    key_event_name, kv_command_name, kv_event_name, lease_command_name, lease_event_name,
+    policy_load_with, replies, reply_name, site_command_name, stage_command_name, time_cause_name,
+    user_action_name, webhook_command_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -73,6 +74,7 @@ fn names(
                 | "Access"
                 | "Stage"
                 | "Identity"
+                | "Webhook"
         )
     };
     outer.iter().map(|(_, name)| name).chain(inner).filter(has_own).chain(more).copied().collect()
@@ -93,6 +95,7 @@ fn nested_commands() -> Vec<&'static str> {
         ACCESS_COMMANDS,
         STAGE_COMMANDS,
         IDENTITY_COMMANDS,
+        WEBHOOK_COMMANDS,
     ]
     .concat()
 }
@@ -156,6 +159,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         time_cause_name(&command.cause)
     } else if let Command::Stage(command) = body {
         stage_command_name(command)
+    } else if let Command::Webhook(_, command) = body {
+        webhook_command_name(command)
     } else if let Command::Identity(_, command) = body {
         identity_command_name(command)
     } else if let Command::User(command) = body {

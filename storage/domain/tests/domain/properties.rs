@@ -18,6 +18,7 @@ use conclave_domain::model::records::{
     Digest, Fingerprint, IssuerKey, JoinToken, MemberRole, MembershipKey, RequestId, ResealedValue,
     Revision, SECRET_VERSIONS_KEPT, Sealed, SealedLocation, Version, WrappedKeyring,
 };
+use conclave_domain::model::webhook::WebhookCommand;
 use conclave_domain::model::{command, event, outcome};
 use conclave_domain::rules::replies::{STORED_REPLIES_MAX, store_reply};
 use conclave_domain::rules::{JOIN_TOKEN_CIDRS_MAX, RESEAL_VALUES_MAX, decide};
@@ -564,6 +565,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::CheckpointAudit { .. }
                 | Command::TrimAudit { .. }
                 | Command::MarkAuditDelivered(_)
+                | Command::Webhook(_, WebhookCommand::Record(..))
                 | Command::InstallCertificates { .. }
                 | Command::MarkCertificate { .. }
                 | Command::RetireCertificate { .. }

@@ -6,6 +6,8 @@ use conclave_domain::model::access_request::{
 };
 use conclave_domain::model::command::Command;
 use conclave_domain::model::event::Event;
+use conclave_domain::model::records::Sealed;
+use conclave_domain::model::webhook::{Attempt, Format, Message, Receiver, WebhookCommand};
 use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use super::{account, id};
@@ -37,6 +39,24 @@ pub(super) fn confirmed_approval() -> Command {
         key(),
         Confirmation { based_on: LogIndex(6), groups },
     ))
+}
+
+pub(super) fn notifications() -> Vec<Command> {
+    let receiver = Receiver {
+        secrets: Sealed(vec![1, 2]),
+        format: Format::Json,
+        ca_cert: Some("pem".to_owned()),
+        console_url: "https://conclave.example".to_owned(),
+    };
+    let attempt = Attempt::Abandoned("rejected".to_owned());
+    let commands = [
+        WebhookCommand::Set(Box::new(receiver)),
+        WebhookCommand::Delete,
+        WebhookCommand::Test(key().number),
+        WebhookCommand::Record(Timestamp(1), Message::Decided(key().number), attempt),
+    ];
+    let denial = Command::Access(AccessCommand::DenyWithReason(key(), "why not".to_owned()));
+    commands.map(|one| Command::Webhook(id("group:ops"), one)).into_iter().chain([denial]).collect()
 }
 
 pub(super) fn event() -> Event {

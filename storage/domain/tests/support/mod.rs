@@ -34,6 +34,7 @@ use conclave_domain::model::secret_id::{Accessor, NewSecretIds, SecretIdDigest, 
 use conclave_domain::model::site::SiteCommand;
 use conclave_domain::model::stage::{Part, StageCommand, StageId};
 use conclave_domain::model::user::{UserAction, UserCommand};
+use conclave_domain::model::webhook::WebhookCommand;
 use conclave_domain::types::id::{AccountName, Id, ResourceKind};
 use conclave_domain::types::time::LogIndex;
 use conclave_domain::types::time::Timestamp;
@@ -70,8 +71,9 @@ macro_rules! variants {
 
 variants!(TIME_CAUSES, time_cause_name, Cause, "RetentionTime": Uptime, Downtime, Correction);
 variants!(ACCESS_COMMANDS, access_command_name, AccessCommand, "Access":
-    Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed,
+    Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed, DenyWithReason,
 );
+variants!(WEBHOOK_COMMANDS, webhook_command_name, WebhookCommand, "Webhook": Set, Delete, Test, Record);
 variants!(IDENTITY_COMMANDS, identity_command_name, IdentityCommand, "Identity":
     Bind, CreateUser, Rebind, Unbind, Confirm,
 );
@@ -455,6 +457,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([Command::MarkAuditDelivered(300)])
         .chain(journal::moves().map(Command::Journal))
         .chain([delivery::folder_write(Some("text"))])
+        .chain(access::notifications())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

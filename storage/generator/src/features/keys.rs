@@ -154,6 +154,9 @@ fn sealed_locations(cx: &Context<'_>) -> Vec<SealedLocation> {
             SealedLocation::Certificate(key.clone(), one.certificate.key.clone())
         }),
     );
+    all.extend(state.webhooks().map(|(group, one, _)| {
+        SealedLocation::Webhook(group.clone(), one.receiver.secrets.clone())
+    }));
     all.extend(cas.secrets().iter().filter_map(|secret| {
         Some(SealedLocation::ServiceCa(secret.clone(), cas.sealed(secret)?.clone()))
     }));

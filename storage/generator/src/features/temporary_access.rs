@@ -5,6 +5,7 @@ use conclave_domain::model::access_request::{
 };
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::TEMPORARY_ACCESS;
+use conclave_domain::model::webhook::{Attempt, Format, Receiver, WebhookCommand};
 use conclave_domain::types::time::LogIndex;
 
 use super::journal::undo_last;
@@ -21,6 +22,8 @@ pub(super) const WORKLOAD: Workload = Workload {
         (3, &[request, approve_confirmed, use_access]),
         (2, &[change_rules, request, approve, approve_confirmed, undo_last]),
         (2, &[request, deny]),
+        (2, &[set_webhook, request, deny_with_reason, record_attempt, record_attempt]),
+        (1, &[set_webhook, test_webhook, record_attempt, delete_webhook]),
         (2, &[grant, use_access, use_access]),
         (2, &[end]),
         (2, &[expire]),
@@ -142,4 +145,43 @@ fn use_access(cx: &Context<'_>) -> Option<Proposal> {
             fingerprint: cx.value().fingerprint,
         },
     )
+}
+
+fn deny_with_reason(cx: &Context<'_>) -> Option<Proposal> {
+    cx.by("user:carol", Command::Access(AccessCommand::DenyWithReason(newest(cx)?, "no".into())))
+}
+
+fn webhook(cx: &Context<'_>, command: WebhookCommand) -> Command {
+    Command::Webhook(cx.id("group:oncall"), command)
+}
+
+fn set_webhook(cx: &Context<'_>) -> Option<Proposal> {
+    let receiver = Receiver {
+        secrets: cx.sealed(),
+        format: cx.one_of([Format::Text, Format::Teams, Format::Json]),
+        ca_cert: None,
+        console_url: "https://conclave.example".into(),
+    };
+    cx.by_admin(webhook(cx, WebhookCommand::Set(Box::new(receiver))))
+}
+
+fn test_webhook(cx: &Context<'_>) -> Option<Proposal> {
+    cx.by_admin(webhook(cx, WebhookCommand::Test(RequestNumber(cx.bytes()))))
+}
+
+fn delete_webhook(cx: &Context<'_>) -> Option<Proposal> {
+    cx.by_admin(webhook(cx, WebhookCommand::Delete))
+}
+
+fn record_attempt(cx: &Context<'_>) -> Option<Proposal> {
+    let group = cx.id("group:oncall");
+    let settings = cx.state.webhook(&group)?.created_at;
+    let message = *cx.state.webhook_deliveries(&group)?.pending.first()?;
+    let attempt = cx.pick([
+        Attempt::Delivered,
+        Attempt::Failed("503".into()),
+        Attempt::Abandoned("400".into()),
+        Attempt::Obsolete,
+    ])?;
+    by_node(webhook(cx, WebhookCommand::Record(settings, message, attempt)))
 }

@@ -95,6 +95,13 @@ fn assert_no_dangling_references(state: &State) {
                 role(&request.terms.key.group);
                 role(&request.terms.key.member);
             }
+            Row::DenialReason(key, _) => {
+                assert!(state.access_requests().get(&key).is_some(), "{key:?}");
+            }
+            Row::Webhook(group, _) | Row::WebhookDeliveries(group, _) => {
+                role(&group);
+                assert!(state.webhook(&group).and(state.webhook_deliveries(&group)).is_some());
+            }
             Row::TemporaryMembership(key, _) => {
                 role(&key.group);
                 role(&key.member);

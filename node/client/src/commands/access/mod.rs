@@ -7,6 +7,7 @@ pub(crate) mod members;
 mod remaining;
 pub(crate) mod requests;
 pub(crate) mod roles;
+mod webhooks;
 
 use std::io::IsTerminal;
 

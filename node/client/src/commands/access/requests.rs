@@ -1,11 +1,12 @@
 //! `conclave request`: asks for temporary access, and decides the requests of others.
 
+use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use conclave_api_types::requests::{
     AccessRequestDetails, AccessRequestDocument, AccessRequestList, ApprovedAccessRequest,
-    NewAccessRequest,
+    NewAccessRequest, PossibleApprovers, RequestDenial,
 };
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
@@ -15,6 +16,7 @@ use conclave_domain::types::id::{Id, ResourceKind};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 
+use super::webhooks::{self, WebhookCommand};
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::args::ids::{self, without_account};
 use crate::args::times;
@@ -41,9 +43,15 @@ Examples:
     /// Approve a request.
     Approve(IdArg),
     /// Deny a request.
-    Deny(IdArg),
+    #[command(after_help = "\
+Examples:
+  conclave request deny 3f9a61c0d2b4 --reason 'Use the staging database'")]
+    Deny(DenyArgs),
     /// Withdraw a request, or end its membership early.
     End(IdArg),
+    /// Post the requests for a group to a chat channel or another receiver.
+    #[command(subcommand)]
+    Webhook(WebhookCommand),
 }
 
 /// Arguments of `request create`.
@@ -70,6 +78,16 @@ pub struct RequestListArgs {
     all: bool,
 }
 
+/// Arguments of `request deny`.
+#[derive(Debug, Args)]
+pub struct DenyArgs {
+    #[command(flatten)]
+    request: IdArg,
+    /// Why you deny it. The requester sees this text.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
 /// The request that a command applies to.
 #[derive(Debug, Args)]
 pub struct IdArg {
@@ -90,7 +108,7 @@ fn request_id(text: &str) -> Result<String, &'static str> {
 /// When the server refuses.
 pub async fn request(command: RequestCommand, output: OutputFormat) -> Result<(), Failure> {
     let mut session = Session::open().await?;
-    let (id, action) = match command {
+    let change = match command {
         RequestCommand::Create(args) => return create(&mut session, args, output).await,
         RequestCommand::List(args) => return list(&session, &args, output).await,
         RequestCommand::Show(IdArg { id }) => {
@@ -98,10 +116,17 @@ pub async fn request(command: RequestCommand, output: OutputFormat) -> Result<()
             return output.show(&details, || details_text(&details));
         }
         RequestCommand::Approve(IdArg { id }) => return approve(&session, &id, output).await,
-        RequestCommand::Deny(IdArg { id }) => (id, "deny"),
-        RequestCommand::End(IdArg { id }) => (id, "end"),
+        RequestCommand::Deny(DenyArgs { request: IdArg { id }, reason }) => {
+            let denial = route(&session, Method::POST, &[&id, "deny"]);
+            match reason {
+                Some(reason) => denial.json(&RequestDenial { reason })?,
+                None => denial,
+            }
+        }
+        RequestCommand::End(IdArg { id }) => route(&session, Method::POST, &[&id, "end"]),
+        RequestCommand::Webhook(command) => return webhooks::run(&session, command, output).await,
     };
-    let request = send(&session, route(&session, Method::POST, &[&id, action])).await?;
+    let request = send(&session, change).await?;
     output.show(&request, || summary(&request))
 }
 
@@ -155,9 +180,13 @@ async fn create(
     let group = ids::of_kind(session.api.account(), ResourceKind::Group, &args.group)?;
     let mut request = submit(session, &group, None, args.ttl, args.reason).await?;
     if request.status == "pending" {
+        if let Some(approvers) = &request.possible_approvers {
+            print_note(format_args!("Can approve: {}", approvers_text(approvers)));
+        }
         print_note(format_args!(
-            "An approver can review it with `conclave request show {}`.",
-            request.id
+            "An approver can review it with `conclave request show {id}`, or at {}#/request/{id}",
+            session.api.console_url(),
+            id = request.id
         ));
     }
     while args.wait && request.status == "pending" {
@@ -178,6 +207,23 @@ async fn create(
     output.show(&request, || summary(&request))
 }
 
+fn approvers_text(PossibleApprovers { users, groups, has_more }: &PossibleApprovers) -> String {
+    let users = users.iter().map(|user| without_account(user).to_owned());
+    let groups = groups.iter().map(|group| format!("members of {}", without_account(group)));
+    let names: Vec<_> = users.chain(groups).chain(has_more.then(|| "others".to_owned())).collect();
+    if names.is_empty() {
+        "nobody; ask the owner of the group".to_owned()
+    } else {
+        names.join(", ")
+    }
+}
+
+/// Those who have approved or granted a request.
+fn approved_by(request: &AccessRequestDocument) -> String {
+    let roles = request.approvers.iter().chain(&request.granted_by);
+    roles.map(|role| without_account(role)).collect::<Vec<_>>().join(", ")
+}
+
 pub(crate) fn summary(request: &AccessRequestDocument) -> String {
     let AccessRequestDocument { id, status, approvers, approvals_required, .. } = request;
     let [member, group] = [&request.member, &request.group].map(|role| without_account(role));
@@ -189,7 +235,14 @@ pub(crate) fn summary(request: &AccessRequestDocument) -> String {
         ("active", Some(end), _) => {
             format!("Request {id} is active: {member} is a member of {group} until {end}")
         }
-        (_, _, Some(by)) => format!("Request {id} was {status} by {}", without_account(by)),
+        (_, _, Some(by)) => {
+            let why = request.denial_reason.as_ref().map(|reason| format!(": {reason}"));
+            format!(
+                "Request {id} was {status} by {}{}",
+                without_account(by),
+                why.unwrap_or_default()
+            )
+        }
         _ => format!("Request {id} is closed with the status {status}"),
     }
 }
@@ -215,28 +268,10 @@ async fn list(
         ));
     }
     output.show(&list, || {
-        let rows = list.requests.iter().map(|one| {
-            let [member, group] =
-                [&one.member, &one.group].map(|role| without_account(role).to_owned());
-            let until =
-                one.closed_at.clone().or_else(|| one.expires_at.clone()).unwrap_or_default();
-            vec![
-                one.id.clone(),
-                one.status.clone(),
-                member,
-                group,
-                ttl_text(one.ttl),
-                until,
-                format!("{:.60}", one.reason),
-            ]
-        });
         let mut text = if list.requests.is_empty() {
             Text::line(if args.all { "No requests." } else { "No pending or active requests." })
         } else {
-            dry_run::table(
-                &["ID", "STATUS", "MEMBER", "GROUP", "TTL", "UNTIL", "REASON"],
-                rows.collect(),
-            )
+            requests_table(&list.requests, args.all && stdout().is_terminal())
         };
         if !list.groups.is_empty() {
             let rows = list.groups.iter().map(|one| {
@@ -254,15 +289,36 @@ async fn list(
     })
 }
 
+/// `is_wide` adds the start and the approvers, which scripts do not expect.
+fn requests_table(requests: &[AccessRequestDocument], is_wide: bool) -> Text {
+    let head = ["ID", "STATUS", "MEMBER", "GROUP", "TTL", "FROM", "UNTIL", "APPROVED BY", "REASON"];
+    let rows = requests.iter().map(|one| {
+        [
+            one.id.clone(),
+            one.status.clone(),
+            without_account(&one.member).to_owned(),
+            without_account(&one.group).to_owned(),
+            ttl_text(one.ttl),
+            one.started_at.clone().unwrap_or_default(),
+            one.closed_at.clone().or_else(|| one.expires_at.clone()).unwrap_or_default(),
+            approved_by(one),
+            format!("{:.60}", one.reason),
+        ]
+    });
+    let shown = |row: [String; 9]| {
+        let cells = head.into_iter().zip(row);
+        let cells = cells.filter(|(name, _)| is_wide || !matches!(*name, "FROM" | "APPROVED BY"));
+        cells.map(|(_, cell)| cell).collect()
+    };
+    Text::table(
+        &std::iter::once(head.map(str::to_owned)).chain(rows).map(shown).collect::<Vec<_>>(),
+    )
+}
+
 fn details_text(
     AccessRequestDetails { request, access, warnings, fetched }: &AccessRequestDetails,
 ) -> Text {
-    let approvers: Vec<_> = request
-        .approvers
-        .iter()
-        .chain(&request.granted_by)
-        .map(|role| without_account(role))
-        .collect();
+    let waits_for = request.possible_approvers.as_ref().filter(|_| stdout().is_terminal());
     let facts = [
         ("Member:", without_account(&request.member).to_owned()),
         ("Group:", without_account(&request.group).to_owned()),
@@ -270,7 +326,8 @@ fn details_text(
         ("Created:", request.created_at.clone()),
         ("Started:", request.started_at.clone().unwrap_or_default()),
         ("Closed:", request.closed_at.clone().unwrap_or_default()),
-        ("Approved by:", approvers.join(", ")),
+        ("Approved by:", approved_by(request)),
+        ("Can approve:", waits_for.map(approvers_text).unwrap_or_default()),
         ("Reason:", request.reason.clone()),
     ];
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());

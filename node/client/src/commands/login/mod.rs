@@ -98,7 +98,7 @@ pub async fn authn(command: AuthnCommand, output: OutputFormat) -> Result<(), Fa
 }
 
 /// Who is logged in, according to the server.
-pub(crate) async fn identity() -> Result<WhoAmI, Failure> {
+async fn identity() -> Result<WhoAmI, Failure> {
     parse_response(&session::get(|_| Ok("/whoami".to_owned())).await?)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A private key is marked by its public key, so it remains exposed when it gets a new certificate.
 
-use conclave_api_core::credentials::seal_labels::issuer_label;
+use conclave_api_core::credentials::seal_labels::{issuer_label, webhook_label};
 use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::model::cluster_ca::{CLUSTER_CA, CSR_PREFIX, CertificateOrigin, EDGE_PREFIX};
@@ -15,6 +15,7 @@ use conclave_domain::model::pki::records::{
 };
 use conclave_domain::model::pki::rows::CaSecret;
 use conclave_domain::model::records::Sealed;
+use conclave_domain::model::webhook::Format;
 use conclave_domain::state::State;
 use conclave_domain::types::id::ResourceKind;
 use conclave_domain::types::time::Timestamp;
@@ -40,6 +41,7 @@ pub(super) fn secrets(
     inventory.add_login_secrets();
     inventory.found.extend(derived::credentials(state, now));
     inventory.add_issuers()?;
+    inventory.add_webhooks()?;
     inventory.add_cluster_certificates()?;
     for secret in state.service_cas().secrets() {
         inventory.add_ca_secret(secret)?;
@@ -81,6 +83,17 @@ impl Inventory<'_> {
                     Item::new(Kind::Issuer, Some(&key.account), &key.issuer),
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// A chat service trusts whoever knows the URL, and a program whoever can sign.
+    fn add_webhooks(&mut self) -> Result<(), Failure> {
+        for (group, webhook, _) in self.state.webhooks() {
+            let secrets = self.open(&webhook_label(group), &webhook.receiver.secrets)?;
+            let field = if webhook.receiver.format == Format::Json { "signing_key" } else { "url" };
+            let item = Item::new(Kind::Webhook, Some(group.account()), group.identifier());
+            self.add_guessable(&secrets.0[field], item);
         }
         Ok(())
     }

@@ -43,6 +43,7 @@ redact! {
         Self::Issuer(key, _) => Self::Issuer(key.clone(), EMPTY),
         Self::Certificate(key, _) => Self::Certificate(key.clone(), EMPTY),
         Self::ServiceCa(secret, _) => Self::ServiceCa(secret.clone(), EMPTY),
+        Self::Webhook(group, _) => Self::Webhook(group.clone(), EMPTY),
         Self::SigningKey(..) | Self::ApiKey(..) | Self::Secret(..) | Self::HostFactoryToken(_) | Self::TotpSeed(..) => {
             location.clone()
         }

@@ -189,6 +189,7 @@ reasons! {
     reason_missing() => "'reason' is empty; say why you need the access";
     reason_too_long(bytes, max) => "'reason' has {bytes} bytes; use at most {max}";
     too_many_pending_requests(max) => "a role can have at most {max} pending requests; withdraw one with `conclave request end`";
+    no_webhook(group) => "{group} has no webhook; add one with `conclave request webhook create`";
     no_such_request(id) => "the request {id} does not exist or is not visible to you";
     request_not_pending(status) => "the request is no longer pending; its status is {status}";
     requester_not_permitted(role) => "{role} may no longer request this group; deny the request";

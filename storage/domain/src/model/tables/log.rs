@@ -57,6 +57,7 @@ use crate::model::secret_id::{NewSecretIds, SecretIdKey};
 use crate::model::site::{SiteCommand, SiteEvent};
 use crate::model::stage::StageCommand;
 use crate::model::user::{UserAction, UserCommand};
+use crate::model::webhook::WebhookCommand;
 use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::time::Timestamp;
 
@@ -647,6 +648,10 @@ variants! {
                 level: IDENTITIES, journal: Some(System), ends_logins: true, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
+            AccessCommand::DenyWithReason(..) => {
+                level: NOTIFICATIONS, journal: Some(System), ends_logins: true, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Never,
+            },
             AccessCommand::Request(..) | AccessCommand::Deny(_) | AccessCommand::End(_)
             | AccessCommand::Expire(_) => {
                 level: TEMPORARY_ACCESS, journal: Some(System), ends_logins: true, stores_reply: true,
@@ -676,6 +681,14 @@ variants! {
         57: MarkAuditDelivered(last: u64) => {
             level: AUDIT_COLLECTOR, journal: None, ends_logins: false, stores_reply: false,
             site_lease: true, staging: false, reauthentication: Always,
+        },
+        /// Changes the webhook of a group, or records an attempt to send one of its messages.
+        58: Webhook(group: RoleId, command: WebhookCommand) => match command {
+            WebhookCommand::Set(_) | WebhookCommand::Delete | WebhookCommand::Test(_)
+            | WebhookCommand::Record(..) => {
+                level: NOTIFICATIONS, journal: None, ends_logins: false, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
         },
     }
 }

@@ -46,6 +46,7 @@ use crate::model::retention_time::RetentionTime;
 use crate::model::secret_id::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
 use crate::model::site::Sites;
 use crate::model::stage::{StageId, StagedPart};
+use crate::model::webhook::{Deliveries, Webhook};
 use crate::types::codec::{self, DecodeError};
 use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::persistent::Map;
@@ -315,6 +316,21 @@ rows! {
         0x62 AuditDelivered -> u64 {
             format: derived, memory: Plain(audit_delivered: Single<u64>),
             revision: [], journal: No, facets: [], log_index: None,
+        }
+        /// Why a request for temporary access was denied.
+        0x63 DenialReason(key: RequestKey) -> String {
+            format: derived, memory: Plain(denial_reasons: Map<RequestKey, String>),
+            revision: [], journal: No, facets: [], log_index: None,
+        }
+        /// The webhook of a group.
+        0x64 Webhook(group: RoleId) -> Webhook {
+            format: derived, memory: PerResource(webhooks: Map<RoleId, Webhook>),
+            revision: [], journal: Disposable, facets: [(Settings, group)], log_index: None,
+        }
+        /// The messages that it has yet to send.
+        0x65 WebhookDeliveries(group: RoleId) -> Deliveries {
+            format: derived, memory: PerResource(webhook_deliveries: Map<RoleId, Deliveries>),
+            revision: [], journal: Disposable, facets: [(Settings, group)], log_index: None,
         }
     }
 

@@ -92,10 +92,9 @@ fn decide(
         (AccessCommand::ApproveConfirmed(key, confirmation), Some(actor)) => {
             (key, approve_confirmed(state, actor, find(state, actor, key)?, confirmation, now)?)
         }
-        (AccessCommand::Deny(key), Some(actor)) => {
-            let request = find(state, actor, key)?;
-            check_decidable(state, actor, request, now)?;
-            (key, closed(request, Cause::Denied, actor.role, now))
+        (AccessCommand::Deny(key), Some(actor)) => (key, deny(state, actor, key, "", now)?),
+        (AccessCommand::DenyWithReason(key, why), Some(actor)) => {
+            (key, deny(state, actor, key, why, now)?)
         }
         (AccessCommand::End(key), Some(actor)) => {
             let request = find(state, actor, key)?;
@@ -259,6 +258,21 @@ fn check_decidable(
     }
 }
 
+fn deny(
+    state: &State,
+    actor: Subject<'_>,
+    key: &RequestKey,
+    why: &str,
+    now: Timestamp,
+) -> Result<AccessRequest, Rejection> {
+    let request = find(state, actor, key)?;
+    check_decidable(state, actor, request, now)?;
+    if why.len() > REASON_BYTES_MAX {
+        return Err(Rejection::Invalid(reason::reason_too_long(why.len(), REASON_BYTES_MAX)));
+    }
+    Ok(closed(request, Cause::Denied, actor.role, now))
+}
+
 fn check_approvable(
     state: &State,
     actor: Subject<'_>,
@@ -348,4 +362,13 @@ pub fn reviewed(
     let approvals_required = check_request(states.1, request)?.approvals;
     let (approvals, void) = sort_out(states, request, request.approvals.iter());
     Ok((AccessRequest { approvals_required, approvals, ..request.clone() }, void))
+}
+
+/// Whether a user's approval of a request would be accepted, and would add to those that it has.
+pub fn awaits(state: &State, user: Subject<'_>, request: &AccessRequest, now: Timestamp) -> bool {
+    let has_approved =
+        |approvals: &[Approval]| approvals.iter().any(|one| one.approver == *user.role);
+    approve(state, user, request, now).is_ok()
+        && (!has_approved(&request.approvals)
+            || reviewed(state, request).is_ok_and(|(current, _)| !has_approved(&current.approvals)))
 }

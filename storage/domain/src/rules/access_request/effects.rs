@@ -17,6 +17,11 @@ fn put(key: RequestKey, request: AccessRequest) -> Effect {
     Effect::put(Row::AccessRequest(key, Box::new(request)))
 }
 
+fn delete(state: &State, key: &RequestKey) -> Vec<Effect> {
+    let reason = state.denial_reason(key).map(|_| RowKey::DenialReason(key.clone()));
+    [RowKey::AccessRequest(key.clone())].into_iter().chain(reason).map(Effect::Delete).collect()
+}
+
 pub(crate) fn effects_of_event(
     state: &State,
     AccessEvent { key, request }: &AccessEvent,
@@ -57,7 +62,7 @@ pub(crate) fn effects_of_event(
         requests.of_role(&membership.member).filter(|(_, one)| one.closure.is_some()).collect();
     closed.sort_by_key(|(_, one)| one.changed_in);
     let oldest = closed.iter().take(closed.len().saturating_sub(CLOSED_KEPT));
-    effects.extend(oldest.map(|(key, _)| Effect::Delete(RowKey::AccessRequest((*key).clone()))));
+    effects.extend(oldest.flat_map(|(key, _)| delete(state, key)));
     effects
 }
 
@@ -86,7 +91,7 @@ pub(crate) fn consequences(
     }
     let mut removals = Vec::new();
     for (key, request) in deleted {
-        removals.push(Effect::Delete(RowKey::AccessRequest(key.clone())));
+        removals.extend(delete(state, key));
         if state
             .access_requests()
             .membership(&request.terms.key)

@@ -10,7 +10,7 @@ mod decide;
 mod effects;
 mod rules;
 
-pub use decide::{authorize, due, reviewed};
+pub use decide::{authorize, awaits, due, reviewed};
 pub(crate) use effects::{consequences, effects_of_event};
 pub use rules::{
     MAX_TTL_ANNOTATION, Objection, Rules, is_rule_annotation, may_decide, may_end, may_see,

@@ -66,6 +66,9 @@ impl DecisionContext<'_> {
             SealedLocation::Issuer(key, before) => {
                 state.issuer(key).is_some_and(|found| found.data == *before)
             }
+            SealedLocation::Webhook(group, before) => {
+                state.webhook(group).is_some_and(|found| found.receiver.secrets == *before)
+            }
             SealedLocation::Certificate(key, before) => {
                 state.certificate_by_key(key).is_some_and(|found| found.certificate.key == *before)
             }

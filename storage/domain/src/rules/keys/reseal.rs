@@ -46,6 +46,12 @@ impl EffectWriter<'_> {
                     self.put(Row::Issuer(key.clone(), record));
                 }
             }
+            SealedLocation::Webhook(group, _) => {
+                if let Some(mut webhook) = state.webhook(group).cloned() {
+                    webhook.receiver.secrets = sealed;
+                    self.put(Row::Webhook(group.clone(), webhook));
+                }
+            }
             SealedLocation::Certificate(key, _) => {
                 if let Some(record) = state.certificate_by_key(key) {
                     let certificate = Certificate { key: sealed, ..record.certificate.clone() };
