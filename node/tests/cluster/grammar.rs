@@ -85,7 +85,9 @@ fn manual_and_help_list_exactly_the_visible_commands_and_their_verbs() {
     shown.sort();
     assert_eq!(shown, Vec::from_iter(actual));
     let examples = help.lines().filter_map(|line| line.strip_prefix("  conclave "));
-    assert!(examples.map(|line| parse(line.split("  #").next().unwrap().trim())).count() > 5);
+    let parsed: Vec<_> =
+        examples.map(|line| parse(line.split("  #").next().unwrap().trim())).collect();
+    assert!(parsed.len() > 5);
 }
 
 #[test]

@@ -60,7 +60,10 @@ impl<'a> Shell<'a> {
     async fn change(&self, line: &str) -> String {
         let output = self.pipe("", line).await;
         output.assert_success();
-        let (_, rest) = output.stderr.split_once("run: conclave ").expect(&output.stderr);
+        let (_, rest) = output
+            .stderr
+            .split_once("run: conclave ")
+            .unwrap_or_else(|| panic!("{}", output.stderr));
         rest.lines().next().unwrap().to_owned()
     }
 
