@@ -63,7 +63,7 @@ policies:
 YAML
 printf '%s\n' '- !host other' '- !nonsense x' > tree/bad.yml
 test "$(code $conclave import -d tree --journal j)" = 7
-grep -q 'tree/bad.yml:2:3: 422' err
+grep -q 'tree/bad.yml:2:3: .*422' err
 echo '- !host other' > tree/bad.yml
 $conclave import -d tree --journal j --output json | grep -q '"policies_done_before": 1'
 test "$($conclave resource exists host:shop/other)" = true

@@ -117,6 +117,13 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Nesting depth of groups", vec![defaults.group_depth_max as u64]),
         ("Records compared", vec![constant("api/src/past", "DIFFERENCES_MAX"); 2]),
         ("Grants shown", vec![route("access", "CHAIN_MAX")]),
+        ("Period of an", vec![1, route("audit/review/mod", "PERIOD_DAYS_MAX")]),
+        (
+            "Work of one `GET /review`",
+            [("trail", "SECTION_RECORDS"), ("roles", "ROLES_MAX"), ("roles", "WORK_MAX")]
+                .map(|(file, name)| route(&format!("audit/review/{file}"), name))
+                .to_vec(),
+        ),
         ("Keys in one import", vec![kv_keys]),
         ("Secrets in a folder", vec![route("folders/reader", "READ_KEYS_MAX")]),
         ("Folders in one comparison", vec![route("folders/diff", "OTHER_FOLDERS_MAX") + 1]),
@@ -144,6 +151,9 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Resources compared", vec![domain("preview/access_change", "RESOURCES_MAX")]),
         ("Access changes", vec![domain("preview/access_change", "CHANGES_MAX")]),
         ("Encrypted values", vec![domain("journal/record", "TRASH_BYTES_MAX")]),
+        ("Secrets in one move", vec![kv_keys]),
+        ("Secrets, permits and", vec![domain("rules/secret_move", "EVENTS_MAX")]),
+        ("Encrypted values in one move", vec![core("request/secret_value", "MOVED_BYTES_MAX")]),
         ("Changes, records", vec![route("undo/viewer", "PAGE_ITEMS_MAX")]),
         ("Items in each list", vec![route("undo/report", "ITEMS_MAX")]),
         ("Conflicts listed", vec![route("undo/conflicts", "CONFLICTS_MAX")]),

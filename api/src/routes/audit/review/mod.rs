@@ -31,7 +31,8 @@ use super::request;
 
 const DAY_SECONDS: u32 = 24 * 60 * 60;
 const PERIOD_SECONDS: u32 = 90 * DAY_SECONDS;
-const PERIOD_SECONDS_MAX: u32 = 3650 * DAY_SECONDS;
+const PERIOD_DAYS_MAX: u32 = 3650;
+const PERIOD_SECONDS_MAX: u32 = PERIOD_DAYS_MAX * DAY_SECONDS;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     request::add_audit_event(call, "the roles and their unused permits");
