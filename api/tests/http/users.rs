@@ -462,6 +462,9 @@ async fn report_says_when_records_have_not_reached_the_trail() {
     set(&server, "carol", "written", "hers").await;
     let page = succeed(&server, "admin", Method::GET, "/offboarding/demo/carol", "").await.json();
     assert_eq!((&page["items"], &page["late_members"]), (&json!([]), &json!(1)));
+    assert_eq!(page["has_gaps"], false);
+    server.refound(1);
+    assert_eq!(report_for(&server, "admin").await["has_gaps"], true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,11 +75,14 @@ pub struct OffboardingPage {
     /// On the first page, the visible webservices of the authenticators that this user controls.
     #[serde(default)]
     pub authenticators_to_review: Vec<String>,
+    /// On the first page, the groups whose webhook this user has configured. It keeps sending to the user's receiver.
+    #[serde(default)]
+    pub webhooks_to_replace: Vec<String>,
     /// The enabled users whose password this user could have chosen, with their invitation or API key.
     pub users_to_verify: Vec<String>,
     /// The value of `before` for the next page, or null if this is the last one.
     pub next: Option<u64>,
-    /// Whether records in this section were lost.
+    /// Whether records in this section were lost, or may have been in a restore or promotion.
     pub has_gaps: bool,
     /// On the first page, the number of members that may have audit records that have not reached the trail.
     #[serde(default)]

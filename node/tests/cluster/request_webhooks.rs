@@ -301,6 +301,10 @@ async fn webhook_survives_a_key_rotation_and_obeys_the_outbound_restrictions() {
     let exposed = node.operator_cli(&["keys", "exposed", "--output", "json"]).await;
     assert!(exposed.stdout.contains("\"webhook\""), "{}", exposed.stdout);
 
+    let report = cluster.admin_cli(&["user", "offboard", "admin", "--dry-run", "--json"]).await;
+    let report: Value = serde_json::from_str(report.assert_success()).unwrap();
+    assert_eq!(report["webhooks_to_replace"], json!([format!("{ACCOUNT}:group:team/prod")]));
+
     // Without the setting of a development cluster, the receiver's loopback address is not allowed.
     let config = std::fs::read_to_string(node.path("conclave.toml")).unwrap();
     let config = config.replace("outbound_networks", "# outbound_networks");

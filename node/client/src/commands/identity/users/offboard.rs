@@ -67,7 +67,9 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         ));
     }
     if report.has_gaps {
-        print_note("Warning: the list may be incomplete, because a node has lost audit records.");
+        print_note(
+            "Warning: the list may be incomplete, because a node has lost audit records, or the cluster was restored or promoted.",
+        );
     }
     if report.late_members > 0 {
         print_note(format_args!(
@@ -89,6 +91,7 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         "users_to_verify": report.users_to_verify,
         "roles_to_review": report.roles_to_review,
         "authenticators_to_review": report.authenticators_to_review,
+        "webhooks_to_replace": report.webhooks_to_replace,
         "omits_copies": report.omits_copies,
         "has_gaps": report.has_gaps,
         "late_members": report.late_members,
@@ -97,6 +100,9 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     output.show(&document, || text(&user, &report).then(reviews(&report)))?;
     if args.check && !report.items.is_empty() {
         return Err(Failure::new(Exit::Failed, "some secrets have not been rotated"));
+    }
+    if args.check && !report.webhooks_to_replace.is_empty() {
+        return Err(Failure::new(Exit::Failed, "some webhooks have not been replaced"));
     }
     if args.check && !args.waivers.ignore_deleted && has_deleted_values(&report) {
         let message =
@@ -142,6 +148,7 @@ async fn read_report(session: &mut Session, user: &Id) -> Result<OffboardingPage
             ]
             .concat(),
             users_to_verify,
+            webhooks_to_replace: [report.webhooks_to_replace, page.webhooks_to_replace].concat(),
             has_gaps: report.has_gaps || page.has_gaps,
             late_members: report.late_members.max(page.late_members),
             ..page
@@ -234,6 +241,11 @@ fn reviews(report: &OffboardingPage) -> Text {
         (
             "They could configure these authenticators. Confirm that each trusts only your own provider or directory:",
             &report.authenticators_to_review,
+        ),
+        (
+            "They chose where the access requests for these groups are sent. Replace or delete each webhook with \
+             `conclave request webhook`:",
+            &report.webhooks_to_replace,
         ),
     ];
     sections
