@@ -36,6 +36,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .errors([403, 404, 422]),
         operation("folders.export", "Get the values of a folder as a file")
             .query("format", Text, "The format of the file: `dotenv` (the default), `docker`, `shell` or `json`. Only JSON includes subfolders")
+            .query("skip_unwritable", Text, "If true, omit the keys that the format cannot represent, with a warning")
             .query("skip_subfolders", Text, "If true, omit the subfolders in any format, without a warning")
             .responds(200, json::<FolderExport>(), "The file")
             .responds(403, Json("Error"), "The caller cannot read one of the visible values")

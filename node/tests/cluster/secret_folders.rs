@@ -318,9 +318,12 @@ async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
     for id in ["top", "conjur/deep/er", "shop/dev/DECLARED --branch root"] {
         assert!(admin.ok(&format!("secret create {id} -v x")).await.contains("in policy 'root'"));
     }
-    for (verb, id) in [("set", "top"), ("create", "blank"), ("create", "shop/dev/BLANK")] {
+    admin.error("secret set top --value=", Exit::Refused).await;
+    for (verb, id, option) in
+        [("set", "top", "--allow-empty"), ("create", "blank", ""), ("create", "shop/dev/BLANK", "")]
+    {
         admin.error(&format!("secret {verb} {id}"), Exit::Usage).await;
-        admin.ok(&format!("secret {verb} {id} --value=")).await;
+        admin.ok(format!("secret {verb} {id} --value= {option}").trim()).await;
         assert_eq!(admin.ok(&format!("secret get {id}")).await, "");
     }
     admin.ok("secret delete top").await;

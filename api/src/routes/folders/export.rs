@@ -36,6 +36,7 @@ fn export(call: &mut RequestContext, folder: &ResourceId) -> Result<ApiResponse,
         }
     };
     let skips_subfolders = call.boolean("skip_subfolders")?;
+    let skips_unwritable = call.boolean("skip_unwritable")?;
     let Values { by_name, mut warnings } = reader::read(call, |reader| {
         if format != Format::Json || skips_subfolders {
             return open_own_keys(reader, folder, !skips_subfolders);
@@ -48,6 +49,12 @@ fn export(call: &mut RequestContext, folder: &ResourceId) -> Result<ApiResponse,
     })?;
     let values = by_name.iter().map(|(name, value)| (name.as_str(), value.bytes.expose_secret()));
     let Written { text, count, problems } = format.write(Style::Plain, values);
+    // A script that deletes the folder after its export must not lose a value.
+    if let Some((problem, keys)) =
+        problems.iter().find(|(one, _)| one.omits_key() && !skips_unwritable)
+    {
+        return Err(ApiError::Unprocessable(problem.explain(&first_names(keys.iter().copied()))));
+    }
     warnings.extend(problems.into_iter().map(|(problem, keys)| {
         let start = if problem.omits_key() { "some keys are omitted, because " } else { "" };
         [start, &problem.explain(&first_names(keys.into_iter()))].concat()

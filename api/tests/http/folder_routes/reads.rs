@@ -108,6 +108,13 @@ async fn export_names_every_key_that_it_omits_or_cannot_read() {
         shop.post("dev", DEV, file("a.json", exported["content"].as_str().unwrap())).await;
     let unchanged = ["A", "EMPTY", "URL", "db/user"].map(|name| format!("{name} unchanged 1"));
     assert_eq!(imported.keys(), unchanged);
+
+    shop.post("dev", DEV, json!({"values": {"BINARY": "/w=="}, "base64": true})).await.ok();
+    assert!(
+        shop.get("dev", &format!("{export}?format=json")).await.error(422).contains("'BINARY'")
+    );
+    let partial = shop.get("dev", &format!("{export}?format=json&skip_unwritable=true")).await.ok();
+    assert!(partial["count"] == 4 && partial["warnings"].to_string().contains("'BINARY'"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -209,7 +209,13 @@ impl Format {
                 {
                     Quoting::Escaped
                 } else {
-                    Quoting::for_dotenv(value)
+                    // Commands source Summon's files, and a shell would execute a value without quotes.
+                    let best = Quoting::for_dotenv(value);
+                    if (best, style) == (Quoting::Omitted, Style::Summon) {
+                        Quoting::Escaped
+                    } else {
+                        best
+                    }
                 };
                 let problems = [
                     (!is_portable, Problem::UnusualName),
@@ -267,4 +273,15 @@ pub fn is_key_letter(c: char) -> bool {
 /// Whether a key of a dotenv file can contain this character.
 pub fn is_key_character(c: char) -> bool {
     is_key_letter(c) || matches!(c, '.' | '-' | ':')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_in_a_file_of_summon_is_always_quoted() {
+        let written = Format::Dotenv.write(Style::Summon, [("A", br#"a"b"'c';echo"#.as_slice())]);
+        assert_eq!(*written.text, r#"A="a\"b\"'c';echo""#);
+    }
 }

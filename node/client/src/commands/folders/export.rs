@@ -29,6 +29,9 @@ pub struct ExportFolderArgs {
     /// Omit the subfolders without a warning. Otherwise, JSON includes them, and the other formats warn about them.
     #[arg(long)]
     skip_subfolders: bool,
+    /// Omit the keys that the format cannot represent, such as binary values, instead of failing.
+    #[arg(long)]
+    skip_unwritable: bool,
     /// Write nothing, and exit with code 7, if there is a warning.
     #[arg(long)]
     strict: bool,
@@ -77,6 +80,7 @@ pub(crate) async fn export(args: ExportFolderArgs, output: OutputFormat) -> Resu
     let folder = route::parse(&session, &args.folder)?;
     let request = route::request(Method::GET, "folder-exports", &folder)
         .query("format", format)
+        .query_opt("skip_unwritable", args.skip_unwritable.then_some(true))
         .query_opt("skip_subfolders", args.skip_subfolders.then_some(true));
     let export: FolderExport =
         parse_response(&route::send(&session, &folder, request).await?.success()?)?;

@@ -34,6 +34,9 @@ pub struct UpdateArgs {
     /// Store the value only if this is still the current version. Use 0 for a secret that has no value yet.
     #[arg(long, value_name = "N")]
     if_version: Option<u32>,
+    /// Let `--value ''` replace an existing value.
+    #[arg(long, requires = "value")]
+    allow_empty: bool,
 }
 
 /// The ID and the value, for `secret set` and `secret create`.
@@ -141,7 +144,7 @@ pub struct RestoreArgs {
 }
 
 pub(crate) async fn set(args: UpdateArgs, output: OutputFormat) -> Result<(), Failure> {
-    let UpdateArgs { set: mut args, if_version } = args;
+    let UpdateArgs { set: mut args, if_version, allow_empty } = args;
     args.refuse_assignment()?;
     // Standard input may have been meant for another command, such as the `read` of a loop.
     let may_be_assignment = args.piped.is_some();
@@ -152,6 +155,17 @@ pub(crate) async fn set(args: UpdateArgs, output: OutputFormat) -> Result<(), Fa
         return Err(Failure::new(Exit::NotFound, message));
     }
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
+    // A shell variable that is not set must not erase a secret.
+    if value.trim_ascii().is_empty()
+        && !allow_empty
+        && current_version(&session, &id).await?.is_some()
+    {
+        let message = format!(
+            "the value is empty, and would replace that of {}; if that is intended, add --allow-empty",
+            id.identifier()
+        );
+        return Err(Failure::new(Exit::Refused, message));
+    }
     let (version, is_changed) = match if_version {
         Some(expected) => replace(&session, &id, expected, &value).await?,
         None => update(&session, &id, &value).await?,
