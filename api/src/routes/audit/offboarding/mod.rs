@@ -73,7 +73,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 visible(state, subject, &authenticators_controlled_by(state, &user));
             let webhooks = state.webhooks().filter(|(_, webhook, _)| webhook.created_by == user);
             let groups = webhooks.map(|(group, ..)| group).filter(|group| {
-                group.account() == user.account() || is_visible(state, subject, *group)
+                group.account() == user.account() || is_visible(state, subject, group)
             });
             page.webhooks_to_replace = groups.map(Id::to_text).collect();
             page.has_gaps |= predates_timeline(view, &user).map_err(unreadable)?;
