@@ -72,7 +72,7 @@ const declaredIn = ({ chain }) => [...new Set(chain.flatMap(({ policy }) => (pol
 /** @param {Access['roles'][0]} props */
 function Holder({ role, is_disabled: isDisabled }) {
   const isMapped = /^[^:]*:group:conjur\/authn-.*\/groups\//.test(role);
-  return html`${h(IdLink, { id: role })} ${isDisabled && h(Tag, { tone: 'bad' }, 'disabled')}
+  return html`${h(IdLink, { id: role })}${isDisabled && [' ', h(Tag, { tone: 'bad' }, 'disabled')]}
     ${isMapped && html`<div class="hint">Its members are named at each login, and are not listed here.</div>`}`;
 }
 
