@@ -530,7 +530,7 @@ pub(crate) fn credentials_refused(failure: Failure, account: &str) -> Failure {
                 "unable to authenticate: check the account name ({account}), \
                  the login name, and the password or API key. A user who needs a second factor must log in with a password and a code. \
                  An administrator can find the cause, \
-                 such as a disabled authenticator, with `conclave audit query`"
+                 such as a disabled authenticator, with `conclave audit query` (401 Unauthorized)"
             ),
         );
     }
