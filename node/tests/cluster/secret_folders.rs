@@ -118,7 +118,9 @@ async fn folders_are_imported_exported_compared_and_copied() {
 
     dev.error("secret export shop/dev --strict --out out.env", Exit::Refused).await;
     assert!(!cluster.path("out.env").exists());
-    assert_eq!(dev.json("secret export shop/dev --format shell").await["count"], 3);
+    let shell = "secret export shop/dev --format shell";
+    dev.error(shell, Exit::Refused).await;
+    assert_eq!(dev.json(&format!("{shell} --skip-unwritable")).await["count"], 3);
 
     admin.ok("secret copy shop/dev/ shop/staging").await;
     admin.ok("secret diff shop/dev shop/staging --exit-code").await;
