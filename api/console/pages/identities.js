@@ -118,7 +118,7 @@ export function Identity({ address }) {
   function show([identity, held]) {
     const login = hasKey && html`<dt>Login restriction</dt><dd>${restriction(identity) ?? 'None'}</dd>`;
     const key = canRotate && html`<dt>API key created</dt><dd>${h(KeyAge, { id, key: String(isRotating) })}</dd>`;
-    const command = h(Command, { text: `conclave role memberships ${quoted(`${kind}:${name}`)}` });
+    const command = h(Command, { text: `conclave policy role memberships ${quoted(`${kind}:${name}`)}` });
     return html`<div class="cards">
       ${!hasKey && h(Members, { group: identity, path })}
       ${h(Card, { title: 'Details' }, h(About, { of: identity }, login, key))}

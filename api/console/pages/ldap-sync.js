@@ -110,7 +110,7 @@ function Details({ address, profile }) {
         show: (plan) => html`${h(Preview, plan)}${!preview.isBusy && !preview.error && next(plan)}`,
       })}
       ${h(Result, { of: action })}
-      ${h(Command, { text: `conclave ldap-sync show ${quoted(name)}${trial.map(([key, value]) => ` --${key.replace('_', '-')} ${quoted(value)}`).join('')}` })}
+      ${h(Command, { text: `conclave user ldap-sync show ${quoted(name)}${trial.map(([key, value]) => ` --${key.replace('_', '-')} ${quoted(value)}`).join('')}` })}
     </section>
     <section>
       <h2>Recent runs</h2>
@@ -119,7 +119,7 @@ function Details({ address, profile }) {
         needs: html`You need the <code>read</code> privilege on the profile to view its runs.`,
         show: (all) => (all.length ? table('Runs', ['Time', 'Actor', 'Result', 'Details'], all, cells) : html`<p>No runs yet.</p>`),
       })}
-      ${h(Command, { text: `conclave ldap-sync history ${quoted(name)}` })}
+      ${h(Command, { text: `conclave user ldap-sync history ${quoted(name)}` })}
     </section>`;
 }
 

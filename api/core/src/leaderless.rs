@@ -52,11 +52,11 @@ impl Leaderless {
         match self {
             Self::PassiveSite => {
                 "this node cannot accept writes or other requests that need a leader, because it is \
-                 out of sync with the active site; check `conclave site status`"
+                 out of sync with the active site; check `conclave cluster site status`"
             }
             Self::ActiveSite => {
                 "this node cannot accept writes or other requests that need a leader, because it \
-                 cannot reach a majority of the active site; check `conclave site status`"
+                 cannot reach a majority of the active site; check `conclave cluster site status`"
             }
         }
     }

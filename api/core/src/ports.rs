@@ -61,7 +61,7 @@ pub enum ProposeError {
     DiskFull,
     /// The site lease has expired, or timelines conflict. The command was not applied.
     #[error(
-        "writes are suspended because the site lease has expired or the sites are in conflict; check `conclave site status`"
+        "writes are suspended because the site lease has expired or the sites are in conflict; check `conclave cluster site status`"
     )]
     WritesSuspended,
     /// The command conflicts with a staged change that is about to be committed, or it commits a change that must be

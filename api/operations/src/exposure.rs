@@ -1,4 +1,4 @@
-//! The messages of `conclave keys exposed`, `keys revoke` and `keys dismiss`.
+//! The messages of `conclave cluster keys exposed`, `keys revoke` and `keys dismiss`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,32 +30,32 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Admin "admin" "conclave account reset-admin ACCOUNT",
-    HostFactoryToken "host-factory-token" "conclave keys revoke host-factory-token --all",
-    SecretId "secret-id" "conclave keys revoke secret-id --all",
-    AcmeBinding "acme-binding" "conclave keys revoke acme-binding --all",
-    AcmeAccount "acme-account" "conclave keys revoke acme-account --all",
-    Password "password" "conclave keys revoke password --all",
+    Admin "admin" "conclave cluster account reset-admin ACCOUNT",
+    HostFactoryToken "host-factory-token" "conclave cluster keys revoke host-factory-token --all",
+    SecretId "secret-id" "conclave cluster keys revoke secret-id --all",
+    AcmeBinding "acme-binding" "conclave cluster keys revoke acme-binding --all",
+    AcmeAccount "acme-account" "conclave cluster keys revoke acme-account --all",
+    Password "password" "conclave cluster keys revoke password --all",
     TotpSeed "totp-seed" "conclave user reset-mfa ID",
     UserApiKey "user-api-key" "conclave user rotate-api-key ID",
-    HostApiKey "host-api-key" "conclave host rotate-api-key ID",
+    HostApiKey "host-api-key" "conclave app rotate-api-key ID",
     Issuer "issuer" "PATCH /issuers/ACCOUNT/ID",
     Webhook "webhook" "conclave request webhook create ID",
     VaultCredentials "vault-credentials" "conclave connect ca set-config --config-file FILE",
-    Csr "csr" "conclave keys revoke csr --all",
-    PreparedRoot "prepared-root" "conclave keys revoke prepared-root --all",
+    Csr "csr" "conclave cluster keys revoke csr --all",
+    PreparedRoot "prepared-root" "conclave cluster keys revoke prepared-root --all",
     ClusterCa "cluster-ca" "conclave cluster cert request",
     EdgeCertificate "edge-certificate" "conclave cluster cert import ID --chain FILE --key FILE",
     ServiceRoot "service-root" "conclave cert ca rotate ID",
     ServiceCa "service-ca" "conclave cert ca rotate ID",
     ExternalCa "external-ca" "conclave cert ca request ID",
-    VariableCa "variable-ca" "conclave variable set VARIABLE --file FILE",
+    VariableCa "variable-ca" "conclave secret set VARIABLE --file FILE",
     MeshCa "mesh-ca" "conclave connect ca rotate",
     DeclaredCertificate "declared-certificate" "conclave cert reissue ID",
-    InactiveCaKey "inactive-ca-key" "conclave keys revoke inactive-ca-key --all",
+    InactiveCaKey "inactive-ca-key" "conclave cluster keys revoke inactive-ca-key --all",
     MeshCertificate "mesh-certificate" "conclave connect ca revoke ID",
-    JwtKey "jwt-key" "conclave keys revoke jwt-key --all",
-    Variable "variable" "conclave variable set ID",
+    JwtKey "jwt-key" "conclave cluster keys revoke jwt-key --all",
+    Variable "variable" "conclave secret set ID",
 }
 
 /// Restricts a report.

@@ -76,7 +76,7 @@ impl Problem {
         Self::critical(
             "sealed",
             format!("This node is sealed: {reason}."),
-            "If the node uses a passphrase, run `conclave unseal`. Otherwise, check its log.",
+            "If the node uses a passphrase, run `conclave cluster unseal`. Otherwise, check its log.",
         )
     }
 }

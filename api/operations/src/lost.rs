@@ -1,4 +1,4 @@
-//! The result of `conclave site lost`.
+//! The result of `conclave cluster site lost`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

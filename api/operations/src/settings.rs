@@ -1,4 +1,4 @@
-//! The results of the `conclave config` commands.
+//! The results of the `conclave cluster config` commands.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The results of the `conclave site` commands.
+//! The results of the `conclave cluster site` commands.
 
 use std::time::Duration;
 

@@ -116,7 +116,7 @@ pub(crate) async fn issue_aws(
 /// Refuses requests that only look at a variable.
 fn check_intent(call: &RequestContext) -> Result<(), ApiError> {
     if call.is_from_console() {
-        let text = "the web console cannot issue dynamic secrets; use `conclave variable get`";
+        let text = "the web console cannot issue dynamic secrets; use `conclave secret get`";
         return Err(ApiError::Unprocessable(text.to_owned()));
     }
     if ![Method::GET, Method::POST, Method::PUT].contains(&call.method) {

@@ -1,4 +1,4 @@
-//! The commands for users, which are compatible with Conjur's command line, and `conclave import`. They reach a
+//! The commands for users, which are compatible with Conjur's command line, and `conclave migrate`. They reach a
 //! server only through its public HTTP API, so this crate must not depend on storage, consensus or the server.
 //!
 //! Each module uses only those above it in this table.

@@ -26,7 +26,7 @@ unseal:
   # Set this to true while an existing release moves between the master key Secret and a KMS. The pods can then use both.
   migrating: false
   # The names of the pods that use the master key Secret while `migrating` is true. After you add or remove a pod, run
-  # `conclave keys rewrap` in it before it restarts.
+  # `conclave cluster keys rewrap` in it before it restarts.
   masterKeyPods: []
 
 serviceAccount:

@@ -1,4 +1,4 @@
-//! `conclave backup …` and `conclave restore`: back up a whole cluster into one encrypted file, verify such
+//! `conclave backup …` and `conclave backup restore`: back up a whole cluster into one encrypted file, verify such
 //! a file, and create a new cluster from it.
 
 use std::ffi::OsString;
@@ -74,7 +74,7 @@ Examples:
   conclave backup rehearse --config n1.toml --max-age 3h
   conclave backup rehearse --config n1.toml conclave-2026-11-22.backup
   conclave backup rehearse --from /var/backups/conclave --share      prompts for recovery shares, and needs no node
-  conclave backup rehearse --config n1.toml --run conclave variable get prod/db/password")]
+  conclave backup rehearse --config n1.toml --run conclave secret get prod/db/password")]
     Rehearse(Box<RehearseArgs>),
     /// Generate a key for backup.key_file, or export the cluster's own backup key.
     Key(KeyArgs),
@@ -178,7 +178,7 @@ pub struct RestoreArgs {
     config: NewConfigArgs,
 }
 
-/// Runs `conclave restore`.
+/// Runs `conclave backup restore`.
 ///
 /// # Errors
 /// As the command says.
@@ -213,7 +213,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
             rehearsal::shortfall(backup).map(|text| format!("The backup is incomplete: {text}.")),
         ))
         .then(Text::lines(restored.inherited_settings.iter().map(|(key, value)| {
-            format!("The setting {key} is still {value}. If that does not suit this site, run `conclave config unset {key}`.")
+            format!("The setting {key} is still {value}. If that does not suit this site, run `conclave cluster config unset {key}`.")
         })))
         .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))

@@ -49,7 +49,7 @@ Run this command on a stopped voter or follower that still has its data director
 that were not replicated to this node are lost, so choose the surviving node with the highest log index.
 The command shows the index before it asks for confirmation. It also contacts the other voters, and fails
 if they can still form a majority. If the cluster has a passive site with a majority of its voters, use
-`conclave site promote` instead.
+`conclave cluster site promote` instead.
 
 Once it is started, the recovered node fences the old members that it can reach, so that they stop serving
 clients. A cluster that has kept its majority refuses this. To practice on a copy of a data directory, add

@@ -69,7 +69,7 @@ pub struct ApplyArgs {
     change: ChangeArgs,
 }
 
-/// Runs `conclave config …`.
+/// Runs `conclave cluster config …`.
 ///
 /// # Errors
 /// As the command says.
@@ -84,7 +84,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             if output == OutputFormat::Text && config.audit.retention.is_none() {
                 print_note(
                     "warning: audit.retention_days is not set, so the audit trail grows until the disk \
-                     is full, unless the cluster has stored a value; store one with `conclave config set`",
+                     is full, unless the cluster has stored a value; store one with `conclave cluster config set`",
                 );
             }
             if output != OutputFormat::Text || changes.is_empty() {
@@ -124,7 +124,7 @@ async fn apply(args: &ApplyArgs, output: OutputFormat) -> Result<(), Failure> {
     }
     if values.is_empty() {
         let text = format!(
-            "{} contains no cluster settings; to remove stored ones, use `conclave config unset`",
+            "{} contains no cluster settings; to remove stored ones, use `conclave cluster config unset`",
             args.file.display()
         );
         return Err(Failure::new(Exit::Configuration, text));

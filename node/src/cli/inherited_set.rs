@@ -71,7 +71,7 @@ pub(super) fn outcome(id: &str, is_kept: bool) -> String {
         return format!("The new cluster has the recovery shares of the set {id}.");
     }
     format!(
-        "The set {id} was discarded, so the cluster has no recovery shares. Run `conclave keys recovery create` \
+        "The set {id} was discarded, so the cluster has no recovery shares. Run `conclave cluster keys recovery create` \
          as soon as the node is running."
     )
 }

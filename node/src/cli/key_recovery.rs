@@ -1,4 +1,4 @@
-//! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
+//! `conclave cluster keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
 
 use clap::Args;
 use conclave_client::terminal::output::{OutputFormat, print_note};
@@ -17,7 +17,7 @@ use conclave_commands::keys::exposure;
 use conclave_commands::terminal::confirm::confirm_yes;
 
 const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
-    `conclave keys status --wait` on any member.";
+    `conclave cluster keys status --wait` on any member.";
 
 /// Arguments of `keys rotate-all`.
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     if let Some(id) = &recovery_set {
         print_note(format_args!(
             "The recovery shares of the set {id} will open later backups. If your shares have another ID, an \
-             intruder may have replaced them: run `conclave keys recovery create` first."
+             intruder may have replaced them: run `conclave cluster keys recovery create` first."
         ));
     }
     confirm(&removed, &kept, args.yes)?;
@@ -141,12 +141,12 @@ fn next_steps(status: &KeysStatus) -> Text {
          issue-balancer`."
     };
     Text::line("Next steps:")
-        .then("1. Rotate the API keys, secret values and CAs that `conclave keys exposed` lists.")
+        .then("1. Rotate the API keys, secret values and CAs that `conclave cluster keys exposed` lists.")
         .then(format_args!("2. {ca}"))
         .then(format_args!("3. Give your auditors the new audit key: {}", status.audit_key))
         .then("4. Create a new backup. Restoring an older one also restores the old keys.")
         .then(Text::lines(status.recovery_shares.iter().map(|_| {
             "Before step 4, create new recovery shares, because the stolen node had the key that authenticates \
-             their backups. Then run `conclave keys rewrap` on each member that `conclave keys status` lists."
+             their backups. Then run `conclave cluster keys rewrap` on each member that `conclave cluster keys status` lists."
         })))
 }

@@ -28,9 +28,9 @@ pub enum KeysCommand {
     /// again. If you interrupt the command after the keys are replaced, the cluster finishes the remaining work.
     #[command(after_help = "\
 Examples:
-  conclave keys rotate-all --remove f2     remove the stolen member, and replace all keys
-  conclave keys status --wait              follow the progress again after an interruption
-  conclave keys exposed                    list the secrets that you must still rotate")]
+  conclave cluster keys rotate-all --remove f2     remove the stolen member, and replace all keys
+  conclave cluster keys status --wait              follow the progress again after an interruption
+  conclave cluster keys exposed                    list the secrets that you must still rotate")]
     RotateAll(RotateAllArgs),
     /// Switch this node to the master key specified in its configuration file.
     ///
@@ -39,9 +39,9 @@ Examples:
     /// with it. Afterward, the old key can no longer unseal this node. Other nodes are not affected.
     #[command(after_help = "\
 Examples:
-  conclave keys rewrap --config n1.toml                           prompts for a passphrase if needed
-  conclave keys rewrap --config n1.toml --passphrase-file new.txt
-  CONCLAVE_MASTER_KEY_FD=3 conclave keys rewrap --config n1.toml 3<new.key
+  conclave cluster keys rewrap --config n1.toml                           prompts for a passphrase if needed
+  conclave cluster keys rewrap --config n1.toml --passphrase-file new.txt
+  CONCLAVE_MASTER_KEY_FD=3 conclave cluster keys rewrap --config n1.toml 3<new.key
 
 If the node crashes during the change, it requires either the old or the new master key. If you start it
 with the wrong one, the error message identifies the required key.")]
@@ -62,7 +62,7 @@ pub struct RewrapArgs {
     share: ShareArg,
 }
 
-/// Runs `conclave keys …`.
+/// Runs `conclave cluster keys …`.
 ///
 /// # Errors
 /// As the command says.

@@ -87,7 +87,7 @@ impl NewConfigArgs {
         // A string in JSON is valid in TOML.
         let (name, data, key) = (json!(name), json!(data.to_string_lossy()), json!(key));
         Ok(format!(
-            "# This file describes the machine. `conclave config show` lists the settings of the cluster.\n\n\
+            "# This file describes the machine. `conclave cluster config show` lists the settings of the cluster.\n\n\
              [node]\nname = {name}\ndata = {data}\nmaster_key_file = {key}\n\n\
              [peer]\nlisten = \"{listen}:{peer_port}\"\nadvertise = \"{in_url}:{peer_port}\"\n\n\
              [api]\nlisten = \"{listen}:{api_port}\"\nurl = \"https://{in_url}{url_port}\"\n"

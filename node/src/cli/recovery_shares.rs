@@ -1,4 +1,4 @@
-//! `conclave keys recovery …`: creates recovery shares, and verifies one.
+//! `conclave cluster keys recovery …`: creates recovery shares, and verifies one.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -38,13 +38,13 @@ pub enum RecoveryCommand {
     /// later backup, whatever the unseal method, so give each file to a different person.
     #[command(after_help = "\
 Example:
-  conclave keys recovery create --shares 5 --threshold 3 --out /mnt/usb/shares")]
+  conclave cluster keys recovery create --shares 5 --threshold 3 --out /mnt/usb/shares")]
     Create(CreateArgs),
     /// Check that a share belongs to the cluster's current set. The share is not sent to the server.
     #[command(after_help = "\
 Examples:
-  conclave keys recovery verify                      prompts for the share
-  conclave keys recovery verify --share share.txt")]
+  conclave cluster keys recovery verify                      prompts for the share
+  conclave cluster keys recovery verify --share share.txt")]
     Verify(VerifyArgs),
 }
 
@@ -145,7 +145,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             return new.discard();
         }
         print_note(format_args!(
-            "The set {id} may still take effect. Keep its files in {} until `conclave keys status` shows \
+            "The set {id} may still take effect. Keep its files in {} until `conclave cluster keys status` shows \
              which set the cluster uses.",
             args.out.display()
         ));
@@ -170,8 +170,8 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             .then(Text::lines(replaced.iter().map(|earlier| {
                 format!(
                     "The replaced set {earlier} still opens earlier backups, members that are not covered yet, and \
-                     earlier copies of their disks. Such a copy reveals the member's master key, so run `conclave keys \
-                     rewrap` on every member. `conclave keys status` lists those that remain."
+                     earlier copies of their disks. Such a copy reveals the member's master key, so run `conclave cluster keys \
+                     rewrap` on every member. `conclave cluster keys status` lists those that remain."
                 )
             })))
     })
@@ -229,7 +229,7 @@ fn coverage(uncovered: &[String]) -> String {
         return "The shares cover all members.".to_owned();
     }
     format!(
-        "Not covered yet: {}. Each is covered once it is unsealed and reaches the leader; see `conclave keys status`.",
+        "Not covered yet: {}. Each is covered once it is unsealed and reaches the leader; see `conclave cluster keys status`.",
         uncovered.join(", ")
     )
 }
@@ -265,7 +265,7 @@ async fn current_set(target: &NodeArg) -> Result<RecoverySet, Failure> {
     };
     status.recovery_shares.and_then(|shares| RecoverySet::from_hex(&shares.set)).ok_or_else(|| {
         let text =
-            "the cluster has no recovery shares; create them with `conclave keys recovery create`";
+            "the cluster has no recovery shares; create them with `conclave cluster keys recovery create`";
         Failure::new(Exit::NotFound, text)
     })
 }

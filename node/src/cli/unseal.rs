@@ -1,4 +1,4 @@
-//! `conclave unseal`, and how other commands read the unseal secret of a node.
+//! `conclave cluster unseal`, and how other commands read the unseal secret of a node.
 
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ pub struct PassphraseArg {
     passphrase_file: Option<PathBuf>,
 }
 
-/// Runs `conclave unseal`.
+/// Runs `conclave cluster unseal`.
 ///
 /// # Errors
 /// When the passphrase is wrong, or no node is running.

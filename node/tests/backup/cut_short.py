@@ -1,4 +1,4 @@
-"""`conclave restore` and `conclave cluster recover` are killed several times, each time a little later, on the same
+"""`conclave backup restore` and `conclave cluster recover` are killed several times, each time a little later, on the same
 data directory. An unfinished directory does not start as a server, the error says what to do, and running the same
 command again finishes it. Its arguments are the program and a directory."""
 

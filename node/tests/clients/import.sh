@@ -1,4 +1,4 @@
-# Tests `conclave import`: directories, a manifest, values, and resuming after an interruption. The binary is $1; every
+# Tests `conclave migrate`: directories, a manifest, values, and resuming after an interruption. The binary is $1; every
 # line is an assertion.
 conclave=$1
 work=$(mktemp -d)

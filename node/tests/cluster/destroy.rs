@@ -1,4 +1,4 @@
-//! Tests of `conclave variable destroy`, down to the bytes on every member's disk.
+//! Tests of `conclave secret destroy`, down to the bytes on every member's disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Tests of `conclave access --at` and `conclave diff`.
+//! Tests of `conclave access --at` and `conclave policy diff`.
 
 use conclave_common::exit::Exit;
 use serde_json::Value;

@@ -209,7 +209,9 @@ async fn recovery_and_restore_drop_the_sites_and_their_lease() {
 
     // The passive voter does not count, so the active one is a majority.
     active.cli(&["cluster", "recover"]).await.assert_exit_code(EXIT_REFUSED);
-    assert!(passive.cli(&["cluster", "recover"]).await.stderr.contains("conclave site promote"));
+    assert!(
+        passive.cli(&["cluster", "recover"]).await.stderr.contains("conclave cluster site promote")
+    );
     let restore = ["restore", &backup, "--backup-key-file", &backup_key];
     tokio::join!(recover(&passive), run(&restored, &restore));
     assert!(!restored.path("data/former-cluster.json").exists());

@@ -65,7 +65,7 @@ fn sealed_node_reports_that_it_waits_for_its_passphrase_and_unseals() {
     let status = node.run_ok(&["cluster", "status"]);
     assert!(status.contains("part       sealed (it is waiting for its passphrase"), "{status}");
     let refused = node.run_err(&["keys", "status"], 8);
-    assert!(refused.contains("conclave unseal"), "{refused}");
+    assert!(refused.contains("conclave cluster unseal"), "{refused}");
 
     let unseal = ["unseal", "--passphrase-file"];
     let refused = node.run_err(&[&unseal[..], &["wrong"]].concat(), 7);

@@ -171,7 +171,7 @@ def release_moves_to_a_secret_and_back(member: Member, transit: Transit) -> None
         assert keys_when_ready(member)["unseal"].startswith(method)
 
     def switch(method: str, *pods: str) -> None:
-        assert f"exec {member.name} -- conclave keys rewrap" in run(*UPGRADE, listed(*pods))
+        assert f"exec {member.name} -- conclave cluster keys rewrap" in run(*UPGRADE, listed(*pods))
         assert member.current_template() == member.template
         member.update_config()
         assert json.loads(run(*member.command, "keys", "rewrap", "--output=json"))["unseal"].startswith(method)

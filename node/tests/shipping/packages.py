@@ -99,7 +99,7 @@ def shares_restore_a_backup(first: Container, base: Path) -> None:
     shares = " ".join(f"--share /mnt/shares/*-{number}.txt" for number in (1, 3, 5))
     with booted("n4", base) as machine:
         install(machine)
-        follow("n4", f"conclave restore --host n4.example.com --from /var/backups/conclave {shares} "
+        follow("n4", f"conclave backup restore --host n4.example.com --from /var/backups/conclave {shares} "
                      "--recovery-shares keep\nsystemctl enable --now conclave")
         until("it is healthy", lambda: follow("n4", CHECK), 60)
         log_in = "".join(USE.splitlines(keepends=True)[1:3]).replace("secrets.", "n4.")
@@ -149,10 +149,10 @@ def sealed_node_counts_as_started(machine: Container) -> None:
     passphrase = "a long enough passphrase"
     machine.shell("""sed -i /master_key_file/d $CONCLAVE_CONFIG
         printf '[unseal]\nby = "passphrase"\n' >>$CONCLAVE_CONFIG
-        conclave keys rewrap --passphrase-file -
+        conclave cluster keys rewrap --passphrase-file -
         systemctl restart conclave""", passphrase)
     assert unit(machine, "StatusText").startswith("Sealed: ")
-    machine.shell("conclave unseal --passphrase-file -", passphrase)
+    machine.shell("conclave cluster unseal --passphrase-file -", passphrase)
     until("it is unsealed", lambda: unit(machine, "StatusText") == "Running")
 
 
@@ -165,7 +165,7 @@ def removal_keeps_the_data(machine: Container) -> None:
 
 
 def secret_is_still_read(machine: Container) -> None:
-    assert until("the secret is read", lambda: machine.shell("conclave variable get demo/password")) == "s3cret"
+    assert until("the secret is read", lambda: machine.shell("conclave secret get demo/password")) == "s3cret"
 
 
 def dev_cluster_starts(machine: Container) -> None:

@@ -127,7 +127,7 @@ impl ProxyServer<'_> {
         };
         guard.attempt(&[login.as_bytes()], request, judge).await.map_err(|rejected| {
             self.error(&format!(
-                "{rejected}; correct the proxy's URL, or run `conclave config reload` to retry now"
+                "{rejected}; correct the proxy's URL, or run `conclave cluster config reload` to retry now"
             ))
         })
     }

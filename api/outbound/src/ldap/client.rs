@@ -84,7 +84,7 @@ enum SearchMatch {
     Several,
 }
 
-const OTHER_ENTRY: &str = "the user is bound to another directory entry of this name; see `conclave ldap-sync show` for an imported user, or else `conclave authenticator bindings`";
+const OTHER_ENTRY: &str = "the user is bound to another directory entry of this name; see `conclave user ldap-sync show` for an imported user, or else `conclave authenticator bindings`";
 const SEVERAL_ENTRIES: &str = "the directory has multiple entries for the user";
 
 /// A query to a directory.

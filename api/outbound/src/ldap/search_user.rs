@@ -50,7 +50,7 @@ impl SearchUser {
             Err(rejected) => Err(DirectoryError {
                 reason: format!(
                     "{rejected}; to retry now, change the variable bind-password or run \
-                     `conclave config reload`"
+                     `conclave cluster config reload`"
                 ),
                 is_timeout: false,
                 applies_to_all_servers: rejected.code == DOMAIN_REJECTION,

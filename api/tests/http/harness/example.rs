@@ -54,7 +54,7 @@ impl Example {
                 ["policy", "load", "-b", "root", "-f", _] => {
                     server.load_policy("demo", &self.policy).await;
                 }
-                ["variable", "set", "-i", id, source, value, ..] => {
+                ["secret", "set", "-i", id, source, value, ..] => {
                     let replaced =
                         values.iter().find(|(name, _)| id.ends_with(&format!("/{name}")));
                     let value = match (replaced, source) {
@@ -76,7 +76,8 @@ impl Example {
                     assert_eq!(reply.status, StatusCode::OK, "{command}: {}", reply.text());
                 }
                 // The page's test enrolls or logs in over HTTP instead.
-                ["hostfactory" | "init" | "login" | "whoami", ..]
+                ["init" | "login" | "whoami", ..]
+                | ["app", "hostfactory", ..]
                 | ["authenticator", "try", ..] => {}
                 _ => panic!("unknown command: {command}"),
             }

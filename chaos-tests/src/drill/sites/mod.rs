@@ -1,6 +1,6 @@
 //! Drills for clusters that span distant locations. `node/docs/development/site-drills.md` describes them.
 //!
-//! - `testbed` has the cluster, `operator` runs `conclave site`, and `traffic` records the clients' requests.
+//! - `testbed` has the cluster, `operator` runs `conclave cluster site`, and `traffic` records the clients' requests.
 //! - `trial` has the steps that every scenario shares, and `ledger` accounts for each write.
 //! - `switch`, `promotion`, `contested` and `removal` are the scenarios of the drill `sites`.
 //! - `passive` and `witness` are drills with other layouts.

@@ -26,7 +26,7 @@ pub(super) async fn set_lease(cluster: &Cluster, seconds: u32) {
         .ok();
 }
 
-/// Repeats `conclave site promote` until it succeeds, or a few attempts have failed.
+/// Repeats `conclave cluster site promote` until it succeeds, or a few attempts have failed.
 pub(super) async fn promote(cluster: &Cluster, site: Site) -> Option<TimelineId> {
     let mut voters: Vec<_> =
         cluster.voters(site).filter(|at| cluster.node(*at).is_some()).collect();

@@ -34,7 +34,7 @@ impl AuditKeys {
         };
         Err(match self.last_record_of(trusted) {
             Some(last) => format!(
-                "--key is listed as replaced after record {last}; run `conclave keys status` on a node to \
+                "--key is listed as replaced after record {last}; run `conclave cluster keys status` on a node to \
                  obtain the current audit key"
             ),
             None => "the audit key does not match --key".to_owned(),

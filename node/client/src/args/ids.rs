@@ -14,7 +14,7 @@ use crate::terminal::output::shell_word;
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct RequiredId {
-    /// ID, optionally prefixed with the account and kind as in the output of `conclave list`.
+    /// ID, optionally prefixed with the account and kind as in the output of `conclave policy resource list`.
     id: Option<String>,
     /// Alternative to the ID argument.
     #[arg(short = 'i', long = "id", value_name = "ID")]

@@ -189,7 +189,7 @@ pub enum PubkeysCommand {
     },
 }
 
-/// `conclave list`.
+/// `conclave policy resource list`.
 ///
 /// # Errors
 /// When the server refuses.
@@ -349,7 +349,7 @@ pub(crate) async fn fetch_all(
     ))
 }
 
-/// `conclave resource …`.
+/// `conclave policy resource …`.
 ///
 /// # Errors
 /// When the server refuses.
@@ -380,7 +380,7 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
     }
 }
 
-/// `conclave check`.
+/// `conclave policy check-access`.
 ///
 /// # Errors
 /// When the server refuses the request.
@@ -415,7 +415,7 @@ pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure>
     args.verdict.show_result(output, "allowed", allowed)
 }
 
-/// `conclave pubkeys show`.
+/// `conclave user pubkeys`.
 ///
 /// # Errors
 /// When no server answers.

@@ -1,4 +1,4 @@
-//! `conclave cluster …` and `conclave account …`: the members and the accounts of a cluster.
+//! `conclave cluster …` and `conclave cluster account …`: the members and the accounts of a cluster.
 
 pub mod cert;
 mod feature_level;
@@ -306,7 +306,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// Runs `conclave account …`.
+/// Runs `conclave cluster account …`.
 ///
 /// # Errors
 /// As the command says.

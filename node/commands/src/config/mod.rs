@@ -1,4 +1,4 @@
-//! `conclave config …`: reloads a node, and changes the settings of the cluster.
+//! `conclave cluster config …`: reloads a node, and changes the settings of the cluster.
 
 pub mod settings;
 
@@ -40,7 +40,7 @@ pub enum ConfigCommand {
     Unset(UnsetArgs),
 }
 
-/// Runs `conclave config …`.
+/// Runs `conclave cluster config …`.
 ///
 /// # Errors
 /// As the command says.
@@ -50,7 +50,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             let reloaded = target.connect().await?.send(&Reload {}).await?;
             for key in &reloaded.overridden {
                 print_note(format_args!(
-                    "warning: the file's {key} has no effect, because the cluster has stored a value; use `conclave config set`"
+                    "warning: the file's {key} has no effect, because the cluster has stored a value; use `conclave cluster config set`"
                 ));
             }
             output.show(&reloaded, || text(&reloaded))

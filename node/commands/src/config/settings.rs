@@ -1,4 +1,4 @@
-//! `conclave config show|set|unset`: the settings that the cluster stores.
+//! `conclave cluster config show|set|unset`: the settings that the cluster stores.
 
 use clap::Args;
 use conclave_client::terminal::output::{OutputFormat, print_note};
@@ -72,7 +72,7 @@ pub(crate) async fn show(args: &ShowArgs, output: OutputFormat) -> Result<(), Fa
     });
     if let Some(key) = args.key.as_ref().filter(|_| list.settings.is_empty()) {
         let text = format!(
-            "there is no setting or section {key}; `conclave config show --all` lists the settings"
+            "there is no setting or section {key}; `conclave cluster config show --all` lists the settings"
         );
         return Err(Failure::new(Exit::NotFound, text));
     }

@@ -1,4 +1,4 @@
-//! `conclave keys exposed`, `keys revoke` and `keys dismiss`: the secrets that remain to be rotated after a theft.
+//! `conclave cluster keys exposed`, `keys revoke` and `keys dismiss`: the secrets that remain to be rotated after a theft.
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -109,7 +109,7 @@ pub(crate) async fn revoke(args: RevokeArgs, output: OutputFormat) -> Result<(),
 fn text(report: &Report) -> Text {
     let Some(since) = &report.since else {
         return Text::line(
-            "No secrets are listed as exposed, because `conclave keys rotate-all` has not been run.",
+            "No secrets are listed as exposed, because `conclave cluster keys rotate-all` has not been run.",
         );
     };
     if report.total == 0 {
@@ -133,7 +133,7 @@ fn text(report: &Report) -> Text {
     ))
     .then(Text::table(&counts));
     match ids.len() - 1 {
-        0 => text.then("To list the IDs, run `conclave keys exposed --kind KIND`."),
+        0 => text.then("To list the IDs, run `conclave cluster keys exposed --kind KIND`."),
         shown if shown == report.total => text.then("").then(Text::table(&ids)),
         shown => text
             .then("")

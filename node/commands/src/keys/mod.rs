@@ -1,4 +1,4 @@
-//! `conclave keys …`: manages the cluster's keys.
+//! `conclave cluster keys …`: manages the cluster's keys.
 
 pub mod exposure;
 
@@ -79,7 +79,7 @@ pub struct StatusArgs {
     wait: bool,
 }
 
-/// Runs `conclave keys …`.
+/// Runs `conclave cluster keys …`.
 ///
 /// # Errors
 /// As the command says.

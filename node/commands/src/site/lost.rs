@@ -1,4 +1,4 @@
-//! `conclave site lost`: lists the changes that a promotion has lost.
+//! `conclave cluster site lost`: lists the changes that a promotion has lost.
 
 use conclave_client::terminal::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
@@ -31,7 +31,7 @@ pub(crate) async fn lost(config: &ConfigArg, output: OutputFormat) -> Result<(),
         "the list may be incomplete, because these members did not report their changes:",
     )
     .then(Text::lines(missing))
-    .then("Check `conclave site status` and their logs, and then run this command again.");
+    .then("Check `conclave cluster site status` and their logs, and then run this command again.");
     Err(Failure::with_text(Exit::Unavailable, &text))
 }
 
@@ -63,5 +63,5 @@ fn change_text(change: &LostChange) -> Text {
     text.then(
         "  This token or session is valid again. To end it, rotate the API key of its role with",
     )
-    .then("  `conclave user rotate-api-key ID` or `conclave host rotate-api-key ID`.")
+    .then("  `conclave user rotate-api-key ID` or `conclave app rotate-api-key ID`.")
 }

@@ -1,4 +1,4 @@
-//! `conclave site …`: an active and a passive site.
+//! `conclave cluster site …`: an active and a passive site.
 
 mod lost;
 mod status;
@@ -52,9 +52,9 @@ pub enum SiteCommand {
     /// confirmation. It fails if the cluster still has a leader, or unless a majority of this site's voters responds.
     #[command(after_help = "\
 Examples:
-  conclave site promote --config b1.toml                  # prompt for confirmation
-  conclave site promote --config b1.toml --confirm 4f1c…  # confirm with the cluster ID
-  conclave site promote --node b1                         # over HTTPS, with your saved login")]
+  conclave cluster site promote --config b1.toml                  # prompt for confirmation
+  conclave cluster site promote --config b1.toml --confirm 4f1c…  # confirm with the cluster ID
+  conclave cluster site promote --node b1                         # over HTTPS, with your saved login")]
     Promote(PromoteArgs),
     /// List the changes that were lost in a promotion, starting with revocations.
     ///
@@ -135,7 +135,7 @@ async fn promote(args: &PromoteArgs, output: OutputFormat) -> Result<(), Failure
     output.show(&promotion, || {
         Text::line(format_args!("Site {site} is active and accepts writes."))
             .then(format_args!("All writes up to index {kept_index} were kept."))
-            .then("When the other site returns, run `conclave site lost`.")
+            .then("When the other site returns, run `conclave cluster site lost`.")
     })
 }
 
@@ -167,6 +167,6 @@ fn lease_text(seconds: u32) -> Text {
     }
     Text::line(format_args!("The site lease is {seconds} seconds.")).then(Text::document(
         "If the passive site is unreachable for longer, writes are suspended until it returns or you\n\
-         run `conclave site lease 0`.",
+         run `conclave cluster site lease 0`.",
     ))
 }

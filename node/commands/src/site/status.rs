@@ -1,4 +1,4 @@
-//! `conclave site status`.
+//! `conclave cluster site status`.
 
 use crate::connection::NodeArg;
 use conclave_client::terminal::output::OutputFormat;
@@ -42,11 +42,11 @@ fn write_problem(survey: &SiteSurvey) -> Option<&'static str> {
         None
     } else if survey.leader.is_none() {
         Some(
-            "unavailable without a leader; if the active site is lost, run `conclave site promote` at the other site",
+            "unavailable without a leader; if the active site is lost, run `conclave cluster site promote` at the other site",
         )
     } else if survey.writes_suspended && survey.lease_enforced {
         Some(
-            "suspended because the site lease has expired; if the passive site has not been promoted, run `conclave site lease 0`",
+            "suspended because the site lease has expired; if the passive site has not been promoted, run `conclave cluster site lease 0`",
         )
     } else {
         survey

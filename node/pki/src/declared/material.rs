@@ -195,9 +195,8 @@ fn read_variable(node: &Node, ca: &CaId, id: &ResourceId) -> Result<Secret, CaEr
         }
         view.current_value(id).map_err(failed)
     })?;
-    let sealed = sealed.ok_or_else(|| {
-        failed(format!("{id} has no value: set one with `conclave variable set`"))
-    })?;
+    let sealed = sealed
+        .ok_or_else(|| failed(format!("{id} has no value: set one with `conclave secret set`")))?;
     cipher_of(node)?.open(id, &sealed).map_err(failed)
 }
 

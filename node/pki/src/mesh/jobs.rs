@@ -89,7 +89,7 @@ impl Job for MeshVault {
     const SPEC: Spec = Spec::new(
         "mesh-vault",
         Scope::WritingLeader,
-        "Run `conclave mesh status` to see the error, and check the Vault.",
+        "Run `conclave cert mesh status` to see the error, and check the Vault.",
     )
     .external()
     .every(VAULT_EVERY)

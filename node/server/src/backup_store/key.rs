@@ -16,7 +16,7 @@ use crate::secret_file;
 const FILE_BYTES_MAX: u64 = 1024;
 
 pub(crate) const NEEDS_SHARES: &str = "nothing outside the cluster could open its backups; create recovery \
-                                       shares with `conclave keys recovery create`, or set backup.key_file";
+                                       shares with `conclave cluster keys recovery create`, or set backup.key_file";
 
 pub(super) async fn key_of(
     node: &RunningNode,

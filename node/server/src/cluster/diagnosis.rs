@@ -184,7 +184,7 @@ fn of_finding(me: &str, member: &NodeInfo, finding: Finding) -> Problem {
             "member-sealed",
             format!("sealed{}", &reason[SEALED.len()..]),
             "Run `conclave cluster status` on that node for details. If it uses a passphrase, run \
-             `conclave unseal` there.",
+             `conclave cluster unseal` there.",
         ),
         Finding::Api(ApiProbe::Responds(Some(reason))) if reason.starts_with(REPAIRING) => (
             "member-repairing",

@@ -142,7 +142,7 @@ impl RetirementService {
                 notice.node_id
             ),
             "Decide which of the two clusters is in use, and stop the other one. If nobody has run \
-             `conclave cluster recover`, the node's data was stolen: run `conclave keys rotate-all`.",
+             `conclave cluster recover`, the node's data was stolen: run `conclave cluster keys rotate-all`.",
         );
         *self.refused.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((problem, Instant::now()));

@@ -22,8 +22,8 @@ pub(crate) fn phase_problem(phase: Phase) -> Option<Problem> {
         Phase::Promised | Phase::Founding => Problem::critical(
             "promotion-unfinished",
             "This node is waiting for a site promotion to finish.",
-            "Run `conclave site status`. If the promotion was interrupted, start all voters of this \
-             site and run `conclave site promote` again.",
+            "Run `conclave cluster site status`. If the promotion was interrupted, start all voters of this \
+             site and run `conclave cluster site promote` again.",
         ),
         Phase::Replaced | Phase::Rejoining => Problem::critical(
             "fenced",
@@ -45,7 +45,7 @@ pub(crate) fn conflict(raft: &RaftHandle) -> Option<Problem> {
         Problem::critical(
             "site-conflict",
             "Both sites were promoted independently, so writes are suspended.",
-            "Run `conclave site status` at both sites, and decide which one to keep. Back up the \
+            "Run `conclave cluster site status` at both sites, and decide which one to keep. Back up the \
              other site, and then stop and replace its nodes.",
         )
     })
@@ -90,7 +90,7 @@ fn lease_expired() -> Problem {
         "writes-suspended",
         "Writes are suspended because the site lease has expired.",
         "Restore the connection to the passive site. If that site is down and will not be promoted, \
-         run `conclave site lease 0`.",
+         run `conclave cluster site lease 0`.",
     )
 }
 
@@ -111,7 +111,7 @@ fn passive_site(
         Problem::warning(
             "passive-site-behind",
             format!("Passive site {site} is at least {} seconds behind.", staleness.as_secs()),
-            "Run `conclave site status`. If the site does not catch up, check its disks and the \
+            "Run `conclave cluster site status`. If the site does not catch up, check its disks and the \
              network between the sites.",
         )
     })
@@ -122,7 +122,7 @@ fn stuck_switch(site: &str, age: Duration) -> Option<Problem> {
         Problem::warning(
             "site-switch-stuck",
             format!("The switch to site {site} has not finished after {} seconds.", age.as_secs()),
-            "Start the voters of that site. To cancel the switch, run `conclave site switch` with \
+            "Start the voters of that site. To cancel the switch, run `conclave cluster site switch` with \
              the name of the previous site.",
         )
     })

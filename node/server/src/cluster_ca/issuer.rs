@@ -183,7 +183,7 @@ impl ClusterIssuer<'_> {
         if requirements.configured.iter().any(is_host) {
             return refused(format!(
                 "{host} is in tls.names; remove it from that setting on every voter, run \
-                 conclave config reload, and try again"
+                 conclave cluster config reload, and try again"
             ));
         }
         if requirements.names.iter().any(is_host) {
@@ -374,7 +374,7 @@ impl ClusterIssuer<'_> {
         let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
         if plan::has_exposed_key(self.state, &parse_chain(&found.chain_pem)?[0]) {
             return refused(
-                "the CSR is from before conclave keys rotate-all, so its key is exposed; have this \
+                "the CSR is from before conclave cluster keys rotate-all, so its key is exposed; have this \
                  certificate revoked, and create a new CSR with conclave cluster cert request",
             );
         }

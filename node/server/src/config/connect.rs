@@ -51,7 +51,7 @@ section! {
             |it| it.one_of(&[(BUILT_IN, BUILT_IN), (VAULT, VAULT)]);
 
         /// The provider options with which the CA is created, in the format of Consul's agent configuration. To change
-        /// an existing CA, run `conclave mesh set-config`.
+        /// an existing CA, run `conclave cert mesh set-config`.
         ca_config: CaConfig = "ca_config".default(Map::new()).scope(Scope::Node).reloadable().mask(mask_ca_config),
             ca_config;
     }

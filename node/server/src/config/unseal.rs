@@ -15,9 +15,9 @@ use super::node::NodeConfig;
 section! {
     /// Use this section instead of `node.master_key_file` to obtain the master key from another source. For a key, a
     /// passphrase or an HSM, set at most one of `file`, `credential` and `descriptor`. With a passphrase you can omit
-    /// all three, in which case an operator must run `conclave unseal` after every start. The settings from `endpoint`
+    /// all three, in which case an operator must run `conclave cluster unseal` after every start. The settings from `endpoint`
     /// on apply only to a key management service (KMS). To apply a new method to an existing node, run
-    /// `conclave keys rewrap`.
+    /// `conclave cluster keys rewrap`.
     UnsealSection = "unseal", Optional {
         /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase, `"pkcs11"`
         /// for a hardware security module (HSM), `"shares"` for recovery shares alone, or one of the KMS methods

@@ -166,7 +166,7 @@ impl NodeDir {
                 let text = if self.root.join(SETUP_MARKER).exists() {
                     format!(
                         "{data} was not set up completely: run the same command again (`conclave \
-                         cluster init`, `conclave cluster join` or `conclave restore`)"
+                         cluster init`, `conclave cluster join` or `conclave backup restore`)"
                     )
                 } else {
                     format!(
@@ -544,7 +544,7 @@ impl NodeDir {
     pub fn recovery_set(&self) -> Result<RecoverySet, Failure> {
         self.seal_config()?.recovery_set().ok_or_else(|| {
             let text = "no recovery shares cover this node; they do so only once it has run and \
-                        reached a leader after `conclave keys recovery create`";
+                        reached a leader after `conclave cluster keys recovery create`";
             Failure::new(Exit::Refused, text)
         })
     }

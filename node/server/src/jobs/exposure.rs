@@ -16,10 +16,13 @@ const PAUSE_PER_SCAN_TIME: u32 = 100;
 pub(super) struct CountExposed(pub(super) Arc<RunningNode>);
 
 impl Job for CountExposed {
-    const SPEC: Spec =
-        Spec::new("exposed-secrets", Scope::Member, "Run `conclave keys exposed` on the member.")
-            .retry(PAUSE_MIN, Duration::from_mins(10))
-            .logs_as("keys.exposed failed");
+    const SPEC: Spec = Spec::new(
+        "exposed-secrets",
+        Scope::Member,
+        "Run `conclave cluster keys exposed` on the member.",
+    )
+    .retry(PAUSE_MIN, Duration::from_mins(10))
+    .logs_as("keys.exposed failed");
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let started = control.uptime();

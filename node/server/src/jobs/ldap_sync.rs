@@ -71,7 +71,7 @@ impl Job for LdapSync {
         "ldap-sync",
         Scope::WritingLeader,
         "Until a run succeeds, people who have left the directory keep their access. Run \
-         `conclave ldap-sync history PROFILE` to see the reason.",
+         `conclave user ldap-sync history PROFILE` to see the reason.",
     )
     .every(Duration::from_secs(1))
     .problem("ldap-sync-stopped");

@@ -12,7 +12,7 @@ pub(super) struct LostChanges(pub(super) Arc<RunningNode>);
 
 impl Job for LostChanges {
     const SPEC: Spec =
-        Spec::new("lost-changes", Scope::Member, "Run `conclave site lost` on the member.")
+        Spec::new("lost-changes", Scope::Member, "Run `conclave cluster site lost` on the member.")
             .every(Duration::from_mins(30));
 
     async fn round(&mut self, _: &Control) -> Result<Next, Failure> {

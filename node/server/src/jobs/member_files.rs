@@ -26,7 +26,7 @@ impl Job for MemberFiles {
     const SPEC: Spec = Spec::new(
         "member-files",
         Scope::Leader,
-        "Run `conclave config show`. Store one value with `conclave config set`, \
+        "Run `conclave cluster config show`. Store one value with `conclave cluster config set`, \
          and remove the setting from the files and the environment.",
     )
     .every(Duration::from_secs(1))

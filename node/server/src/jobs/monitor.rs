@@ -157,7 +157,7 @@ fn leader_problems(node: &RunningNode, observations: &Observations) -> Vec<Probl
         problems.push(Problem::warning(
             "exposed-secrets",
             "Some exposed secrets have not been rotated.",
-            "Run `conclave keys exposed` on any member to list them.",
+            "Run `conclave cluster keys exposed` on any member to list them.",
         ));
     }
     if node.issuers.any(|findings| !findings.leftovers.is_empty()) {

@@ -105,10 +105,13 @@ impl Drop for Reseal {
 }
 
 impl Job for Reseal {
-    const SPEC: Spec =
-        Spec::new("reseal", Scope::WritingLeader, "Run `conclave keys status` on the leader.")
-            .every(Duration::from_secs(1))
-            .retry(Duration::from_secs(1), Duration::from_secs(10));
+    const SPEC: Spec = Spec::new(
+        "reseal",
+        Scope::WritingLeader,
+        "Run `conclave cluster keys status` on the leader.",
+    )
+    .every(Duration::from_secs(1))
+    .retry(Duration::from_secs(1), Duration::from_secs(10));
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let Some(mut pass) = self.pass.take().or_else(|| self.begin_pass()) else {

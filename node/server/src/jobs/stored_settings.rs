@@ -15,7 +15,7 @@ impl Job for StoredSettings {
     const SPEC: Spec = Spec::new(
         "stored-settings",
         Scope::Member,
-        "Upgrade the member, or remove the value with `conclave config unset KEY`.",
+        "Upgrade the member, or remove the value with `conclave cluster config unset KEY`.",
     )
     .every(Duration::from_millis(250))
     .problem("setting-ignored");

@@ -47,7 +47,7 @@ impl Job for UnsealCheck {
     const SPEC: Spec = Spec::new(
         UNSEAL_CHECK,
         Scope::Member,
-        "Do not restart the member. Repair its unseal method, or configure another and run `conclave keys rewrap`.",
+        "Do not restart the member. Repair its unseal method, or configure another and run `conclave cluster keys rewrap`.",
     )
     .external()
     .every(Duration::from_hours(1))
@@ -96,7 +96,7 @@ impl Check {
         let written = written.map_err(|_| {
             Failure::new(
                 Exit::Configuration,
-                "its configuration file is invalid; see `conclave config check`",
+                "its configuration file is invalid; see `conclave cluster config check`",
             )
         })?;
         let method = &written.as_ref().unwrap_or(&running).unseal;

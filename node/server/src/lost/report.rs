@@ -1,4 +1,4 @@
-//! Carries out `conclave site lost`: merges the lists of all members.
+//! Carries out `conclave cluster site lost`: merges the lists of all members.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -24,7 +24,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(15);
 pub(crate) async fn report(node: &RunningNode) -> Result<LostReport, Failure> {
     let state = &node.core.state;
     if state.sites().is_none() {
-        let text = "the cluster has no sites; lost changes are recorded only after `conclave site promote`";
+        let text = "the cluster has no sites; lost changes are recorded only after `conclave cluster site promote`";
         return Err(Failure::new(Exit::NotFound, text));
     }
     if node.core.raft.timeline_phase() != Phase::Current {

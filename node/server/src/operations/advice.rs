@@ -46,31 +46,31 @@ fn production(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
             node.core.state.read(|view| view.state.recovery_set().is_none()),
             "no-recovery-shares",
             "The cluster has no recovery shares, so a restore depends on a key that you have saved.",
-            "Run `conclave keys recovery create --out DIR` on a voter.",
+            "Run `conclave cluster keys recovery create --out DIR` on a voter.",
         ),
         (
             config.backup.is_none() && status.members.iter().all(has_no_backups),
             "no-backups",
             "No member creates scheduled backups.",
-            "Run `conclave config set backup.to STORE` on a voter, unless another tool creates them.",
+            "Run `conclave cluster config set backup.to STORE` on a voter, unless another tool creates them.",
         ),
         (
             is_voter && voters > 1 && config.tls.names.iter().all(is_of_member),
             "no-cluster-name",
             "The cluster certificate has no name for a load balancer, so each client depends on one voter.",
-            "Run `conclave config set tls.names NAME`, and configure the load balancer with `conclave cluster haproxy`.",
+            "Run `conclave cluster config set tls.names NAME`, and configure the load balancer with `conclave cluster haproxy`.",
         ),
         (
             is_voter && config.audit.collector.is_none() && config.audit_outputs.is_empty(),
             "no-audit-collector",
             "The audit trail is not sent to any system outside the cluster.",
-            "Run `conclave config set audit.collector HOST:PORT` on a voter.",
+            "Run `conclave cluster config set audit.collector HOST:PORT` on a voter.",
         ),
         (
             is_voter && config.audit.retention.is_none(),
             "no-audit-retention",
             "Audit records are kept forever, so the disks and the backups keep growing.",
-            "Run `conclave config set audit.retention_days DAYS`.",
+            "Run `conclave cluster config set audit.retention_days DAYS`.",
         ),
     ]
 }
@@ -114,7 +114,7 @@ fn risks(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
             has_held_ldap_records(&node.app),
             "ldap-sync-held",
             "LDAP Sync has held back users or groups that need an administrator's decision.",
-            "Run `conclave ldap-sync show PROFILE`, and follow its notes.",
+            "Run `conclave user ldap-sync show PROFILE`, and follow its notes.",
         ),
     ]
 }

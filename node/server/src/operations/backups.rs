@@ -71,7 +71,9 @@ fn configured(node: &RunningNode) -> Result<BackupConfig, Failure> {
         .map_err(|blocked| Failure::new(Exit::Refused, blocked))?;
     node.config().backup.clone().ok_or_else(|| {
         let name = &node.identity.name;
-        let text = format!("{name} has no backup store; run `conclave config set backup.to STORE`");
+        let text = format!(
+            "{name} has no backup store; run `conclave cluster config set backup.to STORE`"
+        );
         Failure::new(Exit::Configuration, text)
     })
 }

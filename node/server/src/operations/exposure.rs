@@ -167,7 +167,9 @@ fn select(node: &RunningNode, selection: &Selection) -> Result<Vec<Item>, Failur
             1 => continue,
             0 => (
                 Exit::NotFound,
-                format!("is not listed as exposed; see `conclave keys exposed --kind {kind}`"),
+                format!(
+                    "is not listed as exposed; see `conclave cluster keys exposed --kind {kind}`"
+                ),
             ),
             _ => (Exit::Usage, "exists in several accounts; specify one with --account".to_owned()),
         };
@@ -177,8 +179,7 @@ fn select(node: &RunningNode, selection: &Selection) -> Result<Vec<Item>, Failur
 }
 
 fn latest_compromise(state: &State) -> Result<LogIndex, Failure> {
-    let text =
-        "no secrets are listed as exposed, because `conclave keys rotate-all` has not been run";
+    let text = "no secrets are listed as exposed, because `conclave cluster keys rotate-all` has not been run";
     state.compromise().map(|latest| latest.index).ok_or_else(|| Failure::new(Exit::NotFound, text))
 }
 

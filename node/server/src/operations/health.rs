@@ -289,8 +289,8 @@ fn key_rotation(state: &State) -> Option<Problem> {
     state.compromise()?.completed_at.is_none().then(|| {
         Problem::warning(
             "key-rotation-unfinished",
-            "The key rotation started by `conclave keys rotate-all` has not finished.",
-            "Run `conclave keys status` on the leader to see the remaining steps.",
+            "The key rotation started by `conclave cluster keys rotate-all` has not finished.",
+            "Run `conclave cluster keys status` on the leader to see the remaining steps.",
         )
     })
 }

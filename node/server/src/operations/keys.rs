@@ -229,7 +229,7 @@ pub(super) fn find_account(node: &RunningNode, name: &str) -> Result<AccountName
     AccountName::new(name).ok().filter(exists).ok_or_else(|| {
         Failure::new(
             Exit::NotFound,
-            format!("account {name} not found; see `conclave account list`"),
+            format!("account {name} not found; see `conclave cluster account list`"),
         )
     })
 }

@@ -170,7 +170,7 @@ fn find_successor(node: &RunningNode, member: &str) -> Result<u64, Failure> {
     let id = find_member(node, member)?;
     if node.core.state.sites().is_some_and(|sites| sites.is_passive(id)) {
         let text = format!(
-            "{member} belongs to the passive site and cannot become the leader; use `conclave site \
+            "{member} belongs to the passive site and cannot become the leader; use `conclave cluster site \
              switch` to activate its site"
         );
         return Err(Failure::new(Exit::Refused, text));

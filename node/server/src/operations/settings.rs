@@ -180,7 +180,7 @@ fn storable(key: &str) -> Result<&'static Setting, Failure> {
             });
             let similar: Vec<_> = similar.map(|known| known.key).collect();
             let hint = if similar.is_empty() {
-                "`conclave config show` lists the settings".to_owned()
+                "`conclave cluster config show` lists the settings".to_owned()
             } else {
                 format!("did you mean {}?", similar.join(" or "))
             };

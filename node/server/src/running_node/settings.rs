@@ -135,7 +135,7 @@ impl SettingsView {
             limits().find(|one| config.ignored_keys().contains(&one.key))
         {
             let text = format!(
-                "nothing is deleted, because this node refuses the cluster's value of {key}; replace it with `conclave config set`"
+                "nothing is deleted, because this node refuses the cluster's value of {key}; replace it with `conclave cluster config set`"
             );
             return Err(Failure::new(Exit::Configuration, text));
         }

@@ -1,4 +1,4 @@
-//! `conclave restore`: creates the first node of a new cluster from a backup. Everything is
+//! `conclave backup restore`: creates the first node of a new cluster from a backup. Everything is
 //! restored except the members: ids, node keys and seeds of the old cluster are not valid here.
 
 use std::path::PathBuf;

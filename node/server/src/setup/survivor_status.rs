@@ -117,7 +117,7 @@ impl SurvivorStatus {
             ),
             (None, Some(names)) => format!(
                 "the passive site still has a majority: the addresses of {names} accept connections. Run \
-                 `{start}` on this node, and then run `conclave site promote` on a voter of that site. \
+                 `{start}` on this node, and then run `conclave cluster site promote` on a voter of that site. \
                  To recover anyway, stop those voters first"
             ),
         };
@@ -147,7 +147,7 @@ impl SurvivorStatus {
             ],
             (None, Some(site)) => vec![
                 format!("The active site is {site}. The recovered cluster will have no sites."),
-                "If you can start a majority of the passive site's voters, use `conclave site promote` instead.".to_owned(),
+                "If you can start a majority of the passive site's voters, use `conclave cluster site promote` instead.".to_owned(),
             ],
             (None, None) => Vec::new(),
         }
@@ -201,9 +201,9 @@ mod tests {
         for (name, running, advice) in [
             ("a1", ["a2", "f1"], "the majority is not lost"),
             ("b1", ["a1", "a2"], "the majority is not lost"),
-            ("b1", ["b2", "a1"], "conclave site promote"),
-            ("a1", ["b1", "b2"], "conclave site promote"),
-            ("f1", ["b1", "b2"], "conclave site promote"),
+            ("b1", ["b2", "a1"], "conclave cluster site promote"),
+            ("a1", ["b1", "b2"], "conclave cluster site promote"),
+            ("f1", ["b1", "b2"], "conclave cluster site promote"),
         ] {
             assert!(check(name, &running).unwrap_err().message.contains(advice), "{name}");
         }

@@ -44,7 +44,7 @@ pub(crate) fn open_with_method(
         let (configured, found) = (config.method(), sealing.by());
         let text = format!(
             "unseal.by is {configured:?}, but this data directory is sealed by {found:?}: restore the \
-             old [unseal] section and start the node, then change it and run conclave keys rewrap"
+             old [unseal] section and start the node, then change it and run conclave cluster keys rewrap"
         );
         Failure::new(Exit::Configuration, text).into()
     })

@@ -147,7 +147,7 @@ impl<'a> Waiting<'a> {
         if let Some(set) = set {
             let (threshold, id) = (set.threshold, set.id());
             reason = format!(
-                "{reason}. {threshold} recovery shares of the set {id} can unseal it with conclave unseal --share"
+                "{reason}. {threshold} recovery shares of the set {id} can unseal it with conclave cluster unseal --share"
             );
         }
         self.retry_at = (may_retry && !needs_person).then(|| Instant::now() + self.pause);

@@ -89,7 +89,8 @@ pub fn derive_master_key(
             if *source == SecretSource::Prompt && provided.is_none() {
                 return Err(MasterKeyError::Waiting {
                     public_reason: "it is waiting for its passphrase",
-                    reason: "it is waiting for its passphrase: run conclave unseal".to_owned(),
+                    reason: "it is waiting for its passphrase: run conclave cluster unseal"
+                        .to_owned(),
                 });
             }
             read = secret("passphrase")?;
@@ -178,7 +179,7 @@ pub fn create_master_key_blocking(
         UnsealConfig::Shares => {
             let text = "unseal.by is \"shares\", but this node has none yet; set it up with another \
                         method, create shares if the cluster has none, and then switch with \
-                        `conclave keys rewrap --share`";
+                        `conclave cluster keys rewrap --share`";
             return Err(Failure::new(Exit::Configuration, text));
         }
     };

@@ -98,7 +98,7 @@ async fn damaged_only_copy_stops_the_node_for_as_long_as_the_damage_lasts() {
     read_all_versions(&admin).await;
     assert_eq!(server.exit_code().await, EXIT_FAULT);
     assert_eq!(machine.start().exit_code().await, EXIT_FAULT);
-    assert!(log(&machine).contains("conclave restore"), "{}", log(&machine));
+    assert!(log(&machine).contains("conclave backup restore"), "{}", log(&machine));
 
     flip_bit(&table);
     let _server = start(&machine).await;

@@ -60,7 +60,7 @@ impl Target {
         let is_write = call.route.access == Access::Write;
         if is_write && name == BUILT_IN_MOUNT {
             return Err(ApiError::MethodNotAllowed(format!(
-                "the mount {name} is read-only; use `conclave variable set`, or add the annotation kv/version to a policy"
+                "the mount {name} is read-only; use `conclave secret set`, or add the annotation kv/version to a policy"
             )));
         }
         if is_write && rest.is_empty() && endpoint != Endpoint::Config {
@@ -101,7 +101,7 @@ fn split_endpoint(path: &str, deletes_like_vault: bool) -> Result<(Endpoint, &st
         "delete" => (VersionAction::Delete, "`vault kv delete` without -versions"),
         "undelete" => (VersionAction::Undelete, "`vault kv rollback`"),
         "destroy" => {
-            (VersionAction::Destroy, "`vault kv metadata delete` or `conclave variable destroy`")
+            (VersionAction::Destroy, "`vault kv metadata delete` or `conclave secret destroy`")
         }
         _ => {
             let text =

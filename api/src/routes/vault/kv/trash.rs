@@ -47,7 +47,7 @@ pub(super) async fn destroy_deleted_keys(
     if !is_complete {
         call.warn(
             "a policy change has moved values of this path to the trash, and an undo can still restore them; \
-             a role that can undo that change can destroy them with `conclave variable destroy --deleted`",
+             a role that can undo that change can destroy them with `conclave secret destroy --deleted`",
         );
     }
     Ok(is_complete)

@@ -102,7 +102,7 @@ pub(crate) async fn remove(args: MemberArgs, output: OutputFormat) -> Result<(),
     let Some(membership) = before.iter().find(|row| is_direct(row)) else {
         report_remaining(&session, &grant, &before).await?;
         let message = format!(
-            "{member} is not a direct, permanent member of {group}; run `conclave role members {}` to \
+            "{member} is not a direct, permanent member of {group}; run `conclave policy role members {}` to \
              list the members",
             shell_word(&group)
         );

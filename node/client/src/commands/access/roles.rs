@@ -28,14 +28,14 @@ pub enum RoleCommand {
     /// Add a member to a group or layer.
     #[command(after_help = "\
 Examples:
-  conclave role add-member ops user:alice
-  conclave role add-member layer:app host:app/web --print")]
+  conclave group add-member ops user:alice
+  conclave group add-member layer:app host:app/web --print")]
     AddMember(AddMemberArgs),
     /// Remove a member from a group or layer.
     #[command(after_help = "\
 Examples:
-  conclave role remove-member ops user:alice
-  conclave role remove-member layer:app host:app/web --dry-run")]
+  conclave group remove-member ops user:alice
+  conclave group remove-member layer:app host:app/web --dry-run")]
     RemoveMember(MemberArgs),
 }
 
@@ -59,7 +59,7 @@ pub struct MembershipsArgs {
     direct: bool,
 }
 
-/// `conclave role …`.
+/// `conclave policy role …`.
 ///
 /// # Errors
 /// When the server refuses.

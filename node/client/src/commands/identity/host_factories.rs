@@ -41,10 +41,10 @@ pub enum TokensCommand {
     /// Create tokens that machines use to enroll as hosts.
     #[command(after_help = "\
 Examples:
-  conclave hostfactory tokens create app/factory                        # One token that expires in an hour
-  conclave hostfactory tokens create app/factory --duration-days 2 --count 5
-  conclave hostfactory tokens create app/factory --one-time             # A single-use token
-  conclave hostfactory tokens create app/factory --cidr 10.0.0.0/24,10.1.0.7")]
+  conclave app hostfactory tokens create app/factory                        # One token that expires in an hour
+  conclave app hostfactory tokens create app/factory --duration-days 2 --count 5
+  conclave app hostfactory tokens create app/factory --one-time             # A single-use token
+  conclave app hostfactory tokens create app/factory --cidr 10.0.0.0/24,10.1.0.7")]
     Create(TokenCreateArgs),
     /// Revoke a token.
     Revoke(TokenRevokeArgs),
@@ -56,8 +56,8 @@ pub enum HostsCommand {
     /// Create a host, or rotate its API key if it exists. Requires a host factory token instead of a login.
     #[command(after_help = "\
 Examples:
-  conclave hostfactory hosts create app/web-01                      # Prompt for the token
-  conclave hostfactory hosts create app/web-01 --token-file token --key-file web-01.key")]
+  conclave app hostfactory hosts create app/web-01                      # Prompt for the token
+  conclave app hostfactory hosts create app/web-01 --token-file token --key-file web-01.key")]
     Create(HostCreateArgs),
 }
 
@@ -139,7 +139,7 @@ pub struct HostCreateArgs {
     key_file: Option<PathBuf>,
 }
 
-/// `conclave hostfactory …`.
+/// `conclave app hostfactory …`.
 ///
 /// # Errors
 /// When the server refuses.
@@ -239,7 +239,7 @@ async fn create_host(args: HostCreateArgs, output: OutputFormat) -> Result<(), F
         return Err(Failure::new(
             Exit::Unauthenticated,
             "the token is unknown, expired, used up, or not valid from this \
-             address; create a new one with `conclave hostfactory tokens create`",
+             address; create a new one with `conclave app hostfactory tokens create`",
         ));
     }
     let body = answer.success()?;

@@ -93,7 +93,7 @@ impl LdapSyncArgs {
     }
 }
 
-/// `conclave ldap-sync …`.
+/// `conclave user ldap-sync …`.
 ///
 /// # Errors
 /// When the server refuses, the directory does not answer, or the guard stops the run.

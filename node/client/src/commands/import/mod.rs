@@ -66,7 +66,7 @@ pub struct ImportArgs {
     remote: remote::RemoteArgs,
 }
 
-/// `conclave import`.
+/// `conclave migrate`.
 ///
 /// # Errors
 /// [`Exit::Configuration`] for invalid files, with file and line, before anything is sent; [`Exit::Refused`]

@@ -1,4 +1,4 @@
-//! `conclave diff`: the net differences between two moments.
+//! `conclave policy diff`: the net differences between two moments.
 
 use clap::Args;
 use conclave_api_types::journal::Diff;
@@ -33,7 +33,7 @@ pub struct DiffArgs {
     prefix: Option<String>,
 }
 
-/// `conclave diff`.
+/// `conclave policy diff`.
 ///
 /// # Errors
 /// When the server refuses.

@@ -106,7 +106,7 @@ pub(super) async fn is_fully_readable(server: &Server, path: &str) -> Result<boo
 pub(super) fn no_secrets(path: &str) -> Failure {
     let message = format!(
         "no secrets found directly under {path}; check the path and your privileges with \
-         `conclave variable list`"
+         `conclave secret list`"
     );
     Failure::new(Exit::NotFound, message)
 }

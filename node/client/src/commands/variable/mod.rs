@@ -56,7 +56,7 @@ Examples:
   conclave secret get app/db/password --version 3
   conclave secret get app/db/url app/db/password
 
-When you request several secrets, binary values are printed as {\"base64\": …}, which `conclave import` accepts.")]
+When you request several secrets, binary values are printed as {\"base64\": …}, which `conclave migrate` accepts.")]
     Get(VariableGetArgs),
     /// Set the value of an existing secret.
     #[command(after_help = "\

@@ -88,7 +88,7 @@ pub(crate) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
     }
     let setting = if args.followers { "api.trusted_proxies" } else { "api.proxy_protocol_from" };
     print_note(format_args!(
-        "Make sure that {setting} includes the load balancer's address; see `conclave config show {setting}`."
+        "Make sure that {setting} includes the load balancer's address; see `conclave cluster config show {setting}`."
     ));
     output.show(&json!({ "configuration": text }), || Text::document(&text))
 }

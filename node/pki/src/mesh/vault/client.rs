@@ -174,7 +174,7 @@ impl VaultClient {
         let response = if auth.can_lock() {
             let response = outbound.log_in_to_vault(call).await.map_err(|rejected| {
                 failed(format!(
-                    "{rejected}; correct AuthMethod, or run `conclave config reload` to retry now"
+                    "{rejected}; correct AuthMethod, or run `conclave cluster config reload` to retry now"
                 ))
             })?;
             response.map(|(status, body)| (status.as_u16(), body))

@@ -132,7 +132,7 @@ impl Transit<'_> {
         let response = self.server.client.log_in_to_vault(call).await.map_err(|rejected| {
             io::Error::other(format!(
                 "{rejected}; replace the secret ID in credentials_file. To retry the same one now, \
-                 run `conclave config reload`, or restart the node if it is sealed"
+                 run `conclave cluster config reload`, or restart the node if it is sealed"
             ))
         })?;
         parse(response.map_err(|error| no_response(&http_error(&error)))?, rejection)

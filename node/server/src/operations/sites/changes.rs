@@ -45,7 +45,7 @@ impl Perform for SwitchSite {
                 if sites.active != site {
                     let message = format!(
                         "the switch to site {site} was canceled because site {} was activated in the \
-                     meantime; check `conclave site status`",
+                     meantime; check `conclave cluster site status`",
                         sites.active
                     );
                     return Err(Failure::new(Exit::Refused, message));
@@ -58,7 +58,7 @@ impl Perform for SwitchSite {
         }
         let message = format!(
             "the switch to site {site} has not completed yet, and continues in the background; \
-         check `conclave site status` for unreachable voters"
+         check `conclave cluster site status` for unreachable voters"
         );
         Err(Failure::new(Exit::Unavailable, message))
     }
@@ -97,7 +97,7 @@ pub(in crate::operations) async fn check_removal(
     } else {
         format!(
             "removing {name} would suspend writes, because the site lease requires a majority of \
-             site {site} to be in sync; remove its unreachable voters first, or run `conclave site \
+             site {site} to be in sync; remove its unreachable voters first, or run `conclave cluster site \
              lease 0`"
         )
     };
@@ -113,8 +113,8 @@ async fn confirmed_sites(node: &RunningNode) -> Result<Arc<Sites>, Failure> {
     node.core.control.refuse_if_leaderless()?;
     let barrier = patiently(|| node.core.raft.read_barrier()).await;
     let sites = current_sites(node)?;
-    let message = "this node is not in sync with a leader; check `conclave site status`, and run \
-                   `conclave site promote` if the active site is lost";
+    let message = "this node is not in sync with a leader; check `conclave cluster site status`, and run \
+                   `conclave cluster site promote` if the active site is lost";
     barrier.map(|_| sites).map_err(|_| Failure::new(Exit::Unavailable, message))
 }
 

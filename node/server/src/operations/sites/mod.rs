@@ -1,4 +1,4 @@
-//! The operations of `conclave site`: `survey` reports the sites, `changes` changes them through the leader, and
+//! The operations of `conclave cluster site`: `survey` reports the sites, `changes` changes them through the leader, and
 //! `promotion` replaces a lost site without one.
 
 mod changes;

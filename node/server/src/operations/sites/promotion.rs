@@ -46,7 +46,7 @@ impl Perform for PromoteSite {
             || (confirmed.lease_enforced && !plan.lease_enforced)
         {
             let message = "the state of the site has changed since the summary was displayed; run \
-                       `conclave site promote` again to review it";
+                       `conclave cluster site promote` again to review it";
             return Err(Failure::new(Exit::Refused, message));
         }
         let mut random = [0; 16];
@@ -103,7 +103,7 @@ impl Perform for AwaitPromotion {
             sleep(POLL_INTERVAL).await;
         }
         let message = "the promotion has not completed yet, and continues in the background; check \
-                   `conclave site status`, and start any voter of this site that is unreachable";
+                   `conclave cluster site status`, and start any voter of this site that is unreachable";
         Err(Failure::new(Exit::Unavailable, message))
     }
 }
@@ -114,7 +114,7 @@ fn superseded(call: &mut Call<'_>, number: u64) -> Failure {
     call.audit_as(Description { operation: "promote-site", action, subject: Vec::new() });
     let message = format!(
         "a concurrent promotion has superseded this one, and has activated the site in timeline \
-         {number}; check `conclave site status`, and use the index that the other command printed"
+         {number}; check `conclave cluster site status`, and use the index that the other command printed"
     );
     Failure::new(Exit::Refused, message)
 }
@@ -169,13 +169,13 @@ fn explain(node: &RunningNode, error: &PromoteError) -> Failure {
         }
         PromoteError::RecentLeader { node: voter, leaderless_for } => format!(
             "the cluster may still have a leader: {} was in contact with one, or was started, {} s \
-             ago; use `conclave site switch` if the active site is running, or try again in 10 \
+             ago; use `conclave cluster site switch` if the active site is running, or try again in 10 \
              seconds",
             member_name(node, *voter),
             leaderless_for.as_secs()
         ),
         PromoteError::InProgress(voter) => format!(
-            "{} is taking part in another promotion; check `conclave site status`, and try again \
+            "{} is taking part in another promotion; check `conclave cluster site status`, and try again \
              if no leader is elected",
             member_name(node, *voter)
         ),

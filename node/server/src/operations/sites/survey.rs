@@ -67,7 +67,8 @@ pub(super) async fn voters_in_sync(node: &RunningNode) -> BTreeSet<u64> {
 }
 
 pub(super) fn current_sites(node: &RunningNode) -> Result<Arc<Sites>, Failure> {
-    let message = "the cluster has no sites; name the first one with `conclave site name NAME`";
+    let message =
+        "the cluster has no sites; name the first one with `conclave cluster site name NAME`";
     node.core.state.sites().ok_or_else(|| Failure::new(Exit::NotFound, message))
 }
 

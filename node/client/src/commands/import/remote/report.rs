@@ -32,7 +32,7 @@ impl Report {
             }
         }
         if !self.paused.is_empty() {
-            print_note("After you retire the source, run `conclave import --resume-schedules`.");
+            print_note("After you retire the source, run `conclave migrate --resume-schedules`.");
         }
         if let Some(statement) = &self.root_statement {
             print_note(

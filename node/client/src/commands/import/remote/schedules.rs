@@ -45,7 +45,7 @@ pub(super) fn pause(source: &mut Contents, target: &Contents) -> Vec<LocalId> {
     ids
 }
 
-/// `conclave import --resume-schedules`. An empty selection resumes all jobs.
+/// `conclave migrate --resume-schedules`. An empty selection resumes all jobs.
 pub(in crate::commands::import) async fn resume(
     selection: &[String],
     is_check: bool,
@@ -62,7 +62,7 @@ pub(in crate::commands::import) async fn resume(
     let ids: Vec<_> = records.iter().map(|(id, _)| id.to_string()).collect();
     if let Some(unknown) = selection.iter().find(|id| !ids.contains(id)) {
         let text = format!(
-            "{unknown} has no paused schedule; list the paused schedules with `conclave import \
+            "{unknown} has no paused schedule; list the paused schedules with `conclave migrate \
              --resume-schedules --check`"
         );
         return Err(Failure::new(Exit::NotFound, text));

@@ -9,7 +9,7 @@ use super::document::{Document, Group, Role, Service};
 
 pub(super) fn render(document: &Document) -> String {
     let mut lines = vec![
-        "# Access to secrets, translated from Vault by `conclave import --write-policy`."
+        "# Access to secrets, translated from Vault by `conclave migrate --write-policy`."
             .to_owned(),
         "# Review this file, and load it into root after you have imported the secrets.".to_owned(),
         "# After a change in Vault, write to this file again, and load it with `conclave policy update`.".to_owned(),

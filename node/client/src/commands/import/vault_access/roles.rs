@@ -226,5 +226,5 @@ fn report_host(host: &Role, settings: &Value, report: &mut Report) {
 }
 
 pub(super) fn secret_id_command(host: &str) -> String {
-    format!("conclave host secret-id add {} --file SECRET_IDS_FILE", shell_word(host))
+    format!("conclave app secret-id add {} --file SECRET_IDS_FILE", shell_word(host))
 }

@@ -161,6 +161,6 @@ impl<'a> Builder<'a> {
     fn set(&mut self, pipe: &str, variable: &'static str, source: &str) {
         self.service.variables.push(variable);
         let id = shell_word(&format!("{}/{variable}", self.service.id));
-        self.report.commands.push(format!("{pipe}conclave variable set -i {id} {source}"));
+        self.report.commands.push(format!("{pipe}conclave secret set -i {id} {source}"));
     }
 }
