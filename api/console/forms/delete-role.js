@@ -2,15 +2,12 @@
 
 import { go, link } from '../lib/address.js';
 import { useAction, usePausedRefreshes } from '../lib/api.js';
+import { notice } from '../lib/folders.js';
 import { Field, FormDialog } from '../lib/form.js';
 import { counted, split } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
 import { hasPolicyPrivilege } from '../lib/secrets.js';
-import { h, html, signal, useEffect, useState } from '../lib/ui.js';
-import { UndoChange } from './undo.js';
-
-/** The result of the last deletion, for the list to which it leads. */
-const outcome = signal(/** @type {{text: string, warnings?: string[], undoIndex?: number} | undefined} */ (undefined));
+import { h, html, useState } from '../lib/ui.js';
 
 /** @param {string} kind */
 const noun = (kind) => (kind === 'host' ? 'application' : kind);
@@ -32,7 +29,7 @@ function DeleteDialog({ id, close }) {
   usePausedRefreshes();
   async function submit() {
     const [{ warnings, undoIndex }] = await change.apply();
-    outcome.value = { text: `Deleted ${noun(kind)} ${name}.`, warnings, undoIndex };
+    notice.value = { path: '/identities', text: `Deleted ${noun(kind)} ${name}.`, warnings, index: undoIndex };
     go(link('identities', kind));
   }
   const owned = change.loads.flatMap((load) => load.result.deleted?.items ?? []).filter((item) => item.identifier !== id);
@@ -49,17 +46,4 @@ function DeleteDialog({ id, close }) {
     ],
     h(ChangePreview, { change }),
   );
-}
-
-export function DeletionNotice() {
-  const { text = '', warnings = [], undoIndex: index = 0 } = outcome.value ?? {};
-  const [isUndoing, setUndoing] = useState(false);
-  useEffect(() => () => void (outcome.value = undefined), []);
-  const report = (/** @type {string} */ message) => (outcome.value = { text: message });
-  const undo = index > 0 && html`<button type="button" class="small" onClick=${() => setUndoing(true)}>Undo</button>`;
-  return html`<div role="status">
-      ${text && html`<p class="callout good actions">${text} ${undo}</p>`}
-      ${warnings.map((warning) => html`<p class="callout warn">${warning}</p>`)}
-    </div>
-    ${isUndoing && index > 0 && h(UndoChange, { index, report, close: () => setUndoing(false) })}`;
 }

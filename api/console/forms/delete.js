@@ -38,10 +38,13 @@ function DeleteDialog({ id, needsLoad, close }) {
   // The page behind the dialog can learn of the deletion before the response arrives, and would show "not found".
   usePausedRefreshes();
   async function submit() {
-    const index = needsLoad ? (await change.apply())[0].undoIndex : (await changeFolder(parentOf(name), { delete: [baseName(name)] })).index;
-    if (kind !== 'variable' || !isFolderPath(parentOf(name))) return go(list);
-    notice.value = { path: parentOf(name), text: `Deleted ${baseName(name)}.`, index };
-    return go(folderLink(parentOf(name)));
+    const parent = parentOf(name);
+    const [load] = needsLoad ? await change.apply() : [];
+    const { index, warnings } = load ? { index: load.undoIndex, warnings: load.warnings } : await changeFolder(parent, { delete: [baseName(name)] });
+    if (kind !== 'variable') return go(list);
+    const path = isFolderPath(parent) ? parent : '';
+    notice.value = { path, text: `Deleted ${path ? baseName(name) : name}.`, warnings, index };
+    return go(folderLink(path));
   }
   // A name can contain a newline, which cannot be typed into the field.
   const isConfirmed = typed.replace(/\s/g, '') === name.replace(/\s/g, '');

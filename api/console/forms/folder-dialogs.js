@@ -1,18 +1,22 @@
 // The dialogs that add, copy, delete and download the secrets of a folder.
 
 import { go, link } from '../lib/address.js';
-import { changes, get, useAction } from '../lib/api.js';
+import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { changeFolder, cleanPath, folderRoute, isFolderPath, join, notice, storeValue, summarize } from '../lib/folders.js';
 import { Field, FormDialog, download, formError, useDraft } from '../lib/form.js';
-import { Command, Icon, Result, counted, quoted, useFirst } from '../lib/parts.js';
+import { Command, Icon, Result, counted, quoted, shown, split, useFirst } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
 import { secretId } from '../lib/secrets.js';
+import { account } from '../lib/session.js';
 import { h, html, useMemo, useState } from '../lib/ui.js';
 import { KeysPreview, useFolderChange } from './folder-change.js';
 import { NO_VALUE, ValueField } from './secret-fields.js';
 
 /** @typedef {{path: string, close: () => void}} DialogProps */
+
+/** The server's limit for one change. */
+const KEYS_MAX = 1000;
 
 /** @param {DialogProps} props */
 export function AddSecret({ path, close }) {
@@ -70,9 +74,29 @@ export function CopySecrets({ path, names, siblings, done, close }) {
   );
 }
 
-/** Only a policy load can delete a secret that a policy declares. @param {DialogProps & {keys: FolderKey[], done: () => void}} props */
-export function DeleteSecrets({ path, keys: selected, done, close }) {
+/** Deletes only the secrets that it has listed. @param {DialogProps} props */
+export function DeleteFolder({ path, close }) {
+  const found = useLoaded(path, async (signal) => {
+    /** @param {number} offset @returns {Promise<Resource[]>} */
+    const list = (offset) => get(`/resources/${part(account.value)}/variable`, { query: { under: path, offset, limit: KEYS_MAX }, signal });
+    const secrets = await list(0);
+    if (secrets.length === KEYS_MAX && (await list(KEYS_MAX)).length) throw formError(`${path}/ contains more than 1,000 secrets. Delete its subfolders or selected keys first.`);
+    const inside = secrets.filter(({ id }) => split(id)[1].startsWith(`${path}/`));
+    if (!inside.length) throw formError(`${path}/ contains no secrets.`);
+    return inside.map(({ id, policy }) => ({ name: split(id)[1].slice(path.length + 1), policy }));
+  });
+  if (found.data) return h(DeleteSecrets, { path, keys: found.data, isFolder: true, close });
+  const cancel = html`<p class="buttons"><button type="button" onClick=${close}>Cancel</button></p>`;
+  return h(Dialog, { label: `Delete ${path}/`, close }, html`<h2>Delete ${path}/</h2>`, shown({ from: found, rows: 2, show: () => null }), cancel);
+}
+
+/**
+ * Only a policy load can delete a secret that a policy declares.
+ * @param {DialogProps & {keys: {name: string, policy?: string | null}[], isFolder?: boolean, done?: () => void}} props
+ */
+export function DeleteSecrets({ path, keys: selected, isFolder, done, close }) {
   const [keys] = useState(selected);
+  const [typed, setTyped] = useState('');
   const names = keys.map(({ name }) => name);
   const needsLoad = keys.some((key) => key.policy);
   const change = usePolicyChange(needsLoad ? names.map((name) => ({ op: 'delete', id: secretId(join(path, name)) })) : []);
@@ -82,17 +106,19 @@ export function DeleteSecrets({ path, keys: selected, done, close }) {
     if (needsLoad) {
       const loads = await change.apply();
       changes.values.value += 1;
-      notice.value = { path, text, index: loads.length === 1 ? loads[0].undoIndex : 0 };
+      notice.value = { path, text, index: loads.length === 1 ? loads[0].undoIndex : 0, warnings: loads.flatMap((load) => load.warnings ?? []) };
     } else {
       const { index, warnings } = await changeFolder(path, { delete: names });
       notice.value = { path, text, index, warnings };
     }
-    done();
+    done?.();
   }
+  const isReady = (!needsLoad || change.isReady) && (!isFolder || cleanPath(typed) === cleanPath(path));
   return h(
     FormDialog,
-    { title: `Delete ${counted(names.length, 'secret')}`, text: 'Delete', isDanger: true, action: useAction(), isReady: !needsLoad || change.isReady, submit, close },
+    { title: `Delete ${counted(names.length, 'secret')}`, text: 'Delete', isDanger: true, action: useAction(), isReady, submit, close },
     html`<p>This deletes all versions. Unless undo is disabled, you can restore them from Recently deleted for a limited time.</p>`,
+    isFolder && h(Field, { label: `Type ${path} to confirm`, hint: 'Subfolders are included. Permits on the folder remain.', required: true, value: typed, onChange: setTyped }),
     needsLoad ? h(ChangePreview, { change }) : html`<div><ul class="key-changes">${some.map((name) => html`<li><code>${name}</code></li>`)}</ul>${more}</div>`,
   );
 }

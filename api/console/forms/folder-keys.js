@@ -24,7 +24,8 @@ export function FolderKeys({ path, folder, siblings }) {
   const [renamed, rename] = useState('');
   const search = useDebounced(filter.trim());
   const found = useLoaded(search, async (signal) => (search ? getFolder(path, { query: { search }, signal }) : undefined), ['policy', 'values']);
-  const { keys } = (search && found.data) || folder;
+  // Until the server has searched, "Select all" must not select keys that the filter excludes.
+  const keys = ((search && found.data) || folder).keys.filter(({ name }) => name.toLowerCase().includes(filter.trim().toLowerCase()));
   const values = useValues(JSON.stringify(keys.map(({ name, version }) => [name, version])));
   const canCopy = (/** @type {FolderKey} */ key) => addsSecrets() && isReadable(key);
   const canDelete = (/** @type {FolderKey} */ key) => (key.policy ? folder.can_share : key.can_update);
@@ -67,7 +68,7 @@ export function FolderKeys({ path, folder, siblings }) {
             ${keys.map((key) => h(Row, { key: key.name, path, of: key, values, rename: canRename(key) ? rename : undefined }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
           </tbody>
         </table></div>`
-      : h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
+      : search === filter.trim() && !found.isBusy && !found.error && h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
     ${search && (found.data?.count ?? 0) > keys.length && html`<p class="hint">Not all matches are listed. Enter more of the name.</p>`}
     ${readable.length > 0 && html`<p class="hint">Every view of a value is logged. Values are hidden again after 30 seconds.</p>`}
     ${dialog === 'copy' && h(CopySecrets, { ...props, siblings, names: selected.map(({ name }) => name) })}

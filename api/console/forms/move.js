@@ -57,11 +57,11 @@ export function Move({ from: path, isFolder, close }) {
     if (!to) return html`<p class="soft">Enter another path, without empty, "." or ".." segments, to see who gains and loses access.</p>`;
     if (error) return [409, 422].includes(error.status) ? html`<p class="callout bad lines" role="alert">${error.message}</p>` : h(Trouble, { error, again: preview.again });
     if (!result) return h(Waiting, { rows: 2 });
-    return html`<p role="status">This moves ${counted(result.secrets.length, 'secret')} with all versions. Applications that use the old path must be updated.</p>
+    return html`<p role="status">This moves ${counted(result.secrets.length, 'secret')} to <code>${to}</code>, with all versions. Applications that use the old path must be updated.</p>
       ${result.warnings.map((warning) => html`<p class="callout warn">${warning}</p>`)}
       ${h(GainsAndLosses, { access: result.access, none: 'Nobody gains or loses access.' })}`;
   }
-  const hint = isFolder ? 'Subfolders move with it.' : 'To move the secret to another folder, change the path as well.';
+  const hint = isFolder ? 'Enter the full path. Subfolders move with it.' : 'To move the secret to another folder, change the path as well.';
   const footer = h(Command, { text: `conclave secret move ${quoted(from)} ${to ? quoted(to) : 'DESTINATION'}` });
   return h(
     FormDialog,

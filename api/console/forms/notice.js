@@ -1,4 +1,4 @@
-// The result of the last change to secrets, with the button that undoes it.
+// The result of the last change, with the button that undoes it.
 
 import { go } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
@@ -7,7 +7,7 @@ import { account } from '../lib/session.js';
 import { h, html, useEffect, useRef, useState } from '../lib/ui.js';
 import { UndoChange } from './undo.js';
 
-/** @param {{path: string, undone?: () => void}} props `path`: the folder of the page */
+/** @param {{path: string, undone?: () => void}} props `path`: the folder of the page, or a slash and the name of another page */
 export function Notice({ path, undone }) {
   const own = notice.value?.path === path ? notice.value : undefined;
   const { text = '', warnings = [], index = 0 } = own ?? {};
@@ -28,7 +28,7 @@ export function Notice({ path, undone }) {
   });
   /** @param {string} said */
   function report(said) {
-    const origin = own?.origin || path;
+    const origin = own?.origin ?? path;
     notice.value = { path: origin, text: said, index: 0 };
     if (origin !== path) go(folderLink(origin));
     undone?.();

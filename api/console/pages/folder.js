@@ -1,6 +1,6 @@
 // The page of a folder: its subfolders and keys, and everything that one does with them.
 
-import { AddSecret, DownloadFolder, NewFolder } from '../forms/folder-dialogs.js';
+import { AddSecret, DeleteFolder, DownloadFolder, NewFolder } from '../forms/folder-dialogs.js';
 import { FolderKeys } from '../forms/folder-keys.js';
 import { Move } from '../forms/move.js';
 import { Notice } from '../forms/notice.js';
@@ -23,7 +23,9 @@ export function FolderPage({ address }) {
   const [dialog, setDialog] = useState('');
   const mayCreate = found.data?.can_create;
   const isParent = found.data?.count === 0 && found.data.folders.length > 0;
-  const mayMove = mayCreate && (isParent || Boolean(found.data?.count)) && found.data?.keys.every((key) => key.can_read && key.can_update);
+  const hasSecrets = isParent || Boolean(found.data?.count);
+  const mayMove = mayCreate && hasSecrets && found.data?.keys.every((key) => key.can_read && key.can_update);
+  const mayDelete = hasSecrets && (mayCreate || !isParent) && found.data?.keys.every((key) => (key.policy ? found.data?.can_share : key.can_update));
   const props = { path, close: () => setDialog('') };
   /** @param {string} name @param {import('../lib/layout.js').IconName} icon @param {string} text */
   const opener = (name, icon, text, style = '') => html`<button type="button" class=${style} onClick=${() => setDialog(name)}>${h(Icon, { name: icon })}${text}</button>`;
@@ -53,6 +55,7 @@ export function FolderPage({ address }) {
         ${siblings.length > 1 && !isParent && html`<a class="button small" href=${link('compare', path)}>${h(Icon, { name: 'columns' })}Compare</a>`}
         ${mayCreate && opener('folder', 'folder', 'New folder', 'small')}
         ${mayMove && opener('move', 'move', 'Move folder', 'small')}
+        ${mayDelete && opener('delete', 'trash', 'Delete folder', 'small danger')}
         ${mayCreate && html`<a class="button small" href=${link('deleted')}>${h(Icon, { name: 'trash' })}Recently deleted</a>`}
       </div>
     </div>
@@ -61,7 +64,7 @@ export function FolderPage({ address }) {
     ${Boolean(found.data?.count) && h(Command, { text: `conclave run --from ${quoted(path)} -- COMMAND` })}
     ${dialog === 'add' && h(AddSecret, props)} ${dialog === 'folder' && h(NewFolder, props)}
     ${dialog === 'download' && h(DownloadFolder, props)} ${dialog === 'share' && h(ShareFolder, props)}
-    ${dialog === 'move' && h(Move, { from: path, isFolder: true, close: props.close })}`;
+    ${dialog === 'move' && h(Move, { from: path, isFolder: true, close: props.close })} ${dialog === 'delete' && h(DeleteFolder, props)}`;
 }
 
 /** Siblings are usually environments. @param {{path: string, siblings: string[]}} props */

@@ -1,8 +1,10 @@
 // The timeline of changes to secrets and policies, and the recently deleted secrets.
 
+import { Notice } from '../forms/notice.js';
 import { ChangeDetails, UndoChange } from '../forms/undo.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
+import { notice } from '../lib/folders.js';
 import { Command, EmptyState, IdLink, PageHeader, Time, counted, shown, soft, split, table } from '../lib/parts.js';
 import { ChangeSummary } from '../lib/records.js';
 import { account } from '../lib/session.js';
@@ -67,11 +69,11 @@ export function Deleted({ address }) {
 
 function useUndo() {
   const [index, select] = useState(0);
-  const [message, report] = useState('');
+  const report = (/** @type {string} */ text) => (notice.value = { path: '/history', text, index: 0 });
   return {
     /** @param {number} entry @param {string} verb @param {string} object */
     button: (entry, verb, object) => html`<button type="button" class="small" aria-label="${verb} ${object}" onClick=${() => select(entry)}>${verb}</button>`,
-    view: html`<p role="status" class=${message && 'callout good'}>${message}</p>${index > 0 && h(UndoChange, { index, report, close: () => select(0) })}`,
+    view: html`${h(Notice, { path: '/history' })}${index > 0 && h(UndoChange, { index, report, close: () => select(0) })}`,
   };
 }
 

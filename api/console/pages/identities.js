@@ -1,10 +1,11 @@
 // Users, hosts, groups and layers: a list of each kind, and what one of them holds and may do.
 
 import { RotateApiKey } from '../forms/api-key.js';
-import { DeleteRoleButton, DeletionNotice } from '../forms/delete-role.js';
+import { DeleteRoleButton } from '../forms/delete-role.js';
 import { Factors } from '../forms/factors.js';
 import { Members } from '../forms/members.js';
 import { NewRole } from '../forms/new-role.js';
+import { Notice } from '../forms/notice.js';
 import { LoginActions, Offboarding } from '../forms/user.js';
 import { go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
@@ -40,7 +41,7 @@ export function Identities({ address }) {
     : html`<button type="button" class="main" onClick=${() => setCreating(true)}>${h(Icon, { name: 'plus' })}Create ${kind}</button>`;
   const advice = canCreate ? `Select "${kind === 'host' ? 'Add application' : `Create ${kind}`}" to add one.` : `You need the read privilege to view a ${kind}.`;
   return html`${h(PageHeader, { title: 'Identities', description: about }, canCreate && create)}
-    ${h(DeletionNotice, {})}
+    ${h(Notice, { path: '/identities' })}
     ${isCreating && h(NewRole, { kind, close: () => setCreating(false) })}
     <p class="tabs">
       ${Object.entries(KINDS).map(([one, { title }]) => html`<a href=${link('identities', one, { words })} aria-current=${one === kind ? 'true' : undefined}>${title}</a>`)}

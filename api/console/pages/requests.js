@@ -1,8 +1,10 @@
 // Requests for temporary access: the list, a new one, and the decision about one.
 
+import { Notice } from '../forms/notice.js';
 import { go, link } from '../lib/address.js';
 import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
 import { GainsAndLosses } from '../lib/dry-run.js';
+import { notice } from '../lib/folders.js';
 import { Field, FormDialog } from '../lib/form.js';
 import { Card, ChangeButton, Command, EmptyState, IdLink, PAGE, PageHeader, Pages, Result, Tag, Time, counted, shown, split, table } from '../lib/parts.js';
 import { account, look } from '../lib/session.js';
@@ -72,6 +74,7 @@ function Denial({ id, close }) {
   const [reason, setReason] = useState('');
   async function submit() {
     await get(path(`/${part(id)}/deny`), { method: 'POST', json: reason ? { reason } : undefined });
+    notice.value = { path: '/request', text: 'The request was denied.', index: 0 };
     refresh();
   }
   return h(
@@ -130,6 +133,7 @@ function Details({ id }) {
     ${one.fetched && h(Card, { title: 'Secrets fetched during the membership', isWide: true }, one.fetched.length
       ? html`<ul class="list">${one.fetched.map((variable) => html`<li>${h(IdLink, { id: variable })}</li>`)}</ul>`
       : html`<p>None.</p>`)}`;
-  return html`${h(PageHeader, { title: `Request ${id}`, crumbs: [['Access requests', link('requests')]] })}<div class="cards">${shown({ from: found, show })}</div>
+  return html`${h(PageHeader, { title: `Request ${id}`, crumbs: [['Access requests', link('requests')]] })}${h(Notice, { path: '/request' })}
+    <div class="cards">${shown({ from: found, show })}</div>
     ${isDenying && h(Denial, { id, close: () => setDenying(false) })}`;
 }

@@ -70,7 +70,11 @@ export function Review({ address }) {
   const [progress, setProgress] = useState(/** @type {ReviewPage | undefined} */ (undefined));
   const found = useLoaded(days, (signal) => loadReview(seconds, setProgress, signal));
   const review = found.isBusy || found.error ? undefined : found.data;
-  const exportCsv = () => review && download(`access-review-${new Date().toJSON().slice(0, 10)}.csv`, toCsv([CSV_COLUMNS, ...review.roles.flatMap(csvRows)]));
+  /** @param {string} format @param {(all: ReviewPage) => string} content */
+  const exportButton = (format, content) => html`<button type="button" disabled=${!review}
+    onClick=${() => review && download(`access-review-${new Date().toJSON().slice(0, 10)}.${format.toLowerCase()}`, content(review))}>
+    ${h(Icon, { name: 'download' })}Export ${search && 'all roles '}as ${format}
+  </button>`;
 
   /** @param {ReviewPage} all */
   function show({ since, complete_since: completeSince, late_members: lateMembers, roles }) {
@@ -88,7 +92,8 @@ export function Review({ address }) {
   return html`${h(
       PageHeader,
       { title: 'Access review', description: 'All users and applications, with their last login and the permits that they have not used.' },
-      html`<button type="button" disabled=${!review} onClick=${exportCsv}>${h(Icon, { name: 'download' })}Export as CSV</button>`,
+      exportButton('CSV', ({ roles }) => toCsv([CSV_COLUMNS, ...roles.flatMap(csvRows)])),
+      exportButton('JSON', ({ since, complete_since, late_members, roles }) => JSON.stringify({ since, complete_since, late_members, roles }, null, 2)),
     )}
     ${h(
       Filters,

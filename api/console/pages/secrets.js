@@ -1,9 +1,10 @@
 // All secrets that one may see: a search over all, and a tree of their folders.
 
 import { NewFolder } from '../forms/folder-dialogs.js';
+import { Notice } from '../forms/notice.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
-import { folderLink, isFolderPath, permittedBelow } from '../lib/folders.js';
+import { folderLink, isFolderPath, notice, permittedBelow } from '../lib/folders.js';
 import {
   Command, EmptyState, Icon, PAGE, PageHeader, Pages, Time, annotation, counted, isDynamic, quoted, shown, soft, split, table, useFirst,
 } from '../lib/parts.js';
@@ -63,6 +64,7 @@ export function Secrets({ address: { query } }) {
       <a class="button" href=${link('import-secrets', '', { under })}>${h(Icon, { name: 'upload' })}Import secrets</a>
       <a class="button main" href=${link('new-secret', '', { under })}>${h(Icon, { name: 'plus' })}Create secret</a>`;
   return html`${h(PageHeader, { title: 'Secrets', description }, actions)}
+    ${notice.value?.path === '' && h(Notice, { path: '' })}
     ${isNaming && h(NewFolder, { path: under, close: () => setNaming(false) })}
     <div class="with-tree">
       <nav aria-label="Folders">${shown({ from: counts, show: (data) => h(Tree, { ...data, search, sort }) })}</nav>

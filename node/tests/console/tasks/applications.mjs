@@ -104,7 +104,7 @@ await inBrowser(async (browser) => {
     await button(page, 'Undo change').click();
     await page.getByLabel('Your password').fill(admin.key);
     await page.keyboard.press('Enter');
-    await sees(page, 'was undone');
+    await page.locator(':focus', { hasText: /^\s*Change \d+ was undone/ }).waitFor();
     assert.equal(await fetchSecret(host), VALUE);
   }, added);
 

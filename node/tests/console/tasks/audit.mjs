@@ -121,6 +121,9 @@ await inBrowser(async (browser) => {
     });
     await sees(page, 'conclave review --unused-for 1s');
     await browser.check(page, 'review');
+    const { lines } = await exported(() => button(page, 'Export all roles as JSON').click());
+    const reports = [lines.join(''), execSync('"$CONCLAVE" review --json', { encoding: 'utf8', stdio: 'pipe' })].map((json) => JSON.parse(json));
+    assert.deepEqual(...reports.map((report) => [Object.keys(report).toSorted(), report.roles.map(({ role }) => role)]));
     await visit(page, 'secret/payroll');
     await row(page, 'Access', /leaver\s+disabled/).waitFor();
   });

@@ -286,7 +286,7 @@ async function testCorrections(browser) {
     for (const cells of ['ARestore earlier value', 'BRestore earlier value', 'DEBUGDelete']) await row(page, 'Secrets', `${path}/${cells}`).waitFor();
     if (user.mode === 'mouse') await browser.check(page, 'undo an import');
     await user.click(button(page, 'Undo change'));
-    await sees(page, 'was undone.');
+    await page.locator(':focus', { hasText: /^\s*Change \d+ was undone/ }).waitFor();
     assert.deepEqual(await readAll(path, ['A', 'B']), ['a', 'b']);
     await assert.rejects(read(`${path}/DEBUG`), /: 404/);
   });
@@ -316,6 +316,35 @@ async function testCorrections(browser) {
     assert.equal(await api('GET', `${secretPath(`${path}/NEW`)}?version=1`), 'first');
     await assert.rejects(read(`${path}/OLD`), /: 404/);
   });
+  await task('delete a folder', 3, async (user) => {
+    const path = `fix/gone-${user.mode}`;
+    await store('fix', { [`gone-${user.mode}`]: 'namesake', [`gone-${user.mode}-2/A`]: 'neighbor' });
+    await store(path, { A: 'a', 'sub/B': 'b' });
+    await visit(page, `folder/${path}`);
+    await user.click(button(page, 'Delete folder'));
+    await sees(page.getByRole('dialog'), 'sub/B');
+    assert.ok(await button(page, 'Delete').isDisabled());
+    await store(path, { LATER: 'later' });
+    await user.fill(page.getByLabel('to confirm'), path);
+    if (user.mode === 'mouse') await browser.check(page, 'delete a folder');
+    await user.click(button(page, 'Delete'));
+    await page.locator(':focus', { hasText: /^\s*Deleted 2 secrets/ }).waitFor();
+    for (const key of ['A', 'sub/B']) await assert.rejects(read(`${path}/${key}`), /: 404/);
+    assert.deepEqual(await Promise.all([path, `${path}-2/A`, `${path}/LATER`].map((name) => read(name))), ['namesake', 'neighbor', 'later']);
+    await button(page, 'Undo').click();
+    await button(page, 'Undo change').click();
+    await sees(page, 'was undone.');
+    assert.deepEqual(await readAll(path, ['A', 'sub/B']), ['a', 'b']);
+  });
+  await test('"Select all" obeys the filter before the server has searched', async () => {
+    await store('fix/filter', { TMP: '1', KEEP: '2' });
+    await visit(page, 'folder/fix/filter');
+    await page.route(/search=/, () => {});
+    await page.getByLabel('Filter keys').fill('tmp');
+    await page.getByLabel('Select all').check();
+    await button(page, 'Delete').click();
+    assert.deepEqual(await page.getByRole('dialog').getByRole('listitem').allTextContents(), ['TMP']);
+  });
   await page.context().close();
 
   const owner = await browser.openAs(admin);
@@ -325,6 +354,7 @@ async function testCorrections(browser) {
     await visit(owner, `folder/${from}`);
     await user.click(button(owner, 'Move folder'));
     await user.fill(owner.getByLabel('New path'), to);
+    await sees(owner, `This moves 2 secrets to ${to}/,`);
     await row(owner, 'Access changes', /listergains read/).waitFor();
     if (user.mode === 'mouse') await browser.check(owner, 'move a folder');
     await user.click(button(owner, 'Move'));
@@ -347,6 +377,36 @@ async function testCorrections(browser) {
     await row(owner, 'Changes', 'fix/move-mouse/').getByRole('button', { name: /^Change/ }).click();
     for (const key of ['A', 'sub/B']) await row(owner, 'Secrets', `fix/open/mouse/${key}MovedFrom fix/move-mouse/${key}`).waitFor();
     await browser.check(owner, 'details of a move');
+  });
+  await test('the renaming and the deletion of a top-level secret can be undone', async () => {
+    await load('- !variable top');
+    for (const [open, label, typed, submit] of [['Rename', 'New ID', 'renamed', 'Rename'], ['Delete secret', 'to confirm', 'top', 'Delete']]) {
+      await visit(owner, 'secret/top');
+      await button(owner, open).click();
+      await owner.getByLabel(label).fill(typed);
+      await button(owner.getByRole('dialog'), submit).click();
+      await button(owner, 'Undo').click();
+      await button(owner, 'Undo change').click();
+      await sees(owner, 'was undone.');
+      await link(owner, 'top').waitFor();
+    }
+  });
+  await test('a folder with a declared secret is deleted by a load, and one that is too large is not deleted', async () => {
+    await load('- !variable mixed/sub/DECLARED');
+    await store('mixed', { A: 'a' });
+    await visit(owner, 'folder/mixed');
+    await button(owner, 'Delete folder').click();
+    await owner.getByLabel('to confirm').fill('mixed/');
+    await button(owner, 'Delete').click();
+    await sees(owner, 'No secrets in this folder.');
+    await button(owner, 'Undo').waitFor();
+    await store('huge/a', Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`KEY_${at}`, 'x'])));
+    await store('huge/b', { A: 'a' });
+    await visit(owner, 'folder/huge');
+    await button(owner, 'Delete folder').click();
+    await sees(owner, 'huge/ contains more than 1,000 secrets.');
+    await button(owner, 'Cancel').click();
+    await owner.locator(':focus', { hasText: /^Delete folder$/ }).waitFor();
   });
   await test('a role that cannot read a value sees its versions', { needs: moved }, async () => {
     const lister = await browser.openAs(people.lister, '#/secret/fix/open/mouse/A');

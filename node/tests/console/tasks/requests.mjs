@@ -65,6 +65,7 @@ await inBrowser(async (browser) => {
     await page.getByLabel('Reason').fill('<b>Use staging</b>');
     await button(page, 'Deny request').click();
     await count.waitFor({ state: 'detached' });
+    await page.locator(':focus', { hasText: /^\s*The request was denied/ }).waitFor();
     for (const text of ['denied', '<b>Use staging</b>']) await sees(own, text);
   });
 });
