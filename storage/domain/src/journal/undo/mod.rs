@@ -8,6 +8,9 @@
 //! An undo is a load of the old rows, and passes the checks of a load. The state cannot tell a mistaken removal from a
 //! later revocation, so the undo also reads the later deltas.
 
+mod secrets;
+mod trash;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,27 +18,26 @@ use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, RowChange, SecretChange, Source, Summary};
 use super::later::{Later, added_since};
-use super::paths::{Branch, Fate, PathChanges, TrashedPaths};
-use super::reversal::{self, Reversal};
+use super::paths::PathChanges;
+use super::reversal;
 use super::rows::{
     anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
 };
-use super::selection::{Selection, SkipReason, Verdict, compare, may_inherit};
+use super::selection::{Selection, SkipReason, Verdict, compare};
 use crate::access::folder;
 use crate::access::rbac::{Subject, admin_role, is_allowed};
 use crate::model::declare::rows::Journaled;
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::{REVOCATION, SECRET_CHANGES, SECRET_IDS_END_WITH_HOST};
-use crate::model::issuer::issuer_policy;
 use crate::model::journal::{Attachment, JournalEvent, MovedValues};
 use crate::model::kv::KvEvent;
 use crate::model::outcome::Rejection;
 use crate::model::outcome::reason;
-use crate::model::records::{Credential, PermissionKey, Role};
+use crate::model::records::{Credential, Role};
+use crate::rules::lost_bindings;
 use crate::rules::policy::removal_effects;
 use crate::rules::secret_move::{self, Pair};
-use crate::rules::{lost_bindings, mfa};
 use crate::state::State;
 use crate::types::id::{Id, ResourceId, ResourceKind};
 use crate::types::time::{LogIndex, Timestamp};
@@ -409,98 +411,6 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A secret or permit that has moved looks as if it had been removed, but the undo would leave it in effect.
-    fn refuse_moved_rows<A: Archive>(&mut self, archive: &A) -> Result<(), A::Error> {
-        let has_moves = self.current.feature_level() >= SECRET_CHANGES;
-        let Some(selection) = self.selection.as_ref().filter(|_| has_moves) else { return Ok(()) };
-        let mut removals = BTreeMap::<LogIndex, Vec<&RowChange>>::new();
-        for change in self.delta.changes.iter().filter(|change| change.before.is_none()) {
-            if matches!(change.key, RowKey::Resource(_) | RowKey::Permission(_))
-                && let Some(entry) = selection.removal(&change.key)
-                && self.current.row(&change.key).is_none()
-                && self.authority.governs(self.delta, change)
-            {
-                removals.entry(entry).or_default().push(change);
-            }
-        }
-        for (entry, changes) in removals {
-            if archive.delta(entry)?.moves().next().is_some() {
-                let moved = changes.iter().map(|change| Conflict::Moved(change.key.clone(), entry));
-                self.plan.conflicts.extend(moved);
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the writes for the secrets, and turns what would leave some of them or their readers behind into a refusal.
-    fn revert_secrets(
-        &mut self,
-        reversal: Reversal,
-        actor: Option<Subject<'_>>,
-    ) -> Result<(), Rejection> {
-        let Reversal { secrets, events, effects, mut changed, destroyed } = reversal;
-        for (change, reason) in &self.plan.skipped {
-            let is_record = matches!(change.key, RowKey::Resource(_));
-            let Some(row) = change.rows().next().filter(|_| is_record || change.after.is_some())
-            else {
-                continue;
-            };
-            if let (SkipReason::Forbidden, Some(actor)) = (reason, actor) {
-                let policy = self.delta.governor(self.current, row);
-                let resource = policy.unwrap_or_else(|| admin_role(&self.plan.summary.account));
-                let (role, privilege) = (actor.role.clone(), "update".to_owned());
-                return Err(Rejection::Forbidden { role, privilege, resource });
-            }
-            changed.extend(subject(row).cloned());
-        }
-        changed.extend(secrets.keys().filter(|id| self.next.resource(id).is_none()).cloned());
-        if changed.is_empty() && self.delta.moves().next().is_some() {
-            self.check_access_after_move();
-        }
-        self.plan.conflicts.extend(changed.into_iter().map(Conflict::SecretChanged));
-        self.plan.conflicts.extend(destroyed.into_iter().map(Conflict::Destroyed));
-        for effect in effects {
-            self.write(effect);
-        }
-        (self.plan.secrets, self.plan.new_versions) = (secrets, events);
-        Ok(())
-    }
-
-    /// Moving secrets back must not take back a revocation, or change the access to other secrets.
-    fn check_access_after_move(&mut self) {
-        let (current, next, delta) = (self.current, &self.next, self.delta);
-        for change in delta.changes.iter().filter(|change| change.after.is_some()) {
-            if let RowKey::Permission(PermissionKey { role, privilege, .. }) = &change.key
-                && current.row(&change.key).is_none()
-                && delta.moves().any(|(old, new)| {
-                    is_allowed(next, role, privilege, old)
-                        && !is_allowed(current, role, privilege, new)
-                })
-            {
-                self.plan.conflicts.insert(Conflict::Revoked(change.key.clone()));
-            }
-        }
-        let reverted = self.plan.changes.iter().flat_map(RowChange::rows).filter_map(subject);
-        let folders: BTreeSet<_> =
-            reverted.filter(|id| id.kind() == ResourceKind::Folder).collect();
-        for folder in folders {
-            let other =
-                current.variables_in(folder).find(|(id, _)| !delta.secrets.contains_key(*id));
-            self.plan.conflicts.extend(other.map(|(id, _)| Conflict::NotMoved(id.clone())));
-        }
-    }
-
-    /// A deleted secret that has been created again with a value must not leave its folder with a mix of both.
-    fn refuse_superseded_values(&mut self) {
-        for attachment in &self.plan.superseded {
-            if let Attachment::Value(id, _) = attachment
-                && self.current.secret(id).is_some()
-            {
-                self.plan.conflicts.insert(Conflict::SecretChanged(id.clone()));
-            }
-        }
-    }
-
     /// Removes what the entry attached, and checks that the removed records leave nothing else behind.
     fn remove_attachments(&mut self) {
         let (current, attached) = (self.current, &self.delta.attached);
@@ -560,157 +470,6 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn restore(&mut self, mut trash: Vec<Row>) {
-        let paths = TrashedPaths::take_from(&mut trash);
-        let base = self.next.clone();
-        let Summary { index, at, decided_at, .. } = self.plan.summary;
-        let at = decided_at.unwrap_or(at);
-        // `keys exposed` could not list a password or token that was in the trash when the keys were stolen.
-        let is_exposed =
-            self.current.compromise().is_some_and(|compromise| index < compromise.index);
-        for mut row in trash {
-            let key = row.key();
-            if !self.is_restorable(&base, &row) {
-                self.leave_in_trash(&row);
-                continue;
-            }
-            if let Some(id) = subject(&row).filter(|id| base.resource(id).is_none()) {
-                self.plan.conflicts.insert(Conflict::Missing(id.clone()));
-                continue;
-            }
-            #[expect(
-                clippy::wildcard_enum_match_arm,
-                reason = "the same rule applies to all other rows"
-            )]
-            let is_vacant = match &mut row {
-                Row::SecretVersion(id, ..) | Row::SecretValue(id, ..) => base.secret(id).is_none(),
-                Row::PolicyVersion(id, _, text) => {
-                    base.role(&text.role).is_some()
-                        && base.policy_versions(id).is_none_or(BTreeMap::is_empty)
-                }
-                Row::Credential(role, credential) => {
-                    credential.password_hash.take_if(|_| is_exposed);
-                    credential.disabled |= base.credential(role).is_some_and(|now| now.disabled);
-                    mfa::drop_outdated_seed(self.current, credential);
-                    let is_replaced =
-                        self.delta.attached.contains(&Attachment::Credential(role.clone()));
-                    base.credential(role)
-                        .is_none_or(|present| is_replaced && present.rotated_at == at)
-                }
-                Row::HostFactoryToken(..) if is_exposed => false,
-                // It comes back only with its host's API key, which precedes it in the trash.
-                Row::SecretId(name, record) => {
-                    !is_exposed
-                        && self.plan.restored.contains(&Attachment::Credential(name.host.clone()))
-                        && !self.next.secret_ids().is_superseded(&record.digest, index, at)
-                }
-                Row::Bindings(role, _) | Row::Holds(role, _) | Row::CredentialIssuers(role, _)
-                    if role.kind().has_credentials() =>
-                {
-                    self.plan.restored.contains(&Attachment::Credential(role.clone()))
-                }
-                _ => attached_row(&base, &key).is_none(),
-            };
-            if is_vacant {
-                self.restore_row(key, row);
-            } else {
-                self.leave_in_trash(&row);
-            }
-        }
-        let branch = |policy: &ResourceId| self.branch(&base, policy);
-        let selected = paths.select(&base, &self.next, &self.plan.superseded, branch);
-        for (row, fate) in selected {
-            if fate != Fate::Kept {
-                self.plan.taken_from_trash.push(row.key());
-            }
-            if fate == Fate::Restored {
-                self.write(Effect::put(row));
-            } else {
-                self.plan.paths.note(&base, row, fate);
-            }
-        }
-    }
-
-    fn branch(&self, base: &State, policy: &ResourceId) -> Branch {
-        if self.selection.as_ref().is_none_or(|selection| selection.is_taken_over(policy)) {
-            return Branch::Withheld;
-        }
-        let change = self.delta.find(&RowKey::Resource(policy.clone()));
-        match change.filter(|one| one.after.is_none()).and_then(|one| one.before.as_deref()) {
-            None => Branch::Unaffected,
-            Some(row) if self.is_restorable(base, row) => Branch::Restored,
-            Some(_) => Branch::Withheld,
-        }
-    }
-
-    /// Whether the selection has a place for a row of the trash.
-    fn is_restorable(&self, base: &State, row: &Row) -> bool {
-        let Some(selection) = &self.selection else { return true };
-        let Some(id) = holder(row) else { return false };
-        let Some(new) = base.resource(&id) else { return false };
-        let fits = match self.delta.before(&RowKey::Resource(id.clone())) {
-            // The new factory may have other layers.
-            Some(Row::Resource(_, old)) if matches!(row, Row::HostFactoryToken(..)) => {
-                new.created_at == old.created_at
-            }
-            Some(Row::Resource(_, old)) => {
-                may_inherit(&id, old, new)
-                    && !selection.is_taken_over(&new.owner)
-                    && !new
-                        .policy
-                        .as_ref()
-                        .is_some_and(|policy| selection.is_branch_taken_over(policy))
-            }
-            _ => true,
-        };
-        fits && !matches!(selection.of_record(&id), Some(Verdict::Skip(_)))
-            && self.authority.governs_record(self.delta, &id)
-    }
-
-    fn leave_in_trash(&mut self, row: &Row) {
-        if holder(row).is_some_and(|id| self.authority.governs_record(self.delta, &id)) {
-            self.plan.superseded.extend(attachment(&row.key()));
-        }
-    }
-
-    fn restore_row(&mut self, key: RowKey, row: Row) {
-        if let Some(resource) =
-            subject(&row).and_then(|id| self.delta.before(&RowKey::Resource(id.clone())))
-        {
-            self.require_update(resource);
-        }
-        if let Row::SecretVersion(id, ..) = &row
-            && self.next.secret(id).is_none()
-        {
-            self.require_update(&row);
-            for (permit, _) in self.next.permissions(id) {
-                let is_of_new_user = self
-                    .selection
-                    .as_ref()
-                    .is_some_and(|selection| selection.new_user_behind(&permit.role).is_some());
-                let permit = RowKey::Permission(permit);
-                if is_of_new_user || self.delta.before(&permit).is_none() {
-                    self.plan.conflicts.insert(Conflict::WiderAccess(permit));
-                }
-            }
-        }
-        if let RowKey::Credential(host) = &key {
-            // They end with the API key that is replaced.
-            for secret_id in self.next.secret_id_keys(host) {
-                self.write(Effect::Delete(secret_id));
-            }
-        }
-        if attached_row(&self.next, &key).is_some() {
-            // An explicit deletion moves the replaced row to the trash.
-            self.write(Effect::Delete(key.clone()));
-        }
-        if !matches!(key, RowKey::SecretVersion(..)) {
-            self.plan.restored.extend(attachment(&key));
-        }
-        self.plan.taken_from_trash.push(key);
-        self.write(Effect::put(row));
-    }
-
     /// The folder permits that cover restored values. Those that the actor cannot revoke are left out: an outer branch
     /// has decided that they apply to whatever the actor stores there.
     fn revocable_folder_permits(&self, actor: Option<Subject<'_>>) -> BTreeSet<RowKey> {
@@ -755,9 +514,4 @@ fn skip_as_conflict((change, reason): &(RowChange, SkipReason)) -> Option<Confli
         SkipReason::Missing(id) => Some(Conflict::Missing(id.clone())),
         SkipReason::Regranted => Some(Conflict::Changed(change.key.clone())),
     }
-}
-
-/// The record that a row of the trash belongs to.
-fn holder(row: &Row) -> Option<ResourceId> {
-    if let Row::Issuer(key, _) = row { issuer_policy(key) } else { subject(row).cloned() }
 }
