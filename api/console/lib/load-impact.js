@@ -1,10 +1,10 @@
-// The roles and secrets that a policy load deletes, and the access that it restores.
+// What a policy load deletes and restores.
 
 import { counted, plainId, useFirst } from './parts.js';
 import { h, html } from './ui.js';
 
 /** @param {LoadImpact['restored_access'][0]} access */
-function restoredText({ role, resource, privileges, removed_by: change }) {
+function accessText({ role, resource, privileges, removed_by: change }) {
   const what = privileges.length ? `${privileges.join(', ')} on` : 'membership in';
   return `${plainId(role)}: ${what} ${plainId(resource)}${change ? ` (removed by change ${change})` : ''}`;
 }
@@ -12,13 +12,15 @@ function restoredText({ role, resource, privileges, removed_by: change }) {
 /** @param {{impact?: LoadImpact, isDone?: boolean}} props */
 export function Impact({ impact, isDone }) {
   if (!impact) return null;
-  const [deleted, restored] = isDone ? ['that were deleted', 'that was restored'] : ['to be deleted', 'to be restored'];
+  const [were, was] = isDone ? ['that were', 'that was'] : ['to be', 'to be'];
   return html`<div class="callout warn">
-    ${h(Section, { title: `Roles ${deleted}`, lines: impact.deleted_roles.map(plainId) })}
-    ${h(Section, { title: `Secrets ${deleted}`, lines: impact.deleted_secrets.map(plainId) })}
-    ${h(Section, { title: `Revoked access ${restored}`, lines: impact.restored_access.map(restoredText) })}
+    ${h(Section, { title: `Roles ${were} deleted`, lines: impact.deleted_roles.map(plainId) })}
+    ${h(Section, { title: `Secrets ${were} deleted`, lines: impact.deleted_secrets.map(plainId) })}
+    ${h(Section, { title: `Access ${was} removed`, lines: impact.removed_access.map(accessText) })}
+    ${h(Section, { title: `Deleted roles ${were} restored`, lines: impact.restored_roles.map(plainId) })}
+    ${h(Section, { title: `Revoked access ${was} restored`, lines: impact.restored_access.map(accessText) })}
     ${impact.unlisted > 0 && html`<p>Not listed: ${counted(impact.unlisted, 'more item')}.</p>`}
-    ${impact.is_incomplete && html`<p>The history is too long to search, so more access may be restored.</p>`}
+    ${impact.is_incomplete && html`<p>The history of this policy is incomplete, so other revoked access may be restored.</p>`}
   </div>`;
 }
 

@@ -16,6 +16,8 @@ interface PolicyLoaded {
 interface LoadImpact {
   deleted_roles: string[];
   deleted_secrets: string[];
+  removed_access: LoadImpact['restored_access'];
+  restored_roles: string[];
   restored_access: { role: string; resource: string; privileges: string[]; removed_by: number | null }[];
   unlisted: number;
   is_incomplete: boolean;

@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query(
                 "access",
                 Words,
-                "If true, a dry run also reports which roles gain or lose access, and its `impact`",
+                "If true, the response includes the `impact` of the load, and a dry run also reports which roles gain or lose access",
             )
             .query(
                 "expected_version",

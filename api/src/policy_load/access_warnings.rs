@@ -32,10 +32,15 @@ pub(super) fn access_warnings(
             annotated.insert(resource);
             reported.extend(annotation::check(resource.kind(), name, &row.value).map(|_| resource));
         } else if let Event::RoleRemoved { role } = change
-            && open.contains(role)
             && warnings.len() < GROUPS_MAX
         {
-            warnings.push(format!("deleting {role} also deletes its requests and temporary memberships, which no undo restores"));
+            let lost = [
+                open.contains(role).then_some("requests and temporary memberships"),
+                state.webhook(role).map(|_| "webhook"),
+            ];
+            warnings.extend(lost.into_iter().flatten().map(|what| {
+                format!("deleting {role} also deletes its {what}, which no undo restores")
+            }));
         }
     }
     if !annotated.is_empty() {

@@ -59,7 +59,10 @@ fn removed(state: &State, edit: &Edit) -> Option<(ResourceId, String)> {
             let row = state.membership(&MembershipKey { role, member, ownership: false });
             Some((row?.policy?, what))
         }
-        Edit::Delete(id) if id.kind().is_role() && id.kind() != ResourceKind::Policy => {
+        Edit::Delete(id)
+            if id.kind() == ResourceKind::Variable
+                || id.kind().is_role() && id.kind() != ResourceKind::Policy =>
+        {
             Some((state.resource(id)?.policy.clone()?, id.to_string()))
         }
         Edit::Delete(_) | Edit::Declare(_) | Edit::Permit(_) | Edit::Grant(_) => None,

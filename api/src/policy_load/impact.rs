@@ -1,27 +1,23 @@
-//! Names what the author of a policy file may not expect of its load: deleted roles and secrets, and restored access.
+//! Names what the author of a policy file may not expect of its load: what it deletes, and what it restores.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::journal_index::JournalIndex;
 use conclave_api_core::ports::View;
-use conclave_api_types::policies::{LoadImpact, RestoredAccess};
+use conclave_api_types::policies::{AccessItem, LoadImpact};
 use conclave_domain::access::rbac;
-use conclave_domain::journal::rows::policy_row;
-use conclave_domain::journal::{Archive, Authority, Summary};
 use conclave_domain::model::effect::RowKey;
 use conclave_domain::model::event::Event;
 use conclave_domain::model::removal::removed_row;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{Id, ResourceKind};
-use conclave_domain::types::time::LogIndex;
-use conclave_policy::LoadRequest;
+use conclave_policy::{LoadMode, LoadRequest};
+
+use super::restored::{self, Removals};
 
 /// Most items of each list.
 const LISTED_MAX: usize = 1000;
-/// The search for removals ends once it has read this many summaries and rows.
-const WORK_MAX: usize = 200_000;
 
 /// `None` if there is nothing to report.
 pub(crate) fn impact(
@@ -31,10 +27,12 @@ pub(crate) fn impact(
     changes: &[Event],
     budget: Budget<'_>,
 ) -> Result<Option<LoadImpact>, ApiError> {
-    let mut impact = LoadImpact::default();
+    let is_visible = |id: &Id| rbac::is_visible(view.state, request.actor, id);
+    let (mut impact, mut deleted) = (LoadImpact::default(), BTreeSet::new());
     for change in changes {
         budget.check()?;
         let Event::ResourceRemoved { resource } = change else { continue };
+        deleted.insert(resource);
         let list = if resource.kind().is_role() {
             &mut impact.deleted_roles
         } else if resource.kind() == ResourceKind::Variable {
@@ -42,7 +40,7 @@ pub(crate) fn impact(
         } else {
             continue;
         };
-        if list.len() < LISTED_MAX && rbac::is_visible(view.state, request.actor, resource) {
+        if list.len() < LISTED_MAX && is_visible(resource) {
             list.push(resource.to_string());
         } else {
             impact.unlisted += 1;
@@ -50,8 +48,44 @@ pub(crate) fn impact(
     }
     impact.deleted_roles.sort_unstable();
     impact.deleted_secrets.sort_unstable();
-    let (rows, is_complete) = restored_rows(view, index, request, changes, budget)?;
+    let added = added_rows(changes);
+    if request.mode == LoadMode::Replace {
+        let mut removed = Removals::new();
+        for row in changes.iter().filter_map(removed_row).filter(|row| !added.contains(row)) {
+            budget.check()?;
+            if ends(&row).is_some_and(|ends| !ends.iter().any(|id| deleted.contains(id))) {
+                removed.insert(row, None);
+            }
+        }
+        impact.removed_access = items(removed, &mut impact.unlisted);
+    }
+    let (rows, is_complete) = restored::search(view, index, request, added, budget)?;
     impact.is_incomplete = !is_complete;
+    for row in rows.keys() {
+        let RowKey::Resource(role) = row else { continue };
+        if impact.restored_roles.len() < LISTED_MAX {
+            impact.restored_roles.push(role.to_string());
+        } else {
+            impact.unlisted += 1;
+        }
+    }
+    impact.restored_access = items(rows, &mut impact.unlisted);
+    Ok((impact != LoadImpact::default()).then_some(impact))
+}
+
+/// The role that a permit or membership gives access, and the resource or role that it leads to.
+fn ends(row: &RowKey) -> Option<[&Id; 2]> {
+    if let RowKey::Permission(key) = row {
+        Some([&key.role, &key.resource])
+    } else if let RowKey::Membership(key) = row {
+        (!key.ownership).then_some([&key.member, &key.role])
+    } else {
+        None
+    }
+}
+
+/// One item for all privileges of a role on a resource.
+fn items(rows: Removals, unlisted: &mut usize) -> Vec<AccessItem> {
     let mut grouped = BTreeMap::<_, Vec<String>>::new();
     for (row, entry) in rows {
         if let RowKey::Permission(key) = row {
@@ -60,79 +94,20 @@ pub(crate) fn impact(
             grouped.insert((key.member, key.role, entry, false), Vec::new());
         }
     }
-    impact.unlisted += grouped.len().saturating_sub(LISTED_MAX);
+    *unlisted += grouped.len().saturating_sub(LISTED_MAX);
     let listed = grouped.into_iter().take(LISTED_MAX);
-    impact.restored_access = listed
-        .map(|((role, resource, entry, _), privileges)| RestoredAccess {
+    listed
+        .map(|((role, resource, entry, _), privileges)| AccessItem {
             role: role.to_string(),
             resource: resource.to_string(),
             privileges,
             removed_by: entry.map(|entry| entry.0),
         })
-        .collect();
-    Ok((impact != LoadImpact::default()).then_some(impact))
+        .collect()
 }
 
-/// Rows with the entry that removed them, if the journal still has it.
-type Removed = BTreeMap<RowKey, Option<LogIndex>>;
-
-/// The added permits and memberships that the policy has had before, and whether the search was complete.
-fn restored_rows(
-    view: &View<'_>,
-    index: &JournalIndex,
-    request: &LoadRequest<'_>,
-    changes: &[Event],
-    budget: Budget<'_>,
-) -> Result<(Removed, bool), ApiError> {
-    let (state, mut found) = (view.state, Removed::new());
-    let Some(versions) = state.policy_versions(request.policy).filter(|all| !all.is_empty()) else {
-        return Ok((found, true));
-    };
-    let mut pending = added_rows(changes);
-    // A membership is also added again to change its `admin` option.
-    pending.retain(|row| policy_row(state, row).is_none());
-    let (mut work, mut result) = (0, Ok(()));
-    if let Some(retention) = state.retention().filter(|_| !pending.is_empty()) {
-        let mut search = |summary: &Summary| -> Result<bool, ApiError> {
-            budget.check()?;
-            work += 1;
-            if summary.removed > 0
-                && summary.policies.contains(request.policy)
-                && !retention.predates(summary.index, &summary.account)
-                && Authority::new(state, summary, Some(request.actor)).governs_entry()
-            {
-                let delta = view.journal().delta(summary.index).map_err(unreadable)?;
-                work += delta.changes.len();
-                for change in delta.changes {
-                    if change.after.is_none() && pending.remove(&change.key) {
-                        found.insert(change.key, Some(summary.index));
-                    }
-                }
-            }
-            Ok(!pending.is_empty() && work < WORK_MAX)
-        };
-        let is_wanted = |id: &Id, removes: bool| removes && id == request.policy;
-        let visit = |summary: &Summary| match search(summary) {
-            Ok(true) => ControlFlow::Continue(()),
-            outcome => {
-                result = outcome.map(drop);
-                ControlFlow::Break(())
-            }
-        };
-        let range = (retention.deltas_after, view.applied);
-        index.scan(view, range, is_wanted, visit).map_err(unreadable)?;
-    }
-    result?;
-    // A text that was loaded before can only add what has been removed since, however long ago.
-    if versions.values().any(|version| version.policy_text == request.text) {
-        found.extend(pending.into_iter().map(|row| (row, None)));
-        return Ok((found, true));
-    }
-    Ok((found, pending.is_empty() || work < WORK_MAX))
-}
-
-/// A text can add a row and remove it again.
-#[expect(clippy::wildcard_enum_match_arm, reason = "other changes add no permit or membership")]
+/// The permits, the memberships and the resources of roles. A text can add a row and remove it again.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other changes give nobody access")]
 fn added_rows(changes: &[Event]) -> BTreeSet<RowKey> {
     let mut rows = BTreeSet::new();
     for change in changes {
@@ -141,12 +116,11 @@ fn added_rows(changes: &[Event]) -> BTreeSet<RowKey> {
             Event::MembershipAdded { key, .. } if !key.ownership => {
                 rows.insert(RowKey::Membership(key.clone()))
             }
+            Event::ResourceAdded { resource, .. } if resource.kind().is_role() => {
+                rows.insert(RowKey::Resource(resource.clone()))
+            }
             _ => removed_row(change).is_some_and(|row| rows.remove(&row)),
         };
     }
     rows
-}
-
-fn unreadable(error: impl std::fmt::Display) -> ApiError {
-    ApiError::Internal(format!("cannot read the journal: {error}"))
 }

@@ -11,4 +11,5 @@ pub(crate) mod forecast;
 pub(crate) mod impact;
 pub(crate) mod overtaken;
 pub(crate) mod plan;
+mod restored;
 mod secret_warnings;

@@ -1,10 +1,15 @@
 //! Settings for policies: rules for new roles, passwords of new users, and the header that lists
-//! ignored changes.
+//! ignored changes. Also what a load says that it restores.
 
 use conclave_api_core::ports::Secret;
 use conclave_api_core::settings::{Settings, SettingsError, UserPasswords};
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::journal::JournalCommand;
+use conclave_domain::types::time::LogIndex;
 use conclave_policy::PolicyRules;
+use conclave_policy::edit::{Declaration, Edit, render};
 use http::{Method, StatusCode};
+use serde_json::json;
 
 use super::harness::{TestServer, basic_header};
 
@@ -200,4 +205,41 @@ async fn every_load_warns_once_about_each_wrong_annotation() {
             assert_eq!(reply.json()["warnings"].as_array().unwrap().len(), 6, "{}", reply.text());
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changed_file_names_restored_access_after_the_journal_has_expired() {
+    let server = TestServer::new();
+    let permit = "{role: !group staff, privilege: execute, resource: !variable key}";
+    let file = format!("- !group staff\n- !variable key\n- !permit {permit}\n");
+    server.load_policy("demo", &file).await;
+    server.succeed_as("admin", Method::PATCH, ROOT, &format!("- !deny {permit}")).await;
+    let expire = || {
+        let deltas_through = Some(LogIndex(server.state.applied_index()));
+        let expiry = JournalCommand::Expire { deltas_through, trash_through: None, undo_days: 7 };
+        server.propose(Actor::Node, Command::Journal(expiry));
+    };
+    let impact = async || {
+        let (uri, text) =
+            (format!("{ROOT}?dryRun=true&access=true"), format!("{file}- !group new"));
+        server.succeed_as("admin", Method::POST, &uri, &text).await.json()["impact"].take()
+    };
+    server.clock.advance(std::time::Duration::from_mins(1));
+    server.load_policy("demo", "- !group other").await;
+    expire();
+    let found = impact().await;
+    let access = json!([{
+        "role": "demo:group:staff", "resource": "demo:variable:key", "privileges": ["execute"], "removed_by": null
+    }]);
+    assert_eq!((&found["restored_access"], &found["is_incomplete"]), (&access, &json!(false)));
+
+    // Commands displace the file and the revocation from the kept versions.
+    let root = "demo:policy:root".parse().unwrap();
+    for number in 0..20 {
+        let id = format!("demo:group:g{number}").parse().unwrap();
+        let edit = Edit::Declare(Declaration { id, annotations: [].into(), body: Vec::new() });
+        server.load_policy("demo", &render(&root, &[edit]).unwrap()).await;
+    }
+    expire();
+    assert_eq!(impact().await["is_incomplete"], true);
 }

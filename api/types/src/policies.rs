@@ -31,24 +31,28 @@ pub struct LoadImpact {
     pub deleted_roles: Vec<String>,
     /// The IDs of the deleted variables.
     pub deleted_secrets: Vec<String>,
+    /// The permits and memberships that a replacement removes, although it keeps their roles and resources.
+    pub removed_access: Vec<AccessItem>,
+    /// The IDs of the added roles that the policy had before they were deleted.
+    pub restored_roles: Vec<String>,
     /// The added permits and memberships that the policy had before they were removed.
-    pub restored_access: Vec<RestoredAccess>,
+    pub restored_access: Vec<AccessItem>,
     /// The number of further items, which exceed the limit or are hidden from the caller.
     pub unlisted: usize,
-    /// Whether the history was too long to search, so that the load may restore more access.
+    /// Whether the history could not be searched completely, so that the load may restore more access.
     pub is_incomplete: bool,
 }
 
-/// A permit or membership that a load brings back.
+/// A permit or membership that a load removes or brings back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RestoredAccess {
-    /// The role that regains access.
+pub struct AccessItem {
+    /// The role that loses or regains access.
     pub role: String,
-    /// The resource of the permit, or the role of which it becomes a member.
+    /// The resource of the permit, or the role of which it is a member.
     pub resource: String,
     /// The privileges of the permit. Empty for a membership.
     pub privileges: Vec<String>,
-    /// The index of the change that removed it. Null if the history no longer has that change.
+    /// The index of the earlier change that removed it, if the history has one.
     pub removed_by: Option<u64>,
 }
 

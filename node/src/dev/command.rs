@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
+use conclave_client::api::LoadPurpose;
 use conclave_client::api::{HttpsClient, TrustedRoots};
 use conclave_client::config::settings::replace_private_file;
 use conclave_client::terminal::output::{OutputFormat, print, print_document, print_note};
@@ -181,7 +182,7 @@ async fn try_load_sample(cluster: &DevCluster) -> Result<(), Failure> {
     let api = HttpsClient::new(&cluster.url(leader), cluster.account(), roots)?;
     let token = api.authenticate("admin", cluster.admin_key()).await?;
     let text = Zeroizing::new(SAMPLE_POLICY.as_bytes().to_vec());
-    let loaded = api.load_policy(&token, Method::POST, "root", text, false).await?;
+    let loaded = api.load_policy(&token, Method::POST, "root", text, LoadPurpose::Apply).await?;
     let created = loaded.success()?;
     // Save the API keys of the new users and hosts, which cannot be shown again.
     let path = cluster.dir().join("created_roles.json");

@@ -153,7 +153,11 @@ pub fn generated_edits(policy: &ResourceId, text: &str) -> Option<Vec<Edit>> {
     (sorted(&render(policy, &edits).ok()?) == sorted(text)).then_some(edits)
 }
 
-fn all_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
+/// As [`access_edits`], and also the deletions of records.
+///
+/// # Errors
+/// When the text is not a valid policy.
+pub fn all_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
     let tree = YamlTree::read(text)?;
     let desired = resolve(parse::statements(&tree)?, policy, policy, tree.has_aliases())?;
     let privileges = |key: PermissionKey| Privileges {

@@ -102,7 +102,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         (settings.rules_for_policies(), settings.group_depth_max)
     };
     let (mut prepared, index) = (None, call.services.journal_index.clone());
-    let wants_access = dry && call.query.is_true("access");
+    let wants_access = call.query.is_true("access");
     // A command or form names its changes itself.
     let wants_impact = (mode == LoadMode::Replace && (wants_access || !dry))
         || (wants_access && generated_edits(&target, &text).is_none());

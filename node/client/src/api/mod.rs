@@ -94,6 +94,17 @@ pub enum Caller<'a> {
     HostFactory(&'a str),
 }
 
+/// What the caller of a policy load wants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoadPurpose {
+    /// To learn what would change.
+    DryRun,
+    /// To apply the policy.
+    Apply,
+    /// To apply it, and to learn what it has deleted and restored.
+    ApplyAndReport,
+}
+
 impl HttpsClient {
     /// A client for exactly this URL, which keeps a trailing slash.
     ///
@@ -451,7 +462,7 @@ impl HttpsClient {
         method: Method,
         branch: &str,
         text: Zeroizing<Vec<u8>>,
-        dry_run: bool,
+        purpose: LoadPurpose,
     ) -> Result<ClientResponse, Failure> {
         let path = format!(
             "/policies/{}/policy/{}",
@@ -459,8 +470,9 @@ impl HttpsClient {
             escape_segment(branch)
         );
         let ask = ClientRequest::new(method, path).bytes(text).retry(Retry::WithIdempotencyKey);
-        let ask = if dry_run {
-            ask.query("dryRun", "true").query("access", "true")
+        let ask = ask.query_opt("access", (purpose != LoadPurpose::Apply).then_some(true));
+        let ask = if purpose == LoadPurpose::DryRun {
+            ask.query("dryRun", "true")
         } else {
             let retry_since = self.known_index(token).await?;
             ClientRequest { retry_since, ..ask.timeout(LARGE_CHANGE_DEADLINE) }

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use super::journal::Journal;
 use super::policy_files::PolicyFile;
 use super::values::{self, ValueEntry};
-use crate::api::{HttpsClient, Token, escape_segment, parse_response};
+use crate::api::{HttpsClient, LoadPurpose, Token, escape_segment, parse_response};
 use crate::commands::policy::load_warnings;
 use crate::session::Session;
 use crate::terminal::labels::label;
@@ -112,7 +112,7 @@ pub(super) async fn load_texts(
         ));
         let (api, token) = (&session.api, &session.token);
         let answer = api
-            .load_policy(token, step.mode.method(), &step.branch, bytes.clone(), false)
+            .load_policy(token, step.mode.method(), &step.branch, bytes.clone(), LoadPurpose::Apply)
             .await
             .map_err(|failure| with_file_position(&step.file, None, &failure))?;
         let position = answer.error_position();

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::load_warnings;
-use crate::api::parse_response;
+use crate::api::{LoadPurpose, parse_response};
 use crate::args::ids;
 use crate::commands::folders::route::write_access_hint;
 use crate::commands::journal::undo;
@@ -227,8 +227,9 @@ impl Load {
     ) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let method = if self.is_append { Method::POST } else { Method::PATCH };
         let (branch, text) = (self.branch(), Zeroizing::new(self.text.clone().into_bytes()));
+        let purpose = if is_dry_run { LoadPurpose::DryRun } else { LoadPurpose::Apply };
         let response =
-            session.api.load_policy(&session.token, method, branch, text, is_dry_run).await?;
+            session.api.load_policy(&session.token, method, branch, text, purpose).await?;
         if response.status.is_success() {
             undo::print_hint(response.undo_index);
             return Ok(response.body);

@@ -1,6 +1,6 @@
-//! Names the roles and secrets that a load deletes and the access that it restores, and asks whether to go on.
+//! Names what a load deletes and restores, and asks whether to go on.
 
-use conclave_api_types::policies::{LoadImpact, RestoredAccess};
+use conclave_api_types::policies::{AccessItem, LoadImpact};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use serde::Deserialize;
@@ -30,15 +30,24 @@ pub(super) fn of(response: &Value) -> Option<LoadImpact> {
 }
 
 pub(super) fn describe(impact: &LoadImpact, is_done: bool) -> Text {
-    let (deletes, restores) =
-        if is_done { ("Deleted", "Restored") } else { ("Deletes", "Restores") };
+    let [deletes, removes, restores] = if is_done {
+        ["Deleted", "Removed", "Restored"]
+    } else {
+        ["Deletes", "Removes", "Restores"]
+    };
+    let lines = |items: &[AccessItem]| items.iter().map(line).collect();
     let labels = |ids: &[String]| ids.iter().map(|id| label(id)).collect::<Vec<_>>();
     let sections = [
         (format!("{deletes} these roles, with their credentials:"), labels(&impact.deleted_roles)),
         (format!("{deletes} these secrets, with their values:"), labels(&impact.deleted_secrets)),
+        (format!("{removes} this access:"), lines(&impact.removed_access)),
+        (
+            format!("{restores} these roles, which had been deleted:"),
+            labels(&impact.restored_roles),
+        ),
         (
             format!("{restores} this access, which had been removed:"),
-            impact.restored_access.iter().map(restored).collect(),
+            lines(&impact.restored_access),
         ),
     ];
     let mut text = Text::default();
@@ -49,12 +58,12 @@ pub(super) fn describe(impact: &LoadImpact, is_done: bool) -> Text {
         text = text.then(format!("Further items that are not listed: {}", impact.unlisted));
     }
     if impact.is_incomplete {
-        text = text.then("The history is too long to search, so more access may be restored.");
+        text = text.then("The history of this policy is incomplete, so the file may restore other access that was removed.");
     }
     text
 }
 
-fn restored(access: &RestoredAccess) -> String {
+fn line(access: &AccessItem) -> String {
     let (role, resource) = (label(&access.role), label(&access.resource));
     let what = if access.privileges.is_empty() {
         format!("membership in {resource}")

@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 
 use self::load_error::LoadError;
 use super::resources::{FolderFilter, list_kind};
-use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
+use crate::api::{Caller, ClientRequest, LoadPurpose, escape_segment, parse_response};
 use crate::config::settings::replace_private_file;
 use crate::routes::lookup;
 use crate::session::Session;
@@ -48,7 +48,7 @@ displayed only once.")]
     ///
     /// Whatever was loaded into the branch and is missing from the file is deleted, including secret values, and the
     /// roles and permits that commands have added. Revoked access is restored if the file declares it. On a terminal,
-    /// the command asks before it does either. Use --dry-run to preview the changes, and `conclave undo` to revert them.
+    /// the command names these changes and asks before it applies them. Use --dry-run to preview the changes, and `conclave undo` to revert them.
     Replace(PolicyReplaceArgs),
     /// List the policy branches that are visible to you.
     List(FolderFilter),
@@ -229,8 +229,9 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
     };
     let send = async |dry_run| {
         let label = format!("{} policy '{branch}'", if dry_run { "Checking" } else { "Loading" });
+        let purpose = if dry_run { LoadPurpose::DryRun } else { LoadPurpose::ApplyAndReport };
         let request =
-            session.api.load_policy(&session.token, method.clone(), &branch, text.clone(), dry_run);
+            session.api.load_policy(&session.token, method.clone(), &branch, text.clone(), purpose);
         progress::while_waiting(&label, request).await
     };
     let is_summary =
