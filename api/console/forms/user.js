@@ -12,7 +12,7 @@ import { useReauthentication } from './reauthentication.js';
 /**
  * @typedef {{items: KnownSecret[], deleted_variables?: KnownSecret[], untraced_variables?: KnownSecret[],
  *   omits_copies?: boolean, users_to_verify: string[], roles_to_review?: string[],
- *   authenticators_to_review?: string[], next: number | null, has_gaps: boolean, late_members?: number, audited_since: string | null}} OffboardingPage
+ *   authenticators_to_review?: string[], webhooks_to_replace?: string[], next: number | null, has_gaps: boolean, late_members?: number, audited_since: string | null}} OffboardingPage
  */
 
 /** In the order of rotation. */
@@ -109,9 +109,10 @@ async function loadReport(name, signal) {
     users: all((page) => page.users_to_verify),
     roles: all((page) => page.roles_to_review),
     authenticators: all((page) => page.authenticators_to_review),
+    webhooks: all((page) => page.webhooks_to_replace),
     doubts: [
       pages.some((page) => page.audited_since !== null) && 'older audit records have been deleted',
-      pages.some((page) => page.has_gaps) && 'a node has lost audit records',
+      pages.some((page) => page.has_gaps) && 'audit records may have been lost',
       pages.some((page) => page.late_members) && 'the audit records of a cluster member may not have arrived',
       pages.some((page) => page.omits_copies) && 'finding copies requires the update privilege on the root policy',
     ].filter(Boolean),
@@ -128,7 +129,7 @@ export function Offboarding({ name }) {
   /** @param {KnownSecret} item */
   const cells = ({ kind, id, seen_at }) => [h(IdLink, { id }), KINDS[kind], h(Time, { at: seen_at, isRelative: true })];
   /** @param {Awaited<ReturnType<typeof loadReport>>} report */
-  const show = ({ items, deleted, untraced, users, roles, authenticators, doubts }) => html`
+  const show = ({ items, deleted, untraced, users, roles, authenticators, webhooks, doubts }) => html`
     ${doubts.map((cause) => html`<p class="callout warn">This list may be incomplete, because ${cause}.</p>`)}
     ${items.length > 0
       ? html`<p>These secrets have not changed since this user saw them.</p>${table('Secrets to rotate', ['Name', 'Secret', 'Last seen'], some, cells)} ${more}`
@@ -137,6 +138,7 @@ export function Offboarding({ name }) {
     ${review(untraced, 'The values that this user saw in these variables are no longer stored, so they cannot be compared. Confirm that the current values differ, and rotate any copies.')}
     ${review(users, 'This user could also have set the passwords of these users. Confirm that each belongs to a colleague who has chosen the password.')}
     ${review(roles, 'This user issued or reset the current credentials of these roles. Replace each API key and password, or disable the role.')}
-    ${review(authenticators, 'This user could configure these authenticators. Confirm that each trusts only your own provider or directory.')}`;
+    ${review(authenticators, 'This user could configure these authenticators. Confirm that each trusts only your own provider or directory.')}
+    ${review(webhooks, 'This user chose where the access requests for these groups are sent. Replace or delete each webhook.')}`;
   return h(Card, { title: 'Secrets to rotate', isWide: true }, shown({ from: found, show }), h(Command, { text: `conclave user offboard ${quoted(name)}` }));
 }

@@ -6,6 +6,7 @@ use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::filters::MOVE_SUBJECT;
 use conclave_api_types::ids::TypedId;
 use conclave_api_types::journal::{RowAttributes, RowDifference};
 use conclave_api_types::undo::{SecretAction, SecretChange};
@@ -71,10 +72,7 @@ pub(crate) fn move_events(user: &str, from: &ResourceId, to: &ResourceId) -> [Au
     let messages =
         || ["moved", "tried to move"].map(|verb| format!("{user} {verb} {from} to {to}"));
     let mut moved = secret_event(user, "move", from, messages());
-    // The constant lets one lookup in the audit index find all moves.
-    moved
-        .subject
-        .extend([("to".into(), to.to_text()), ("event".into(), "secret-moved".to_owned())]);
+    moved.subject.extend([("to".into(), to.to_text()), ("event".into(), MOVE_SUBJECT.to_owned())]);
     [moved, secret_event(user, "update", to, messages())]
 }
 

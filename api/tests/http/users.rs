@@ -1,5 +1,7 @@
 //! Invitations, disabled users and hosts, and the list of what a leaver has seen.
 
+use conclave_api_core::ports::Clock;
+use conclave_api_core::wire::time::milliseconds;
 use std::time::Duration;
 
 use conclave_domain::model::command::{Actor, Command};
@@ -464,6 +466,26 @@ async fn report_says_when_records_have_not_reached_the_trail() {
     assert_eq!((&page["items"], &page["late_members"]), (&json!([]), &json!(1)));
     assert_eq!(page["has_gaps"], false);
     server.refound(1);
+    assert_eq!(report_for(&server, "admin").await["has_gaps"], true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn report_has_gaps_if_an_unreachable_member_was_removed_in_the_users_time() {
+    let server = TestServer::new();
+    let remove = |reachable: &str| {
+        let record = json!({
+            "at": milliseconds(server.clock.now()), "request_id": "r", "priority": 86,
+            "msgid": "cluster", "operation": "remove-member", "result": "success", "user": null,
+            "subject": {"reachable": reachable}, "client_ip": "::1", "message": "m",
+        });
+        server.append_audit_records(&[record.to_string()]);
+    };
+    remove("false");
+    server.clock.advance(std::time::Duration::from_mins(1));
+    server.load_policy("demo", POLICY).await;
+    remove("true");
+    assert_eq!(report_for(&server, "admin").await["has_gaps"], false);
+    remove("false");
     assert_eq!(report_for(&server, "admin").await["has_gaps"], true);
 }
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The results that an audit record can have.
 pub const RESULTS: [&str; 2] = ["success", "failure"];
+/// A subject of the record of every move, by which the index finds them all.
+pub const MOVE_SUBJECT: &str = "secret-moved";
 
 /// Selects audit records. Absent fields match everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

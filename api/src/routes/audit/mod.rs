@@ -3,6 +3,7 @@
 mod arrival;
 pub(crate) mod history;
 pub(crate) mod list;
+mod losses;
 mod moves;
 pub(crate) mod offboarding;
 mod predecessor;

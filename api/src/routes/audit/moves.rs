@@ -8,14 +8,12 @@ use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
+use conclave_api_types::filters::MOVE_SUBJECT;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{AccountName, Id};
 use conclave_domain::types::time::Timestamp;
 use conclave_storage::View;
 use conclave_storage::audit::Order;
-
-/// A subject of the record of every move, by which the index finds them all.
-const EVENT: &str = "secret-moved";
 
 #[derive(Clone, Default)]
 pub(super) struct Moves {
@@ -33,7 +31,7 @@ impl Moves {
         since: Timestamp,
         budget: Budget<'_>,
     ) -> Result<Self, ApiError> {
-        let (subject, since) = (Some(EVENT.to_owned()), Some(milliseconds(since)));
+        let (subject, since) = (Some(MOVE_SUBJECT.to_owned()), Some(milliseconds(since)));
         let filter = AuditFilter { subject, since, ..AuditFilter::default() };
         let (mut moves, mut numbers) = (Self::default(), 0..u64::MAX);
         while !numbers.is_empty() {

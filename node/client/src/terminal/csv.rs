@@ -22,10 +22,36 @@ pub(crate) fn print_csv(rows: &[Vec<String>]) -> Result<(), Failure> {
     print_bytes(document.as_bytes())
 }
 
-/// A leading apostrophe keeps a spreadsheet from evaluating the cell as a formula.
+/// An apostrophe keeps a spreadsheet from evaluating text as a formula. One that expects another delimiter ignores the
+/// quotes, and so begins a cell after each semicolon, tab and line break.
 fn cell(text: &str) -> String {
-    let trimmed = text.trim_start_matches(|c: char| c.is_whitespace() || c == BYTE_ORDER_MARK);
-    let is_formula =
-        text.starts_with(['\t', '\r', '\n']) || trimmed.starts_with(['=', '+', '-', '@']);
-    format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\""))
+    let is_blank = |c: char| c.is_whitespace() || [BYTE_ORDER_MARK, '"'].contains(&c);
+    let mut cell = String::from('"');
+    for (number, part) in text.split_inclusive([';', '\t', '\r', '\n']).enumerate() {
+        if part.trim_start_matches(is_blank).starts_with(['=', '+', '-', '@'])
+            || number == 0 && part.starts_with(['\t', '\r', '\n'])
+        {
+            cell.push('\'');
+        }
+        cell.push_str(&part.replace('"', "\"\""));
+    }
+    cell + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_delimiter_makes_a_formula_of_text() {
+        for (text, written) in [
+            (" =1", "' =1"),
+            ("a;=1", "a;'=1"),
+            ("a\n\"@b", "a\n'\"\"@b"),
+            ("\tx", "'\tx"),
+            ("a-b; c", "a-b; c"),
+        ] {
+            assert_eq!(cell(text), format!("\"{written}\""));
+        }
+    }
 }

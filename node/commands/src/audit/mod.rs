@@ -1,6 +1,7 @@
 //! `conclave audit …`: verifies, exports and resends the audit chain of a node.
 //! `verify --file` checks exports and archives without a node.
 
+mod moves;
 mod query;
 
 use std::fs::File;

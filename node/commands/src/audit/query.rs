@@ -1,6 +1,6 @@
 //! `conclave audit query` and `conclave audit tail`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, stdout};
 
 use clap::Args;
@@ -14,6 +14,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_operations::audit_terms;
 use serde_json::Value;
 
+use super::moves;
 use crate::connection::Connection;
 use crate::connection::config_arg::ConfigArg;
 use crate::search::{Newest, TimeRange, check_folders, note_widening, parse_id, suggest_folder};
@@ -98,7 +99,7 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         hide_page_views: args.hide_page_views,
     };
     let names = node_names(&mut connection, output).await;
-    let mut shown = 0;
+    let (mut shown, mut former_ids) = (0, BTreeSet::new());
     loop {
         let search = Box::pin(next_matches(&mut connection, filter.clone()));
         let page = while_waiting("Searching the audit trail", search).await;
@@ -108,6 +109,7 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         let page = page?;
         if filter.from == 0 {
             note_widening(filter.subject.as_deref(), filter.user.as_deref(), page.has_folder);
+            former_ids = moves::former_ids(&mut connection, &filter, page.has_folder).await?;
         }
         if page.has_expired {
             print_note(
@@ -121,6 +123,7 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
                     "Output truncated to the oldest matching records (--limit {limit}). Use \
                      --limit 0 to show all records, or narrow the search with --since."
                 ));
+                moves::note(&former_ids);
                 return Ok(());
             }
             show(record, &names, output)?;
@@ -138,6 +141,7 @@ pub(crate) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
             );
         }
     }
+    moves::note(&former_ids);
     Ok(())
 }
 

@@ -253,7 +253,11 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
     })?;
     let event = ClusterAuditEvent {
         operation: "remove-dead",
-        subject: vec![("node", dead.id.to_string()), ("name", dead.name.clone())],
+        subject: vec![
+            ("node", dead.id.to_string()),
+            ("name", dead.name.clone()),
+            ("reachable", "false".to_owned()),
+        ],
         client_ip: String::new(),
         message: format!(
             "{} (node {}) was removed: it was unreachable from the leader for {} s",

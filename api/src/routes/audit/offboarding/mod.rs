@@ -24,12 +24,13 @@ use conclave_domain::model::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{Id, ResourceKind, RoleId};
-use conclave_domain::types::time::{LogIndex, Timestamp};
+use conclave_domain::types::time::Timestamp;
 use conclave_storage::audit::Order;
 use conclave_storage::{StorageError, View};
 
 use self::values::{Sighting, Values, is_public_setting};
 use super::arrival::late_members;
+use super::losses::may_have_lost_records;
 use super::moves::Moves;
 use super::predecessor::first_own_record;
 use super::request;
@@ -76,7 +77,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 group.account() == user.account() || is_visible(state, subject, group)
             });
             page.webhooks_to_replace = groups.map(Id::to_text).collect();
-            page.has_gaps |= predates_timeline(view, &user).map_err(unreadable)?;
+            let created_at = state.resource(&user).map(|row| row.created_at).unwrap_or_default();
+            page.has_gaps |= may_have_lost_records(view, created_at, budget)?;
         }
         for (factory, tokens) in &trail.tokens {
             for (host, at) in leaver.enrolled_hosts(factory, tokens, budget)? {
@@ -99,15 +101,6 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         Ok(ApiResponse::json(&page))
     });
     page.await
-}
-
-/// Whether the user may have existed before the last restore, recovery or promotion, which can lose the newest records.
-fn predates_timeline(view: &View<'_>, user: &RoleId) -> Result<bool, StorageError> {
-    let start = view.state.retention().map_or(0, |row| row.timeline_start.0);
-    let Some(before) = start.checked_sub(1) else { return Ok(false) };
-    let began_at = view.journal().next_in_history(LogIndex(before))?.map(|(_, at)| at);
-    let created_at = view.state.resource(user).map(|row| row.created_at);
-    Ok(created_at.zip(began_at).is_none_or(|(created_at, began_at)| created_at <= began_at))
 }
 
 /// The variables, and all names to which they have been moved since the user saw them.

@@ -18,12 +18,11 @@ use conclave_domain::types::time::Timestamp;
 use conclave_storage::{StorageError, View};
 
 use super::evidence::{self, Unnamed, Usage, is_login, is_success};
+use crate::routes::audit::losses::may_lose_records;
 use crate::routes::audit::moves::Moves;
 
 /// Most records that one request reads.
 const SECTION_RECORDS: u64 = 50_000;
-/// Operations after which the latest records of a member, or of the whole cluster, can be missing without a gap record.
-const LOSSES: [&str; 5] = ["promote-site", "recover", "remove-dead", "remove-member", "restore"];
 /// An estimate of the memory for a role or a resource.
 const ENTRY_BYTES: usize = 400;
 
@@ -283,13 +282,6 @@ impl Trail {
         }
         self.activities.get_mut(role).filter(|activity| activity.created_at.as_str() <= at)
     }
-}
-
-fn may_lose_records(record: &StoredRecord) -> bool {
-    record.msgid == "cluster"
-        && is_success(record)
-        && LOSSES.contains(&record.operation.as_str())
-        && record.field("reachable") != Some("true")
 }
 
 impl Cacheable for Trail {

@@ -15,10 +15,12 @@ use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::args::times;
 use crate::session::Session;
 use crate::terminal::csv::print_csv;
-use crate::terminal::output::{OutputFormat, print_note, with_hint};
+use crate::terminal::output::{OutputFormat, print_note};
 use crate::terminal::progress::Progress;
 
 const PERIOD_MAX: Duration = Duration::from_hours(3650 * 24);
+/// Each node behind the address reads the trail once, and again if other requests have displaced its progress.
+const STARTS_MAX: usize = 50;
 
 /// Arguments of `review`.
 #[derive(Debug, Args)]
@@ -86,11 +88,19 @@ async fn read_all(period: Duration) -> Result<ReviewPage, Failure> {
     let request =
         ClientRequest::new(Method::GET, path).query("unused_for", &period.as_secs().to_string());
     let (mut review, mut progress) = (ReviewPage::default(), None);
+    let (mut first_section, mut starts) = (None, 0);
     loop {
         session.renew().await?;
         let request = request.clone().query_opt("cursor", review.next.as_ref());
         let response = session.api.send(Caller::Token(&session.token), request).await?;
         let mut page: ReviewPage = parse_response(&response.success().map_err(explain)?)?;
+        let is_start = page.records_read <= *first_section.get_or_insert(page.records_read);
+        starts += usize::from(is_start && page.records_read < page.record_count);
+        if starts > STARTS_MAX {
+            let message = "the server keeps discarding the progress of the review; try again when no \
+                           other review is running";
+            return Err(Failure::new(Exit::Unavailable, message));
+        }
         if page.records_read < page.record_count || progress.is_some() {
             let count = |records: u64| usize::try_from(records).unwrap_or(usize::MAX);
             // Another node behind the same address may not have read as far.
@@ -112,9 +122,9 @@ async fn read_all(period: Duration) -> Result<ReviewPage, Failure> {
 
 fn explain(failure: Failure) -> Failure {
     if matches!(failure.exit, Exit::Forbidden | Exit::NotFound) {
-        let hint = "A review requires the read privilege on webservice:conjur/audit, and a server of \
-                    release 0.3.0 or later.";
-        with_hint(&failure, hint)
+        let message = "you lack the read privilege on webservice:conjur/audit, or the server is older \
+                       than release 0.3.0; ask an administrator to grant the privilege";
+        Failure::new(failure.exit, message)
     } else {
         failure
     }
@@ -122,7 +132,8 @@ fn explain(failure: Failure) -> Failure {
 
 fn notes(review: &ReviewPage) -> Text {
     let ReviewPage { since, complete_since, late_members, .. } = review;
-    let mut notes = vec![format!("Showing the permits that have not been used since {since}.")];
+    let mut notes =
+        vec![format!("A permit counts as unused if it has not been used since {since}.")];
     if complete_since > since {
         notes.push(format!(
             "Warning: the audit trail is complete only since {complete_since}, so no permit is reported as \

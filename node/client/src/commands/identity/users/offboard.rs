@@ -68,7 +68,7 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
     }
     if report.has_gaps {
         print_note(
-            "Warning: the list may be incomplete, because a node has lost audit records, or the cluster was restored or promoted.",
+            "Warning: the list may be incomplete, because a node has lost audit records or was removed while it was unreachable, or the cluster was restored or promoted.",
         );
     }
     if report.late_members > 0 {
@@ -195,10 +195,10 @@ fn text(user: &Id, report: &OffboardingPage) -> Text {
     let row = |KnownSecret { kind, id, seen_at }: &KnownSecret| {
         let name = without_account(id).split_once(':').map_or(id.as_str(), |(_, name)| name);
         let (what, command) = match kind {
-            Kind::HostFactoryToken => ("host-factory-token", "resource show host_factory:"),
-            Kind::SecretId => ("secret-id", "host secret-id list "),
+            Kind::HostFactoryToken => ("host-factory-token", "policy resource show host_factory:"),
+            Kind::SecretId => ("secret-id", "app secret-id list "),
             Kind::UserApiKey => ("user-api-key", "user rotate-api-key "),
-            Kind::HostApiKey => ("host-api-key", "host rotate-api-key "),
+            Kind::HostApiKey => ("host-api-key", "app rotate-api-key "),
             Kind::Variable => ("variable", "secret set "),
         };
         let command = format!("conclave {command}{}", shell_word(name));
