@@ -27,7 +27,7 @@ pub enum ProposeError {
     /// The other site may be accepting writes. Retry when it is reachable again.
     #[error(
         "writes are suspended because the other site may have been promoted; the command was not \
-         applied. Check `conclave site status`"
+         applied. Check `conclave cluster site status`"
     )]
     WritesSuspended,
     /// The command conflicts with a staged change that is about to be committed, or it commits a change that must be

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// What to do about a data directory that must not be used any more; the other members have all its data.
 const REBUILD: &str = "rebuild this node from the other members: stop it, move its data directory aside, run `conclave \
  cluster seed --replace NAME --name NAME --role ROLE --out FILE` on another voter, and run `conclave cluster \
- join --seed FILE` here. If there are no other members, run `conclave restore` with a backup";
+ join --seed FILE` here. If there are no other members, run `conclave backup restore` with a backup";
 
 /// A storage error. After an error the caller must stop using the store that returned it.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ pub enum StorageError {
     /// The state is damaged, and no other voter has a copy.
     #[error(
         "{0}. No other voter has a copy, so the files have been kept. Check the disk, move the data \
-         directory aside, and run `conclave restore` with a backup. If the cluster has a follower, \
+         directory aside, and run `conclave backup restore` with a backup. If the cluster has a follower, \
          `conclave cluster recover` on that follower keeps more recent data"
     )]
     OnlyCopyDamaged(String),

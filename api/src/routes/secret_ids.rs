@@ -146,7 +146,7 @@ async fn read_registration(
         if !(SECRET_ID_CHARS_MIN..=SECRET_ID_CHARS_MAX).contains(&length) {
             return Err(ApiError::InvalidArgument(format!(
                 "secret ID number {} must have {SECRET_ID_CHARS_MIN} to {SECRET_ID_CHARS_MAX} \
-                 characters, got {length}; give the application a new one from `conclave host \
+                 characters, got {length}; give the application a new one from `conclave app \
                  secret-id add HOST --generate`",
                 at + 1
             )));

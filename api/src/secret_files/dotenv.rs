@@ -9,6 +9,8 @@ use super::entry::{
 };
 use super::expansion::{self, Expansion};
 
+/// How a shell writes an apostrophe within single quotes.
+const SHELL_APOSTROPHE: &str = r"'\''";
 const QUOTES: [char; 3] = ['"', '\'', '`'];
 
 pub(super) fn parse(text: &str, expands: bool) -> Result<Entries, FileError> {
@@ -99,16 +101,33 @@ fn value<'a>(
         let (source, after) = split_line(source);
         return Ok((unquoted(line, source, expansion)?, after));
     };
-    let (inside, mut is_escaped) = (&start[1..], false);
-    let end = inside.find(|c: char| {
-        let is_end = c == quote && !is_escaped;
-        is_escaped = quote == '"' && c == '\\' && !is_escaped;
-        is_end
-    });
-    let (end, after) = end
+    let inside = &start[1..];
+    let (end, after) = closing_quote(inside, quote)
         .and_then(|end| Some((end, skip_comment(&inside[end + 1..])?)))
         .ok_or("the closing quote is missing or is followed by other text")?;
     Ok((quoted(line, quote, &inside[..end], expansion)?, after))
+}
+
+fn closing_quote(inside: &str, quote: char) -> Option<usize> {
+    let mut characters = inside.char_indices();
+    while let Some((at, c)) = characters.next() {
+        if quote == '\'' && inside[at..].starts_with(SHELL_APOSTROPHE) {
+            characters.nth(SHELL_APOSTROPHE.len() - 2);
+        } else if quote == '"' && c == '\\' {
+            characters.next();
+        } else if c == quote {
+            return Some(at);
+        }
+    }
+    None
+}
+
+fn with_apostrophes(raw: &str) -> Zeroizing<String> {
+    let mut value = Zeroizing::new(String::with_capacity(raw.len()));
+    for (number, part) in raw.split(SHELL_APOSTROPHE).enumerate() {
+        value.extend([if number == 0 { "" } else { "'" }, part]);
+    }
+    value
 }
 
 fn quoted(
@@ -120,9 +139,12 @@ fn quoted(
     let (value, note) = match quote {
         '"' => interpret(raw, unescape, expansion)?,
         '`' => (verbatim(raw), Some("Commands are not expanded.")),
-        _ => (verbatim(raw), None),
+        _ => (with_apostrophes(raw), None),
     };
-    let spans = format!("The value spans {} lines.", raw.split('\n').count());
+    let spans = format!(
+        "The value spans {} lines, which are joined with line feeds.",
+        raw.split('\n').count()
+    );
     let warnings = [
         (quote == '"' && unescape(raw).len() != raw.len(), ESCAPES),
         (raw.contains('\n'), spans.as_str()),

@@ -51,11 +51,12 @@ impl<'a> TypedId<'a> {
     /// Refuses a pattern. A full ID is literal, and so is the name of a wildcard certificate.
     pub fn refuse_wildcard(&self) -> Result<(), String> {
         let name = Scope::split(self.name).0;
-        match name.split_once('*').filter(|_| self.account.is_none() && !name.starts_with("*.")) {
+        let is_pattern = name.split('/').any(|part| part.trim_start_matches("*.").contains('*'));
+        match name.split_once('*').filter(|_| self.account.is_none() && is_pattern) {
             None => Ok(()),
             Some((before, _)) => Err(format!(
-                "wildcards are not supported; for everything in a folder, end its path with a \
-                 slash, as in {}/",
+                "wildcards are not supported. If the asterisk is part of a name, specify \
+                 ACCOUNT:KIND:ID. For everything in a folder, end its path with a slash, as in {}/",
                 before.rsplit_once('/').map_or("shop/prod", |(folder, _)| folder)
             )),
         }

@@ -205,7 +205,7 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     if let Ok(set) = NodeDir::new(&config.node.data).recovery_set() {
         print_note(format_args!(
             "This node has the recovery shares of the set {}. If it has missed their replacement, run `conclave \
-             keys recovery create` after the recovery.",
+             cluster keys recovery create` after the recovery.",
             set.id()
         ));
     }

@@ -139,6 +139,7 @@ async fn replacement_names_what_it_deletes_and_restores_and_asks_on_a_terminal()
     );
     assert_eq!(column(restored, "privileges"), json!([["execute", "read"], []]));
     assert!(restored[0]["removed_by"].is_u64());
+    assert_eq!(impact["removed_access"], json!([]));
 
     let names = |text: &str| {
         let parts =
@@ -177,4 +178,30 @@ async fn replacement_names_what_it_deletes_and_restores_and_asks_on_a_terminal()
         load.send().await.assert_status(StatusCode::CREATED);
     }
     assert!(ok("revoke shop/staff shop/prod/").await.stderr.contains("may declare"));
+}
+
+#[tokio::test]
+async fn every_load_of_a_file_names_what_it_restores() {
+    let cluster = DevCluster::start().await;
+    let ok = async |line: &str| run(&cluster, line, 0).await;
+    cluster.admin().await.load_policy("- !policy shop").await;
+    cluster.write("shop.yml", FILE);
+    ok("policy load shop shop.yml").await;
+    for verb in ["load", "update"] {
+        ok("revoke shop/staff shop/prod/").await;
+        ok("app disable host/shop/old").await;
+        ok("app delete host/shop/old").await;
+        let impact =
+            run_json(&cluster, &format!("policy {verb} shop shop.yml")).await["impact"].take();
+        assert_eq!(impact["restored_roles"], json!(["dev:host:shop/old"]));
+        assert_eq!(
+            column(&impact["restored_access"], "resource"),
+            json!(["dev:folder:shop/prod", "dev:group:shop/staff"])
+        );
+    }
+    assert_eq!(run_json(&cluster, "policy load shop shop.yml").await["impact"], Value::Null);
+
+    ok("grant shop/old shop/dev/").await;
+    let impact = run_json(&cluster, "policy replace shop shop.yml").await["impact"].take();
+    assert_eq!(column(&impact["removed_access"], "resource"), json!(["dev:folder:shop/dev"]));
 }

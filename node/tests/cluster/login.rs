@@ -21,7 +21,10 @@ fn parse(output: &Output) -> Value {
 async fn usage_errors_suggest_a_remedy_and_never_repeat_a_value() {
     let home = tempfile::tempdir().unwrap();
     for (line, hint) in [
-        ("secret set id hunter2", "--value="),
+        ("secret set id my hunter2", "--value="),
+        ("secret set hunter2 shop/KEY", "before the value"),
+        ("secret set id ./hunter2.pem", "--file"),
+        ("review --output csv", "--format"),
         ("--output json variable create id --hunter2", "--value="),
         ("secrets export shop -o .env", "use --out"),
         ("get shop/KEY", "`conclave secret get`"),

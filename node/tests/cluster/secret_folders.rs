@@ -293,6 +293,50 @@ async fn imports_copies_and_moves_are_each_undone_by_one_command() {
 }
 
 #[tokio::test]
+async fn results_say_what_a_move_or_an_undo_leaves_behind() {
+    let cluster = DevCluster::start().await;
+    let (admin, dev) = Shell::open(&cluster).await;
+    dev.pipe("A=1\nB=2", "secret import - shop/dev").await.assert_success();
+    dev.ok("secret move shop/dev/A shop/dev/X").await;
+    dev.ok("secret move shop/dev/X shop/dev/sub/C").await;
+    let query = async |id: &str| {
+        let node = cluster.leader().await;
+        node.operator_cli(&["audit", "query", id, "--operation", "read"]).await.stderr
+    };
+    let earlier = "dev:variable:shop/dev/A";
+    wait_until("the move is recorded", async || query("shop/dev/sub/C").await.contains(earlier))
+        .await;
+    assert!(query("shop/dev/sub/").await.contains(earlier));
+    assert!(query("shop/dev/sub").await.contains(earlier));
+    assert!(!query("shop/dev/").await.contains(earlier));
+
+    admin.ok("group create readers").await;
+    admin.ok("grant readers shop/dev/B --read").await;
+    let deleted = dev.pipe("", "secret delete shop/dev/B").await;
+    assert!(deleted.stderr.contains("also deletes the permits"), "{}", deleted.stderr);
+    let undo = deleted.stderr.split_once("run: conclave ").unwrap().1.trim();
+    assert!(dev.ok(undo).await.contains(&format!("privileges to run: conclave {undo}")));
+    assert!(!admin.ok("access shop/dev/B").await.contains("readers"));
+    admin.ok(undo).await;
+    assert!(admin.ok("access shop/dev/B").await.contains("readers"));
+    assert!(dev.error("undo 999999 --show", Exit::NotFound).await.contains("change 999999"));
+}
+
+#[tokio::test]
+async fn unusual_names_and_values_can_be_listed_and_imported_again() {
+    let cluster = DevCluster::start().await;
+    let (admin, _) = Shell::open(&cluster).await;
+    admin.ok("secret create tls/*.example.com/KEY it's").await;
+    admin.ok("secret create tls/a*b/KEY x").await;
+    assert!(admin.ok("secret list tls/*.example.com").await.contains("KEY"));
+    admin.error("secret list tls/a*b", Exit::Usage).await;
+    assert!(admin.ok("secret list dev:folder:tls/a*b").await.contains("KEY"));
+    let file = admin.ok("secret export dev:folder:tls/*.example.com --format shell").await;
+    admin.pipe(&file, "secret import - copy").await.assert_success();
+    assert_eq!(admin.ok("secret get copy/KEY").await, "it's");
+}
+
+#[tokio::test]
 async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
     let cluster = DevCluster::start().await;
     let (admin, dev) = Shell::open(&cluster).await;
@@ -320,12 +364,14 @@ async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
     for id in ["top", "conjur/deep/er", "shop/dev/DECLARED --branch root"] {
         assert!(admin.ok(&format!("secret create {id} -v x")).await.contains("in policy 'root'"));
     }
-    admin.error("secret set top --value=", Exit::Refused).await;
-    for (verb, id, option) in
-        [("set", "top", "--allow-empty"), ("create", "blank", ""), ("create", "shop/dev/BLANK", "")]
-    {
-        admin.error(&format!("secret {verb} {id}"), Exit::Usage).await;
-        admin.ok(format!("secret {verb} {id} --value= {option}").trim()).await;
+    for (verb, id, exit) in [
+        ("set", "top", Exit::Refused),
+        ("create", "blank", Exit::Usage),
+        ("create", "shop/dev/BLANK", Exit::Usage),
+    ] {
+        admin.error(&format!("secret {verb} {id}"), exit).await;
+        admin.error(&format!("secret {verb} {id} --value="), exit).await;
+        admin.ok(&format!("secret {verb} {id} --value= --allow-empty")).await;
         assert_eq!(admin.ok(&format!("secret get {id}")).await, "");
     }
     admin.ok("secret delete top").await;

@@ -131,6 +131,15 @@ async fn value_in_the_place_of_an_id_is_neither_sent_nor_printed() {
     for rest in ["NEXT=line", "# The end"] {
         pipe(rest, "secret create shop/DB=hunter3").await.assert_exit_code(Exit::Usage as i32);
     }
+    for arguments in
+        ["shop/DB=hunter3 B=2", "shop/DB=hunter3 x", "shop DB=hunter3", "shop/DB stdin"]
+    {
+        let output = pipe("", &format!("secret create {arguments}")).await;
+        output.assert_exit_code(Exit::Usage as i32);
+        assert!(!output.stderr.contains("hunter3"), "{}", output.stderr);
+    }
+    pipe("", "secret create shop/PADDED YQ==").await.assert_success();
+    assert_eq!(admin.secret("shop/PADDED").await, "YQ==");
     let output = pipe("NEXT=line", "secret set shop/DB=hunter3/x").await;
     output.assert_exit_code(Exit::NotFound as i32);
     assert!(!output.stderr.contains("hunter3"), "{}", output.stderr);

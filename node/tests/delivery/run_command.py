@@ -53,8 +53,8 @@ def environment_and_files_match_those_of_summon():
     put("summon", {"text": "it's \"ü\" <&> $HOME\\\n\tend", "empty": "", "encoded": "aGk="})
     app = Application((HERE / "summon/secrets.yml").read_text())
     provider = app.home / "provider"
-    provider.write_text('#!/bin/sh\n[ $# = 1 ] && exec conclave secret get "$1"\n'
-                        'while read -r id; do conclave secret get "$id" | base64 -w0; echo; done\n')
+    provider.write_text('#!/bin/sh\n[ $# = 1 ] && exec conclave variable get "$1"\n'
+                        'while read -r id; do conclave variable get "$id" | base64 -w0; echo; done\n')
     provider.chmod(0o700)
     files = "$0 $LITERAL_FILE $VARIABLE_FILE $REVERSED_FILE out/*"
     show = f"env | grep -v -e ^CONJUR_ -e ^SHLVL | sort; tail -n +1 {files}; stat -Lc %a out {files}; rm -r out"

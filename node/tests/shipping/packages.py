@@ -165,7 +165,7 @@ def removal_keeps_the_data(machine: Container) -> None:
 
 
 def secret_is_still_read(machine: Container) -> None:
-    assert until("the secret is read", lambda: machine.shell("conclave secret get demo/password")) == "s3cret"
+    assert until("the secret is read", lambda: machine.shell("conclave variable get demo/password")) == "s3cret"
 
 
 def dev_cluster_starts(machine: Container) -> None:

@@ -223,7 +223,7 @@ impl Cipher {
         if self.sealed.fetch_add(1, Ordering::Relaxed) >= SEALS_PER_GENERATION_MAX {
             let generation = self.generation;
             return Err(StorageError::Key(format!(
-                "data key {generation} has reached its limit: run `conclave keys rotate`"
+                "data key {generation} has reached its limit: run `conclave cluster keys rotate`"
             )));
         }
         let Some(key) = self.keys.get(&self.generation) else {

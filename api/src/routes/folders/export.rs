@@ -53,7 +53,10 @@ fn export(call: &mut RequestContext, folder: &ResourceId) -> Result<ApiResponse,
     if let Some((problem, keys)) =
         problems.iter().find(|(one, _)| one.omits_key() && !skips_unwritable)
     {
-        return Err(ApiError::Unprocessable(problem.explain(&first_names(keys.iter().copied()))));
+        return Err(ApiError::Unprocessable(format!(
+            "{}. To export only the other keys, specify --skip-unwritable",
+            problem.explain(&first_names(keys.iter().copied()))
+        )));
     }
     warnings.extend(problems.into_iter().map(|(problem, keys)| {
         let start = if problem.omits_key() { "some keys are omitted, because " } else { "" };

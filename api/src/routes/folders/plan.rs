@@ -170,6 +170,7 @@ impl Plan {
             folder_write::decide(state, caller, write)
                 .map_err(|rejection| refusal(&write.folder, rejection))?;
             self.warnings.extend(folder_write::warnings(state, caller, write));
+            self.warnings.extend(self.lost_permits(reader));
         }
         match listed(self.with_action(KeyAction::Conflict).map(|(_, key)| key.name.as_str())) {
             Some(names) if !is_dry_run => Err(ApiError::ValueExists(format!(
@@ -184,6 +185,22 @@ impl Plan {
                 Ok(())
             }
         }
+    }
+
+    /// Warns of deleted permits that the caller's own undo would leave out.
+    fn lost_permits(&self, reader: &Reader<'_>) -> Option<String> {
+        let has_foreign_permit = |id: &ResourceId| {
+            let mut policies =
+                reader.state.permissions(id).into_iter().filter_map(|(_, row)| row.policy);
+            policies.any(|policy| !reader.is_allowed("update", &policy))
+        };
+        let affected =
+            self.with_action(KeyAction::Deleted).filter(|(id, _)| has_foreign_permit(id));
+        let names = listed(affected.map(|(_, key)| key.name.as_str()))?;
+        Some(format!(
+            "Deleting {names} also deletes the permits that a policy declares on it. Only a role that can \
+             update that policy can restore them with an undo."
+        ))
     }
 
     fn record(&self, reader: &mut Reader<'_>, count_max: usize) {

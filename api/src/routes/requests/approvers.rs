@@ -32,8 +32,11 @@ pub(super) fn possible(
     if !request.is_pending(now) {
         return None;
     }
-    let roles = permitted_roles(state, "approve", &request.terms.key.group);
-    let of_kind = |kind| roles.iter().filter(move |role| role.kind() == kind);
+    let group = &request.terms.key.group;
+    let roles = permitted_roles(state, "approve", group);
+    let of_kind = |kind| {
+        roles.iter().filter(move |role| role.kind() == kind && role.account() == group.account())
+    };
     let mut candidates = of_kind(ResourceKind::User);
     let users = candidates
         .by_ref()

@@ -87,8 +87,8 @@ impl Problem {
                 "the dotenv library of Node.js ignores the names {names}; rename them, or use JSON"
             ),
             Self::Variable => format!(
-                "the values of {names} contain ${{NAME}}, which python-dotenv expands; import them \
-                 with --expand, or use JSON"
+                "the values of {names} contain ${{NAME}}, which python-dotenv expands; to keep them as they \
+                 are, use JSON"
             ),
             Self::Escapes => format!(
                 "the values of {names} need backslash escapes, which some dotenv libraries read \

@@ -158,7 +158,7 @@ pub(crate) fn path_prefix(text: &str) -> Result<String, String> {
     let id = TypedId::split(text);
     match id.kind.filter(|_| !text.starts_with('/')) {
         None => without_wildcard(text),
-        Some(ResourceKind::Folder) => without_wildcard(id.name),
+        Some(ResourceKind::Folder) => id.refuse_wildcard().map(|()| id.name.to_owned()),
         Some(_) => Err(format!(
             "expected a path without an account or kind, such as {:?}; if the colon is part of the \
              path, start the path with a slash",

@@ -127,6 +127,14 @@ pub(crate) async fn resolve(
     Ok(if is_literal { literal } else { full })
 }
 
+/// The name of a host that may be given by its login, `host/NAME`. If a host has that very name, it is meant.
+pub(crate) async fn host_name(text: &str) -> Result<&str, Failure> {
+    let Some(name) = text.strip_prefix("host/") else { return Ok(text) };
+    let session = Session::open().await?;
+    let literal = ids::literal(session.api.account(), ResourceKind::Host, text)?;
+    Ok(if is_visible(&session, &literal).await? { text } else { name })
+}
+
 /// Resolves a role. A name without a kind stands for the one visible user, application, group or layer that has it.
 pub(crate) async fn role(session: &Session, text: &str) -> Result<Id, Failure> {
     use ResourceKind::{Group, Host, Layer, User};

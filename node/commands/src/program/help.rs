@@ -41,6 +41,7 @@ Examples (a trailing slash means a folder and everything below it):
   conclave grant group:developers shop/dev/ --write
   conclave request create on-call --ttl 2h --reason INC-42
   conclave audit query shop/prod/ --operation read --since 7d
+  conclave review --format csv
   conclave policy load root policy.yml --dry-run";
 
 const SERVER_EXAMPLES: &str = "

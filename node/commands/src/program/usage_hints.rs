@@ -63,7 +63,9 @@ pub(crate) fn add(mut error: Error, definition: &Command, args: &[OsString]) -> 
     let rejected = error.get(ContextKind::InvalidArg).or(error.get(ContextKind::InvalidSubcommand));
     let rejected =
         if let Some(ContextValue::String(word)) = rejected { word.clone() } else { String::new() };
-    let has_out = command.get_arguments().any(|option| option.get_long() == Some("out"));
+    let has = |name| command.get_arguments().any(|option| option.get_long() == Some(name));
+    let (has_out, has_format) = (has("out"), has("format"));
+    let is_output = rejected.starts_with("--output ") || rejected.starts_with("-o ") && !has_out;
     let hints = match (error.kind(), &path[..]) {
         (ErrorKind::UnknownArgument, ["secret", "set" | "create"]) => {
             // The argument may be a secret, even if it looks like an option.
@@ -75,6 +77,9 @@ pub(crate) fn add(mut error: Error, definition: &Command, args: &[OsString]) -> 
         }
         (ErrorKind::UnknownArgument, ["group", "create"]) if !rejected.starts_with('-') => {
             vec!["to add a member, run `conclave group add-member GROUP ROLE`".into()]
+        }
+        (ErrorKind::InvalidValue, _) if has_format && is_output => {
+            vec!["for formats other than text and JSON, use --format".into()]
         }
         (ErrorKind::InvalidValue, _) if has_out && rejected.starts_with("-o ") => {
             vec!["to write to a file, use --out".into()]

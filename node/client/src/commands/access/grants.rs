@@ -30,6 +30,9 @@ pub struct PrivilegeArgs {
     /// By default, `grant` adds read and execute, and `revoke` removes every privilege that the role was granted.
     #[arg(short, long, value_delimiter = ',', value_parser = privilege)]
     privilege: Vec<String>,
+    /// Read access: read and execute.
+    #[arg(long, conflicts_with = "privilege")]
+    read: bool,
     /// Read and write access: read, execute and update, and on a folder also create.
     #[arg(short, long, conflicts_with = "privilege")]
     write: bool,
@@ -46,13 +49,13 @@ fn privilege(text: &str) -> Result<String, &'static str> {
 
 impl PrivilegeArgs {
     fn names_privileges(&self) -> bool {
-        self.write || !self.privilege.is_empty()
+        self.read || self.write || !self.privilege.is_empty()
     }
 
     async fn privileges(&self, session: &Session) -> Result<Privileges, Failure> {
         let resource = ids::resource_or_folder(session.api.account(), &self.secret)?;
         let role = lookup::role(session, &self.role).await?;
-        if !self.names_privileges() {
+        if !self.write && self.privilege.is_empty() {
             let names = READ_PRIVILEGES.map(str::to_owned).into();
             return Ok(Privileges { role, names, resource });
         }
@@ -77,6 +80,8 @@ impl PrivilegeArgs {
     fn command(&self, verb: &str, folder: &str) -> String {
         let privileges = if self.write {
             " --write".to_owned()
+        } else if self.read {
+            " --read".to_owned()
         } else if self.privilege.is_empty() {
             String::new()
         } else {

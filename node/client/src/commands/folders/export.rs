@@ -85,6 +85,10 @@ pub(crate) async fn export(args: ExportFolderArgs, output: OutputFormat) -> Resu
     let export: FolderExport =
         parse_response(&route::send(&session, &folder, request).await?.success()?)?;
     route::print_warnings(&export.warnings);
+    if export.count == 0 && args.skip_unwritable && !export.warnings.is_empty() {
+        let message = "nothing was exported, because all secrets were skipped; see the warnings";
+        return Err(Failure::new(Exit::Refused, message));
+    }
     if export.count == 0 {
         return Err(route::no_secrets(&folder));
     }

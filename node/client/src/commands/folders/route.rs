@@ -115,6 +115,10 @@ pub(crate) async fn result(
     if response.status == StatusCode::FORBIDDEN && lacks_write_access(session, folder).await {
         return Err(with_hint(&response.to_failure(), write_access_hint(session, folder).await));
     }
+    if !response.status.is_success() && response.to_failure().message.contains("unknown field") {
+        let hint = "The server runs an earlier release, which lacks an option that you specified.";
+        return Err(with_hint(&response.to_failure(), hint));
+    }
     let undo_index = response.undo_index;
     let FolderChangeResult { keys, warnings } = parse_response(&response.success()?)?;
     print_warnings(&warnings);

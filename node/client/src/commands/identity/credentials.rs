@@ -16,6 +16,7 @@ use crate::commands::login::session_key::is_session_key;
 use crate::config::netrc;
 use crate::config::settings::{PrivateFile, Settings};
 use crate::environment::ClientEnvironment;
+use crate::routes::lookup::host_name;
 use crate::session;
 use crate::terminal::input;
 use crate::terminal::output::{self, OutputFormat};
@@ -54,6 +55,9 @@ pub(crate) async fn rotate(
     let own_login = own_login(&settings, &api, &entry).await?;
     let me = id_of_login(api.account(), &own_login);
     let target = match args.id.as_ref().or(args.id_option.as_ref()) {
+        Some(id) if kind == "host" => {
+            FullId::parse(api.account(), Some(kind), host_name(id).await?)?
+        }
         Some(id) => FullId::parse(api.account(), Some(kind), id)?,
         None if me.kind == kind => me.clone(),
         None => {

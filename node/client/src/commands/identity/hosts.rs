@@ -7,6 +7,7 @@ use conclave_domain::types::id::ResourceKind;
 use super::credentials::{RotateArgs, rotate};
 use super::secret_ids::{self, SecretIdCommand};
 use super::users::disable;
+use crate::routes::lookup::host_name;
 use crate::terminal::output::OutputFormat;
 
 /// Manage hosts and their credentials.
@@ -35,17 +36,17 @@ pub struct HostArg {
     id: String,
 }
 
-/// `conclave host …`.
+/// `conclave app …`, and its earlier spelling `host`.
 ///
 /// # Errors
 /// When the server refuses.
 pub async fn host(command: HostCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         HostCommand::Disable(args) => {
-            disable::run(ResourceKind::Host, &args.id, true, output).await
+            disable::run(ResourceKind::Host, host_name(&args.id).await?, true, output).await
         }
         HostCommand::Enable(args) => {
-            disable::run(ResourceKind::Host, &args.id, false, output).await
+            disable::run(ResourceKind::Host, host_name(&args.id).await?, false, output).await
         }
         HostCommand::RotateApiKey(args) => rotate("host", args, output).await,
         HostCommand::SecretId(command) => secret_ids::run(command, output).await,

@@ -19,6 +19,7 @@ use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::args::ids::FullId;
 use crate::args::times;
 use crate::routes::dry_run;
+use crate::routes::lookup::host_name;
 use crate::session::Session;
 use crate::terminal::input;
 use crate::terminal::output::{self, OutputFormat, print_note};
@@ -72,8 +73,10 @@ pub struct SecretIdAddArgs {
 pub(crate) async fn run(command: SecretIdCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         SecretIdCommand::Add(args) => add(&args, output).await,
-        SecretIdCommand::List { host } => list(&host, output).await,
-        SecretIdCommand::Revoke { host, accessor } => revoke(&host, &accessor, output).await,
+        SecretIdCommand::List { host } => list(host_name(&host).await?, output).await,
+        SecretIdCommand::Revoke { host, accessor } => {
+            revoke(host_name(&host).await?, &accessor, output).await
+        }
     }
 }
 
@@ -92,7 +95,7 @@ async fn add(args: &SecretIdAddArgs, output: OutputFormat) -> Result<(), Failure
     serde_json::to_writer(&mut *body, &SecretIdRegistration { secret_ids, ttl })
         .context(Exit::Failed, "cannot encode the request")?;
     let session = Session::open().await?;
-    let request = request(&session, Method::POST, &args.host)?
+    let request = request(&session, Method::POST, host_name(&args.host).await?)?
         .body("application/json", body)
         .retry(Retry::WithIdempotencyKey);
     let response = session.api.send(Caller::Token(&session.token), request).await?;

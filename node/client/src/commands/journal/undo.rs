@@ -5,7 +5,7 @@ use conclave_api_types::journal::RowDifference;
 use conclave_api_types::undo::{
     SecretChange, TrashItem, UndoConflict, UndoDetails, UndoEntry, UndoList, UndoResult,
 };
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use reqwest::Method;
 use serde::Deserialize;
@@ -46,7 +46,17 @@ pub async fn undo(args: UndoArgs, output: OutputFormat) -> Result<(), Failure> {
         return list(&session, &path, args.limit as usize, output).await;
     };
     if args.show {
-        return show(&session, &format!("{path}/{index}"), output).await;
+        let shown = show(&session, &format!("{path}/{index}"), output).await;
+        return shown.map_err(|failure| {
+            if failure.exit != Exit::NotFound {
+                return failure;
+            }
+            let message = format!(
+                "change {index} does not exist, or is not visible to you; to list the changes, run \
+                 `conclave undo`"
+            );
+            Failure::new(Exit::NotFound, message)
+        });
     }
     let request = ClientRequest::new(Method::POST, format!("{path}/{index}"))
         .query_opt("dryRun", args.dry_run.then_some(true))
@@ -195,6 +205,11 @@ fn result_text(result: &UndoResult) -> Text {
         text = text.then("").then(format!(
             "Not reverted because they belong to other branches or accounts: {} more",
             result.skipped_hidden
+        ));
+    }
+    if result.skipped_hidden > 0 || result.skipped.iter().any(|row| row.reason == "forbidden") {
+        text = text.then(format!(
+            "To revert the remaining records, ask a role that has the privileges to run: conclave undo {entry}"
         ));
     }
     let lists = [

@@ -141,8 +141,8 @@ impl<'a> Keys<'a> {
             let variable = variable_name(&name, self.keeps_case);
             if let Some(other) = keys.get(&variable) {
                 let message = format!(
-                    "{path}/{} and {path}/{name} both map to {variable}; rename one, or use a \
-                     secrets.yml file",
+                    "{path}/{} and {path}/{name} both map to {variable}; rename one, use a \
+                     secrets.yml file, or add --keep-case if they differ only in case",
                     other.name
                 );
                 return Err(Failure::new(Exit::Configuration, message));

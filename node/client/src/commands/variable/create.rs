@@ -46,6 +46,13 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
         return Err(Failure::new(Exit::Usage, message));
     }
     warn_of_whitespace(id.identifier());
+    if id.identifier().split('/').any(str::is_empty) {
+        print_note(format_args!(
+            "Warning: the ID {:?} has an empty segment, so its folder cannot be copied or moved. If \
+             that is a mistake, correct it with `conclave secret move`.",
+            id.identifier()
+        ));
+    }
     if args.edit.print {
         if args.set.has_value() {
             print_note(format_args!(
@@ -67,7 +74,7 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
         if args.edit.is_preview() {
             return preview_declaration(&session, &args, &id, output).await;
         }
-        let version = store_first(&session, &id, &args.set.take_value()?).await?;
+        let version = store_first(&session, &id, &args.set.take_value(Exit::Usage)?).await?;
         return show_first_value(&id, version, output);
     }
     if args.edit.policy(&session)?.is_none()
@@ -81,7 +88,7 @@ pub(crate) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }
-    let value = args.set.take_value()?;
+    let value = args.set.take_value(Exit::Usage)?;
     load.apply(&session).await?;
     let version = store_first(&session, &id, &value).await?;
     output.show(&json!({ "id": id.identifier(), "created": true, "version": version }), || {
@@ -99,7 +106,7 @@ async fn add_to_folder(
     if args.edit.is_preview() {
         return key.preview_addition(session, args.description, output).await;
     }
-    let value = args.set.take_value()?;
+    let value = args.set.take_value(Exit::Usage)?;
     let added = key.add(session, &value, args.description).await?;
     let document = json!({ "id": id.identifier(), "created": true, "version": added.version });
     output.show(&document, || format!("Created {}", describe(id, added.version)))

@@ -34,9 +34,6 @@ pub struct UpdateArgs {
     /// Store the value only if this is still the current version. Use 0 for a secret that has no value yet.
     #[arg(long, value_name = "N")]
     if_version: Option<u32>,
-    /// Let `--value ''` replace an existing value.
-    #[arg(long, requires = "value")]
-    allow_empty: bool,
 }
 
 /// The ID and the value, for `secret set` and `secret create`.
@@ -45,6 +42,9 @@ pub(super) struct SetArgs {
     #[command(flatten)]
     pub(crate) id: RequiredId,
     /// Value to store. Arguments are visible in the process list, so prefer --file or the prompt.
+    #[arg(value_name = "VALUE", conflicts_with_all = ["value", "file", "generate"])]
+    argument: Option<String>,
+    /// Alternative to the VALUE argument.
     #[arg(short, long, conflicts_with = "file")]
     value: Option<String>,
     /// Read the value from this file (`-` for standard input), including any trailing newline.
@@ -53,6 +53,9 @@ pub(super) struct SetArgs {
     /// Generate a random value of 64 hexadecimal digits. The value is not printed.
     #[arg(short, long, conflicts_with_all = ["value", "file"])]
     generate: bool,
+    /// Accept a value that is empty, or consists of whitespace.
+    #[arg(long, conflicts_with = "generate")]
+    allow_empty: bool,
     /// The value from standard input, if it had to be read early.
     #[arg(skip)]
     piped: Option<PipedValue>,
@@ -75,6 +78,10 @@ impl SetArgs {
     /// Refuses `KEY=value` unless a value is provided too. It must precede all requests and messages that contain
     /// the ID, because nothing can be removed from the audit trail.
     pub(crate) fn refuse_assignment(&mut self) -> Result<(), Failure> {
+        if let Some(argument) = self.argument.take() {
+            self.check_argument(&argument)?;
+            self.value = Some(argument);
+        }
         if self.has_value() || !self.id.looks_like_assignment() {
             return Ok(());
         }
@@ -88,6 +95,34 @@ impl SetArgs {
         Err(assignment_failure())
     }
 
+    /// Refuses a second argument that may not be meant as the value. The message does not repeat it.
+    fn check_argument(&self, argument: &str) -> Result<(), Failure> {
+        if self.id.looks_like_assignment() {
+            return Err(assignment_failure());
+        }
+        let is_name = |text: &str| {
+            !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c))
+        };
+        let pair = argument.trim_end_matches('=').split_once('=');
+        let is_file = argument == "-"
+            || ["./", "../", "~/"].iter().any(|start| argument.starts_with(start))
+            || Path::new(argument.strip_prefix('@').unwrap_or(argument)).is_file();
+        let is_id = argument.contains('/') && argument.split('/').all(is_name);
+        let message = if pair.is_some_and(|(name, _)| is_name(name)) {
+            "the value has the form KEY=VALUE; put the key into the ID, as in FOLDER/KEY, or use \
+             --value to store this text"
+        } else if is_file {
+            "the value looks like the name of a file; use --file to store its contents, or --value \
+             to store the name"
+        } else if is_id && !self.id.text().contains('/') {
+            "the value looks like an ID; specify the ID before the value, or use --value to store \
+             this text"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Exit::Usage, message))
+    }
+
     /// The same for a new secret, whose ID cannot be looked up. In a loop over the lines of a file, standard input has
     /// the remaining assignments and comments.
     pub(crate) fn refuse_new_assignment(&mut self) -> Result<(), Failure> {
@@ -99,22 +134,18 @@ impl SetArgs {
         Ok(())
     }
 
-    pub(crate) fn take_value(&mut self) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        if let Some(PipedValue(value)) = self.piped.take() {
-            return Ok(value);
-        }
-        if self.generate {
-            return generate();
-        }
-        if let Some(value) = self.value.take() {
-            return Ok(Zeroizing::new(value.into_bytes()));
-        }
-        let value = self.read_input()?;
-        // The command that should have produced the value has probably failed.
-        if value.trim_ascii().is_empty() {
+    /// An empty value fails with `if_empty`, because it usually comes from an unset variable or a failed command.
+    pub(crate) fn take_value(&mut self, if_empty: Exit) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        let value = match (self.piped.take(), self.value.take()) {
+            (Some(PipedValue(value)), _) => value,
+            (None, Some(value)) => Zeroizing::new(value.into_bytes()),
+            (None, None) if self.generate => generate()?,
+            (None, None) => self.read_input()?,
+        };
+        if value.trim_ascii().is_empty() && !self.allow_empty {
             let message = "the value is empty; provide one with --value or --file, or use \
-                           --generate. To store an empty value, specify --value ''";
-            return Err(Failure::new(Exit::Usage, message));
+                           --generate. To store an empty value, add --allow-empty";
+            return Err(Failure::new(if_empty, message));
         }
         Ok(value)
     }
@@ -144,28 +175,17 @@ pub struct RestoreArgs {
 }
 
 pub(crate) async fn set(args: UpdateArgs, output: OutputFormat) -> Result<(), Failure> {
-    let UpdateArgs { set: mut args, if_version, allow_empty } = args;
+    let UpdateArgs { set: mut args, if_version } = args;
     args.refuse_assignment()?;
     // Standard input may have been meant for another command, such as the `read` of a loop.
     let may_be_assignment = args.piped.is_some();
-    let value = args.take_value()?;
+    let value = args.take_value(Exit::Refused)?;
     let session = Session::open().await?;
     if may_be_assignment && !is_listed(&session, args.id.text()).await? {
         let message = format!("the secret was not found. {ASSIGNMENT_REMEDY}");
         return Err(Failure::new(Exit::NotFound, message));
     }
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
-    // A shell variable that is not set must not erase a secret.
-    if value.trim_ascii().is_empty()
-        && !allow_empty
-        && current_version(&session, &id).await?.is_some()
-    {
-        let message = format!(
-            "the value is empty, and would replace that of {}; if that is intended, add --allow-empty",
-            id.identifier()
-        );
-        return Err(Failure::new(Exit::Refused, message));
-    }
     let (version, is_changed) = match if_version {
         Some(expected) => replace(&session, &id, expected, &value).await?,
         None => update(&session, &id, &value).await?,

@@ -181,7 +181,7 @@ fn explain(node: &RunningNode, error: &PromoteError) -> Failure {
         ),
         PromoteError::Interrupted => {
             let message = "the promotion was interrupted, and may still complete; check `conclave \
-                           site status`, and try again if no leader is elected";
+                           cluster site status`, and try again if no leader is elected";
             return Failure::new(Exit::Unavailable, message);
         }
     };

@@ -6,7 +6,7 @@ use conclave_common::text::Text;
 use conclave_domain::types::id::{Id, ResourceKind};
 use serde_json::{Value, json};
 
-use super::{not_found, noun, role_id};
+use super::{existing_role, not_found, noun};
 use crate::args::ids::{label, short};
 use crate::commands::policy::edits::{EditArgs, Load};
 use crate::commands::policy::load_warnings;
@@ -72,7 +72,7 @@ async fn run(
     let session = Session::open().await?;
     let (mut roles, mut records) = (Vec::new(), Vec::new());
     for name in &args.names {
-        let role = role_id(session.api.account(), kind, name)?;
+        let role = existing_role(&session, kind, name).await?;
         if !roles.contains(&role) {
             let found = lookup::resource(&session, &role).await?.ok_or_else(|| not_found(&role))?;
             records.push((role.clone(), found.policy));

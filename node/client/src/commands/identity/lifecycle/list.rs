@@ -37,7 +37,7 @@ pub(crate) async fn list(
     let parse = |text: &str| {
         ids::resource_or_folder(account, &format!("folder:{}", text.trim_matches('/')))
     };
-    let folder = args.folder.as_deref().map(parse).transpose()?;
+    let folder = args.folder.as_deref().filter(|text| *text != "/").map(parse).transpose()?;
     let path = folder.as_ref().map(|folder| folder.identifier().to_owned());
     // The name of a user ends with the path.
     let is_user = kind == ResourceKind::User;

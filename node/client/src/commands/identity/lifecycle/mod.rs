@@ -9,11 +9,19 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_domain::types::id::{Id, ResourceKind};
 
 use crate::args::ids;
+use crate::routes::lookup;
+use crate::session::Session;
 
 /// Parses the name of a role. An application can also be given by its login, `host/NAME`.
 pub(super) fn role_id(account: &str, kind: ResourceKind, name: &str) -> Result<Id, Failure> {
     let login = name.strip_prefix("host/").filter(|_| kind == ResourceKind::Host);
     ids::of_kind(account, kind, login.unwrap_or(name))
+}
+
+/// As [`role_id`], but an application whose name really begins with `host/` takes precedence.
+async fn existing_role(session: &Session, kind: ResourceKind, name: &str) -> Result<Id, Failure> {
+    let name = if kind == ResourceKind::Host { lookup::host_name(name).await? } else { name };
+    ids::of_kind(session.api.account(), kind, name)
 }
 
 /// The word for a kind of role in messages.

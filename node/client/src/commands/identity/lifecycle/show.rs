@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
 use super::record::{Document, Record};
-use super::{not_found, role_id};
+use super::{existing_role, not_found};
 use crate::api::ClientRequest;
 use crate::args::ids::{label, short};
 use crate::routes::{dry_run, lookup};
@@ -48,7 +48,7 @@ pub(crate) async fn show(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let id = role_id(session.api.account(), kind, name)?;
+    let id = existing_role(&session, kind, name).await?;
     let get = |route| ClientRequest::new(Method::GET, lookup::path(route, &id));
     let missing = || not_found(&id);
     let document: Document = lookup::find(&session, get("resources")).await?.ok_or_else(missing)?;
