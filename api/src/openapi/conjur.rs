@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query(
                 "access",
                 Words,
-                "If true, the response includes the `impact` of the load, and a dry run also reports which roles gain or lose access",
+                "If true, a dry run also reports which roles gain or lose access, and its `impact`",
             )
             .query(
                 "expected_version",
@@ -55,6 +55,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "In a retry, the `X-Conclave-Index` from before the first attempt. The load fails with 409 if it \
                  would restore access that was removed since then",
             )
+            .header("X-Conclave-Report", "If `impact`, the response has that field for any mode of loading")
             .responds(409, Text, "The current policy version does not match `expected_version`")
             .responds(413, Text, "The policy is too large")
             .accepts(Yaml, "A policy document")

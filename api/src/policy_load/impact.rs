@@ -50,11 +50,16 @@ pub(crate) fn impact(
     impact.deleted_secrets.sort_unstable();
     let added = added_rows(changes);
     if request.mode == LoadMode::Replace {
+        let may_read_policy = rbac::is_allowed(view.state, request.actor, "read", request.policy);
         let mut removed = Removals::new();
         for row in changes.iter().filter_map(removed_row).filter(|row| !added.contains(row)) {
             budget.check()?;
-            if ends(&row).is_some_and(|ends| !ends.iter().any(|id| deleted.contains(id))) {
+            let kept = ends(&row).filter(|ends| !ends.iter().any(|id| deleted.contains(id)));
+            let Some(ends) = kept else { continue };
+            if may_read_policy || ends.into_iter().all(is_visible) {
                 removed.insert(row, None);
+            } else {
+                impact.unlisted += 1;
             }
         }
         impact.removed_access = items(removed, &mut impact.unlisted);

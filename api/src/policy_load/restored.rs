@@ -14,7 +14,7 @@ use conclave_domain::model::effect::RowKey;
 use conclave_domain::model::records::{MembershipKey, PermissionKey, PolicyVersion};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::Id;
-use conclave_domain::types::time::LogIndex;
+use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::LoadRequest;
 use conclave_policy::edit::{self, Edit};
 use conclave_storage::StorageError;
@@ -43,10 +43,10 @@ pub(super) fn search(
     added.retain(|row| policy_row(state, row).is_none());
     let mut search = Search { request, pending: added, found: Removals::new(), budget };
     let has_read_journal = search.read_journal(view, index)?;
-    let has_read_versions = search.read_versions(versions)?;
+    let known_since = state.retention().filter(|_| has_read_journal).map(|row| row.deltas_since);
+    let has_read_versions = search.read_versions(versions, known_since)?;
     let created_at = state.resource(request.policy).map(|row| row.created_at);
-    let journal_suffices = has_read_journal
-        && state.retention().is_some_and(|row| Some(row.deltas_since) <= created_at);
+    let journal_suffices = known_since.is_some() && known_since <= created_at;
     Ok((search.found, search.pending.is_empty() || journal_suffices || has_read_versions))
 }
 
@@ -104,6 +104,7 @@ impl Search<'_> {
     fn read_versions(
         &mut self,
         versions: &BTreeMap<u32, Arc<PolicyVersion>>,
+        known_since: Option<Timestamp>,
     ) -> Result<bool, ApiError> {
         let LoadRequest { policy, text, .. } = *self.request;
         if versions.values().any(|version| version.policy_text == text) {
@@ -119,7 +120,17 @@ impl Search<'_> {
                 let Ok(edits) = edit::all_edits(policy, text) else { break };
                 bytes_left = left;
                 is_complete |= edit::generated_edits(policy, text).is_none();
-                edits.into_iter().flat_map(mentioned_rows).for_each(|row| self.note(row, None));
+                // A removal may have had no effect, which the journal can tell.
+                let is_in_journal = known_since.is_some_and(|since| since <= version.created_at);
+                let is_evidence = |edit: &Edit| {
+                    !is_in_journal
+                        || !matches!(edit, Edit::Deny(_) | Edit::Revoke(_) | Edit::Delete(_))
+                };
+                edits
+                    .into_iter()
+                    .filter(is_evidence)
+                    .flat_map(mentioned_rows)
+                    .for_each(|row| self.note(row, None));
             }
             is_complete |= *number == 1;
         }

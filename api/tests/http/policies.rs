@@ -243,3 +243,27 @@ async fn changed_file_names_restored_access_after_the_journal_has_expired() {
     expire();
     assert_eq!(impact().await["is_incomplete"], true);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn impact_omits_hidden_roles_and_removals_that_had_no_effect() {
+    let server = TestServer::new();
+    let root = "[!user hidden, !user lead, !policy team,
+        !permit {role: !user lead, privilege: update, resource: !policy team}]";
+    server.load_policy("demo", root).await;
+    let team = "/policies/demo/policy/team";
+    let permit = "{role: !user /hidden, privilege: execute, resource: !folder keys}";
+    let impact = async |login, text: &str| {
+        let uri = format!("{team}?dryRun=true&access=true");
+        server.succeed_as(login, Method::PUT, &uri, text).await.json()["impact"].take()
+    };
+    server.succeed_as("admin", Method::PATCH, team, &format!("- !deny {permit}")).await;
+    let file = format!("- !permit {permit}");
+    assert_eq!(impact("admin", &file).await, json!(null));
+    server.succeed_as("admin", Method::POST, team, &file).await;
+    assert_eq!(
+        impact("admin", "- !group new").await["removed_access"][0]["role"],
+        "demo:user:hidden"
+    );
+    let redacted = impact("lead", "- !group new").await;
+    assert_eq!((&redacted["removed_access"], &redacted["unlisted"]), (&json!([]), &json!(1)));
+}

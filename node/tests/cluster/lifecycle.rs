@@ -201,6 +201,12 @@ async fn every_load_of_a_file_names_what_it_restores() {
     }
     assert_eq!(run_json(&cluster, "policy load shop shop.yml").await["impact"], Value::Null);
 
+    cluster.write("keys.yml", "[!variable a/one, !variable a/two, !variable a/three]");
+    ok("policy load root keys.yml").await;
+    for line in ["a/ --dry-run", "a/one", "a/ --yes"] {
+        assert!(ok(&format!("secret delete {line}")).await.stderr.contains("that file"), "{line}");
+    }
+
     ok("grant shop/old shop/dev/").await;
     let impact = run_json(&cluster, "policy replace shop shop.yml").await["impact"].take();
     assert_eq!(column(&impact["removed_access"], "resource"), json!(["dev:folder:shop/dev"]));

@@ -24,6 +24,8 @@ async fn usage_errors_suggest_a_remedy_and_never_repeat_a_value() {
         ("secret set id my hunter2", "--value="),
         ("secret set hunter2 shop/KEY", "before the value"),
         ("secret set id ./hunter2.pem", "--file"),
+        ("secret create a/hunter2 shop/KEY", "before the value"),
+        ("secret set id hunter2.pem", "--file"),
         ("review --output csv", "--format"),
         ("--output json variable create id --hunter2", "--value="),
         ("secrets export shop -o .env", "use --out"),

@@ -43,6 +43,8 @@ use crate::policy_load::plan::{PlanError, plan_load};
 
 /// With a retry, a client sends the last log index that it had seen before its first attempt.
 const RETRY_SINCE_HEADER: &str = "x-conclave-retry-since";
+/// With the value `impact`, the response says what the load deletes and restores.
+const REPORT_HEADER: &str = "x-conclave-report";
 /// The header that lists the changes that an append ignored.
 const IGNORED_CHANGES_HEADER: HeaderName = HeaderName::from_static("x-conclave-ignored-changes");
 /// Longest value of that header, without the note that there are more.
@@ -102,9 +104,10 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         (settings.rules_for_policies(), settings.group_depth_max)
     };
     let (mut prepared, index) = (None, call.services.journal_index.clone());
-    let wants_access = call.query.is_true("access");
+    let wants_access = dry && call.query.is_true("access");
     // A command or form names its changes itself.
-    let wants_impact = (mode == LoadMode::Replace && (wants_access || !dry))
+    let wants_impact = call.headers.get(REPORT_HEADER).is_some_and(|value| value == "impact")
+        || (mode == LoadMode::Replace && (wants_access || !dry))
         || (wants_access && generated_edits(&target, &text).is_none());
     let mut plan = |view: &View<'_>, state: &State, caller: &VerifiedToken, budget: Budget<'_>| {
         // The log repeats this check.

@@ -470,9 +470,11 @@ impl HttpsClient {
             escape_segment(branch)
         );
         let ask = ClientRequest::new(method, path).bytes(text).retry(Retry::WithIdempotencyKey);
-        let ask = ask.query_opt("access", (purpose != LoadPurpose::Apply).then_some(true));
+        // An earlier release would warn about an unknown query parameter.
+        let is_reported = purpose == LoadPurpose::ApplyAndReport;
+        let ask = if is_reported { ask.header("x-conclave-report", "impact") } else { ask };
         let ask = if purpose == LoadPurpose::DryRun {
-            ask.query("dryRun", "true")
+            ask.query("dryRun", "true").query("access", "true")
         } else {
             let retry_since = self.known_index(token).await?;
             ClientRequest { retry_since, ..ask.timeout(LARGE_CHANGE_DEADLINE) }

@@ -13,14 +13,19 @@ use crate::terminal::output::print_note;
 
 /// Asks before a replacement that deletes anything or restores access.
 pub(super) fn confirm(branch: &str, preview: &Value) -> Result<(), Failure> {
-    let text = match of(preview) {
-        Some(impact) => Text::line(format_args!("Replacing policy '{branch}' has these effects:"))
-            .then(describe(&impact, false)),
-        // Release 0.2.0 reports no impact, and webservices are not a part of it.
-        None if !dry_run::deleted(preview).is_empty() => dry_run::deletions(preview),
-        None => return Ok(()),
-    };
-    print_note(text);
+    let impact = of(preview).unwrap_or_default();
+    let listed = || impact.deleted_roles.iter().chain(&impact.deleted_secrets);
+    // Release 0.2.0 reports no impact, and webservices are not a part of it.
+    let has_other_deletions = dry_run::deleted(preview).len() > listed().count();
+    if impact != LoadImpact::default() {
+        let title = Text::line(format_args!("Replacing policy '{branch}' has these effects:"));
+        print_note(title.then(describe(&impact, false)));
+    } else if !has_other_deletions {
+        return Ok(());
+    }
+    if has_other_deletions {
+        print_note(dry_run::deletions(preview));
+    }
     input::confirm_yes(false)
 }
 

@@ -88,8 +88,7 @@ async fn delete_by_policy(
     if edit.is_preview() {
         return edit.preview(session, &[load], output).await;
     }
-    // The load would only warn that it deletes the secret.
-    load.apply_quietly(session).await?;
+    delete_many::print_warnings(load.apply_quietly(session).await?);
     // A load succeeds even if one of its statements has no effect.
     if lookup::is_visible(session, id).await? {
         let message = format!(

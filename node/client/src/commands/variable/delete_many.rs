@@ -15,6 +15,7 @@ use crate::args::ids::{short, without_account};
 use crate::commands::folders::route;
 use crate::commands::journal::undo;
 use crate::commands::policy::edits::{EditArgs, Load};
+use crate::commands::policy::load_warnings;
 use crate::commands::resources;
 use crate::routes::{id_hints, lookup};
 use crate::session::Session;
@@ -141,15 +142,26 @@ impl Deletion {
                 Ok(())
             }
             Self::ByPolicy(load) if is_dry_run => {
-                load.dry_run(session).await.map(drop).map_err(|failure| explain(failure, selection))
+                let preview =
+                    load.dry_run(session).await.map_err(|failure| explain(failure, selection))?;
+                print_warnings(
+                    serde_json::from_value(preview["warnings"].clone()).unwrap_or_default(),
+                );
+                Ok(())
             }
             Self::ByPolicy(load) => {
-                // The load would only warn that it deletes the secrets.
-                load.apply_quietly(session).await.map_err(|failure| explain(failure, selection))?;
+                let applied = load.apply_quietly(session).await;
+                print_warnings(applied.map_err(|failure| explain(failure, selection))?);
                 require_gone(session, selection).await
             }
         }
     }
+}
+
+/// Omits the warning that the load deletes secrets, which is what the user has asked for.
+pub(super) fn print_warnings(mut warnings: Vec<String>) {
+    warnings.retain(|warning| !warning.starts_with("This load deletes"));
+    load_warnings::print(&warnings);
 }
 
 /// The server's refusal recommends access to the common folder, which can be much more than is needed.

@@ -26,6 +26,8 @@ use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 const ASSIGNMENT_REMEDY: &str = "The form KEY=VALUE is not supported: specify only the ID, and provide \
     the value at the prompt or with --file. If \"=\" is part of the ID, use --id ID.";
 
+const FILE_EXTENSIONS: [&str; 9] = ["crt", "env", "jks", "json", "key", "p12", "pem", "txt", "yml"];
+
 /// Arguments of `secret set`.
 #[derive(Debug, Args)]
 pub struct UpdateArgs {
@@ -105,16 +107,18 @@ impl SetArgs {
         };
         let pair = argument.trim_end_matches('=').split_once('=');
         let is_file = argument == "-"
-            || ["./", "../", "~/"].iter().any(|start| argument.starts_with(start))
-            || Path::new(argument.strip_prefix('@').unwrap_or(argument)).is_file();
-        let is_id = argument.contains('/') && argument.split('/').all(is_name);
+            || ["/", "./", "../", "~/", "@"].iter().any(|start| argument.starts_with(start))
+            || argument.rsplit_once('.').is_some_and(|(_, end)| FILE_EXTENSIONS.contains(&end))
+            || Path::new(argument).is_file();
+        let is_id = argument.contains("variable:")
+            || argument.contains('/') && argument.split('/').all(is_name);
         let message = if pair.is_some_and(|(name, _)| is_name(name)) {
             "the value has the form KEY=VALUE; put the key into the ID, as in FOLDER/KEY, or use \
              --value to store this text"
         } else if is_file {
             "the value looks like the name of a file; use --file to store its contents, or --value \
              to store the name"
-        } else if is_id && !self.id.text().contains('/') {
+        } else if is_id {
             "the value looks like an ID; specify the ID before the value, or use --value to store \
              this text"
         } else {
