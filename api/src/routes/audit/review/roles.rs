@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use conclave_api_core::credentials::invitation;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
+use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::review::{
     ReviewedPermit, ReviewedRole, RoleSource, RoleState, SourceKind, UnknownReason,
 };
@@ -80,8 +80,7 @@ impl Reviewer<'_> {
 
     fn review(&self, page: &mut Page, role: &RoleId, resource: &Resource) -> ReviewedRole {
         let (state, since, idle) = (self.state, self.trail.question.since, Activity::default());
-        let created_at = milliseconds(resource.created_at);
-        let activity = self.trail.activity(role, &created_at).unwrap_or(&idle);
+        let activity = self.trail.activity(role, resource.created_at).unwrap_or(&idle);
         let temporary = state.temporary_memberships(role).into_iter();
         let temporary =
             temporary.filter(|(key, row)| key.member == *role && row.expires_at > self.now);
@@ -101,12 +100,11 @@ impl Reviewer<'_> {
         let held: Vec<_> = own.union(&mapped).map(|one| self.grants(page, one)).collect();
         page.work += uses.count + held.iter().map(|one| one.permits.len()).sum::<usize>();
         let (unknown_permits, unused_permits) = not_used(&uses, &held);
-        let last_login = activity.last_login.as_deref().and_then(parse_iso8601);
         let credential = state.credential(role);
         let factors = credential.into_iter().flat_map(Credential::factors);
         ReviewedRole {
             role: role.to_text(),
-            created_at,
+            created_at: milliseconds(resource.created_at),
             state: credential.map_or(RoleState::Active, |one| self.state_of(role, one, activity)),
             sources: sources(state, role, resource),
             factors: factors
@@ -114,9 +112,10 @@ impl Reviewer<'_> {
                 .collect(),
             groups: self.groups(own.iter()),
             mapped_groups: self.groups(mapped.difference(&own)),
-            last_login: activity.last_login.clone(),
-            may_have_later_login: self.complete_since > last_login.unwrap_or(resource.created_at),
-            last_request: activity.last_request.clone(),
+            last_login: activity.last_login.map(milliseconds),
+            may_have_later_login: self.complete_since
+                > activity.last_login.unwrap_or(resource.created_at),
+            last_request: activity.last_request.map(milliseconds),
             owned_count: held.iter().map(|one| one.owned_count).sum(),
             unused_permits,
             unknown_permits,
@@ -169,7 +168,7 @@ impl Reviewer<'_> {
 
     /// Invitations are not stored. One belongs to the API key and the incarnation that the user had when it was issued.
     fn state_of(&self, role: &RoleId, credential: &Credential, activity: &Activity) -> RoleState {
-        let invited_at = activity.invited_at.as_deref().and_then(parse_iso8601).filter(|at| {
+        let invited_at = activity.invited_at.filter(|at| {
             credential.password_hash.is_none()
                 && credential.rotated_at <= *at
                 && activity.last_login < activity.invited_at

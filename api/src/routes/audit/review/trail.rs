@@ -2,14 +2,14 @@
 //!
 //! Memory grows with the distinct pairs of a role and a resource, and not with the number of records.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::audit::filter::{AuditFilter, AuditSearch as _};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::page_cache::Cacheable;
-use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
+use conclave_api_core::wire::time::parse_iso8601;
 use conclave_domain::model::audit::{AuditCheckpoint, AuditRecord};
 use conclave_domain::state::State;
 use conclave_domain::types::budget::Budget;
@@ -23,6 +23,8 @@ use crate::routes::audit::moves::Moves;
 
 /// Most records that one request reads.
 const SECTION_RECORDS: u64 = 50_000;
+/// Stands for a time that cannot be read, and so may be any.
+const UNKNOWN_TIME: Timestamp = Timestamp(i64::MAX);
 /// An estimate of the memory for a role or a resource.
 const ENTRY_BYTES: usize = 400;
 
@@ -36,21 +38,21 @@ pub(super) struct Question {
     pub(super) last: u64,
 }
 
-/// What a role has done. Times are in the format of the records, in which they sort.
+/// What a role has done. Nearly every record updates one of thousands, so few fields are behind a pointer.
 #[derive(Clone, Default)]
 pub(super) struct Activity {
     /// Earlier records belong to another role of the same name.
-    created_at: String,
-    pub(super) last_login: Option<String>,
-    pub(super) last_request: Option<String>,
-    pub(super) invited_at: Option<String>,
+    created_at: Timestamp,
+    pub(super) last_login: Option<Timestamp>,
+    pub(super) last_request: Option<Timestamp>,
+    pub(super) invited_at: Option<Timestamp>,
     /// The time and the groups of the last login, by the identifier of the authenticator's webservice.
-    mapped: BTreeMap<String, (String, Vec<String>)>,
+    mapped: BTreeMap<String, (Timestamp, Vec<String>)>,
     /// Whether any of its requests has succeeded in the period.
     pub(super) is_active: bool,
     pub(super) unnamed: Unnamed,
-    /// Positions in [`Trail::usages`].
-    usages: HashSet<usize>,
+    /// Positions in [`Trail::usages`]. Repetitions are removed whenever the list is full.
+    usages: Vec<usize>,
 }
 
 impl Activity {
@@ -59,8 +61,17 @@ impl Activity {
         self.mapped.values().flat_map(|(_, groups)| groups).map(String::as_str)
     }
 
-    fn add_login(&mut self, record: &StoredRecord) {
-        keep_latest(&mut self.last_login, &record.at);
+    fn add_usage(&mut self, position: usize) {
+        if self.usages.len() == self.usages.capacity() {
+            self.usages.sort_unstable();
+            self.usages.dedup();
+            self.usages.reserve(self.usages.len());
+        }
+        self.usages.push(position);
+    }
+
+    fn add_login(&mut self, record: &StoredRecord, at: Timestamp) {
+        keep_latest(&mut self.last_login, at);
         let (webservice, groups) = match record.field("groups") {
             // A session key is exchanged at another authenticator than the one that has mapped its groups.
             Some(list) => {
@@ -79,24 +90,21 @@ impl Activity {
             None => return,
         };
         let last = self.mapped.entry(webservice).or_default();
-        if last.0 <= record.at {
-            *last = (record.at.clone(), groups);
+        if last.0 <= at {
+            *last = (at, groups);
         }
     }
 }
 
 /// Members deliver their records independently, so the chain is not sorted by time.
-fn keep_latest(latest: &mut Option<String>, at: &str) {
-    if latest.as_deref() < Some(at) {
-        at.clone_into(latest.get_or_insert_default());
-    }
+fn keep_latest(latest: &mut Option<Timestamp>, at: Timestamp) {
+    *latest = (*latest).max(Some(at));
 }
 
 /// The result of reading the records before [`Self::next`].
 #[derive(Clone)]
 pub(super) struct Trail {
     pub(super) question: Question,
-    since: String,
     first: u64,
     next: u64,
     /// By the text of the role's ID.
@@ -106,7 +114,7 @@ pub(super) struct Trail {
     /// The moves in the period.
     pub(super) moves: Moves,
     /// The latest time of a record that is known to be missing.
-    missing_until: Option<String>,
+    missing_until: Option<Timestamp>,
     /// The nodes whose last record is a gap. It has no time, but the lost records precede the node's next one.
     open_gaps: BTreeSet<u64>,
 }
@@ -114,7 +122,6 @@ pub(super) struct Trail {
 impl Trail {
     pub(super) fn new(question: Question, first: u64) -> Self {
         Self {
-            since: milliseconds(question.since),
             question,
             first,
             next: first,
@@ -138,7 +145,7 @@ impl Trail {
     }
 
     /// `None` if the trail has nothing about the role that was created at this time.
-    pub(super) fn activity(&self, role: &RoleId, created_at: &str) -> Option<&Activity> {
+    pub(super) fn activity(&self, role: &RoleId, created_at: Timestamp) -> Option<&Activity> {
         self.activities.get(&role.to_text()).filter(|one| one.created_at == created_at)
     }
 
@@ -160,8 +167,8 @@ impl Trail {
         }
         let expired = AuditFilter::default().retention_boundary(view.audit_chain());
         let expired = expired.map_err(|fault| ApiError::unreadable_chain(&fault))?;
-        let times = expired.iter().chain(&self.missing_until);
-        Ok(times.map(|at| parse_iso8601(at).unwrap_or(now)).max())
+        let missing_until = self.missing_until.map(|at| if at == UNKNOWN_TIME { now } else { at });
+        Ok(expired.map(|at| parse_iso8601(&at).unwrap_or(now)).max(missing_until))
     }
 
     pub(super) fn read_section(
@@ -201,7 +208,7 @@ impl Trail {
         let chain = view.audit_chain();
         let segment = chain.sealed_segment(self.next)?;
         if let Some(at) = chain.latest_time(&segment)? {
-            keep_latest(&mut self.missing_until, &at);
+            keep_latest(&mut self.missing_until, parse_iso8601(&at).unwrap_or(UNKNOWN_TIME));
         }
         self.next = segment.last + 1;
         Ok(())
@@ -212,42 +219,47 @@ impl Trail {
             match AuditCheckpoint::from_text(&chained.text) {
                 Some(checkpoint) if !self.open_gaps.is_empty() => {
                     self.open_gaps.clear();
-                    keep_latest(&mut self.missing_until, &milliseconds(checkpoint.at));
+                    keep_latest(&mut self.missing_until, checkpoint.at);
                 }
                 Some(_) => {}
                 None => drop(self.open_gaps.insert(chained.node)),
             }
             return;
         };
+        let Some(at) = parse_iso8601(&record.at) else {
+            self.open_gaps.insert(chained.node);
+            return;
+        };
         if self.open_gaps.remove(&chained.node) || may_lose_records(&record) {
-            keep_latest(&mut self.missing_until, &record.at);
+            keep_latest(&mut self.missing_until, at);
         }
-        let is_in_period = record.at >= self.since;
+        let is_in_period = at >= self.question.since;
         if is_in_period {
             self.moves.add(&record, &self.question.account);
         }
         if is_success(&record) {
-            self.add_success(state, &record, is_in_period);
+            self.add_success(state, &record, at);
         }
         if is_in_period
             && let Some((role, usage)) = evidence::usage(&record, &self.question.account)
         {
-            self.add_usage(state, role, &record.at, usage);
+            self.add_usage(state, role, at, usage);
         }
     }
 
-    fn add_success(&mut self, state: &State, record: &StoredRecord, is_in_period: bool) {
+    fn add_success(&mut self, state: &State, record: &StoredRecord, at: Timestamp) {
+        let is_in_period = at >= self.question.since;
         if (record.msgid.as_str(), record.operation.as_str()) == ("user", "invite")
             && let Some(role) = record.field("role")
-            && let Some(invited) = self.activity_at(state, role, &record.at)
+            && let Some(invited) = self.activity_at(state, role, at)
         {
-            keep_latest(&mut invited.invited_at, &record.at);
+            keep_latest(&mut invited.invited_at, at);
         }
         let Some(role) = record.user.as_deref() else { return };
-        let Some(activity) = self.activity_at(state, role, &record.at) else { return };
-        keep_latest(&mut activity.last_request, &record.at);
+        let Some(activity) = self.activity_at(state, role, at) else { return };
+        keep_latest(&mut activity.last_request, at);
         if is_login(record) {
-            activity.add_login(record);
+            activity.add_login(record, at);
         }
         if is_in_period {
             activity.is_active = true;
@@ -255,7 +267,7 @@ impl Trail {
         }
     }
 
-    fn add_usage(&mut self, state: &State, role: &str, at: &str, usage: Usage) {
+    fn add_usage(&mut self, state: &State, role: &str, at: Timestamp, usage: Usage) {
         // Anyone can request any number of names that do not exist.
         if !usage.is_certain
             && state.resource(&usage.resource).is_none()
@@ -266,7 +278,7 @@ impl Trail {
         let known = self.positions.get(&usage).copied();
         let position = known.unwrap_or(self.usages.len());
         let Some(activity) = self.activity_at(state, role, at) else { return };
-        activity.usages.insert(position);
+        activity.add_usage(position);
         if known.is_none() {
             self.usages.push(usage.clone());
             self.positions.insert(usage, position);
@@ -274,13 +286,13 @@ impl Trail {
     }
 
     /// `None` unless the account has this role, and had it at that time.
-    fn activity_at(&mut self, state: &State, role: &str, at: &str) -> Option<&mut Activity> {
+    fn activity_at(&mut self, state: &State, role: &str, at: Timestamp) -> Option<&mut Activity> {
         if !self.activities.contains_key(role) {
             let id = role.parse::<Id>().ok().filter(|id| *id.account() == self.question.account)?;
-            let created_at = milliseconds(state.resource(&id)?.created_at);
+            let created_at = state.resource(&id)?.created_at;
             self.activities.insert(role.to_owned(), Activity { created_at, ..Activity::default() });
         }
-        self.activities.get_mut(role).filter(|activity| activity.created_at.as_str() <= at)
+        self.activities.get_mut(role).filter(|activity| activity.created_at <= at)
     }
 }
 
