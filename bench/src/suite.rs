@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 29] = [
+const REPORTS: [(&str, &str); 30] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
@@ -28,6 +28,7 @@ const REPORTS: [(&str, &str); 29] = [
     ("ldap-sync", "ldap-sync"),
     ("stalls", "stalls"),
     ("events", "events"),
+    ("review", "review"),
     ("revocation", "revocation"),
     ("followers", "followers"),
     ("followers-15", "followers --followers 15 --reads 100000"),
