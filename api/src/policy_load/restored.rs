@@ -17,7 +17,6 @@ use conclave_domain::types::id::Id;
 use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::LoadRequest;
 use conclave_policy::edit::{self, Edit};
-use conclave_storage::StorageError;
 
 /// The search of the journal ends once it has read this many summaries and rows.
 const WORK_MAX: usize = 200_000;
@@ -157,6 +156,6 @@ fn mentioned_rows(edit: Edit) -> Vec<RowKey> {
     }
 }
 
-fn unreadable(error: StorageError) -> ApiError {
+fn unreadable(error: impl std::fmt::Display) -> ApiError {
     ApiError::Internal(format!("cannot read the journal: {error}"))
 }

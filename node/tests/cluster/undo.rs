@@ -11,7 +11,8 @@ use crate::fixture::{DevCluster, Node, wait_until};
 async fn delete(cluster: &DevCluster) -> String {
     let deleted = cluster.admin_cli(&["variable", "delete", "kept"]).await;
     deleted.assert_success();
-    deleted.stderr.split_once("conclave undo ").unwrap().1.trim().to_owned()
+    let (_, rest) = deleted.stderr.split_once("conclave undo ").unwrap();
+    rest.lines().next().unwrap().to_owned()
 }
 
 /// Rotates the data key, and returns the number of ciphertexts that the cluster stores.

@@ -31,7 +31,7 @@ await inBrowser(async (browser) => {
 
   await test('CSV cells stay text', () => {
     for (const start of ['=', '+', '-', '@', '\t', '\r', ' =']) assert.equal(toCsv([[`${start}1`]]), `\ufeff"'${start}1"\r\n`);
-    assert.equal(toCsv([['a",\n=b', 2]]), '\ufeff"a"",\n=b","2"\r\n');
+    assert.equal(toCsv([['a",\n=b;@c; d', 2]]), `\ufeff"a"",\n'=b;'@c; d","2"\r\n`);
   });
   await task('export the readers of a secret', 3, async (user) => {
     await visit(page, 'secret/payroll');
