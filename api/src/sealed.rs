@@ -16,6 +16,7 @@ use http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 
+use crate::routes::vault::body::MEDIA_TYPE;
 use crate::routes::vault::system::{replaced_code, seal_document, sealed_health};
 
 /// Why the node is sealed, without anything confidential; it may change.
@@ -46,7 +47,10 @@ pub fn sealed_router(reason: &SealedReason, clock: Arc<dyn Clock>) -> Router {
                 async move { answer }
             }),
         )
-        .route("/v1/sys/seal-status", no(StatusCode::OK, |_| seal_document(true)))
+        .route(
+            "/v1/sys/seal-status",
+            get(|| async { vault_answer(StatusCode::OK, &seal_document(true)) }),
+        )
         .fallback(move || {
             let refusal = ApiError::unavailable(everything_else.load().to_string());
             async move { refusal.into_response() }
@@ -71,7 +75,13 @@ fn health(reason: &str) -> Value {
 fn health_for_vaults_clients(query: Option<&str>, now: Timestamp) -> Response<Body> {
     let query = Query::parse(query.unwrap_or_default());
     let code = replaced_code(&query, "sealedcode").unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
-    answer(code, &sealed_health(now))
+    vault_answer(code, &sealed_health(now))
+}
+
+fn vault_answer(status: StatusCode, document: &Value) -> Response<Body> {
+    let mut response = answer(status, document);
+    response.headers_mut().insert(http::header::CONTENT_TYPE, MEDIA_TYPE);
+    response
 }
 
 fn answer(status: StatusCode, document: &Value) -> Response<Body> {

@@ -25,6 +25,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{
     Basis, Conditions, Credential, NO_SECOND_FACTOR, REPLACED,
 };
+use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_api_types::mfa::PROVIDER_NOT_TRUSTED;
 use conclave_domain::access::admission::{authenticator_type, authenticators};
 use conclave_domain::access::control::is_mapped_by;
@@ -81,7 +82,8 @@ impl Verifier {
             Credential::Token { header, accepts_audience, account } => {
                 let (token, basis) =
                     identify_token(call, state, header, *accepts_audience, account.as_ref())?;
-                let usual = call.services.settings().vault_token_seconds.into();
+                let usual =
+                    call.services.settings().vault_token_seconds.min(TOKEN_SECONDS_MAX).into();
                 if token.needs_login_check(usual) && !self.is_login_allowed(state, &token) {
                     let reason = "the login that returned the token is no longer allowed";
                     let denied = Denied::with_refusal(TokenError::Invalid.into(), reason);

@@ -121,6 +121,12 @@ pub(crate) fn validate_name(name: &str) -> Option<String> {
     }
 }
 
+/// The host that stands for a role of a Vault login method. Vault ignores the case of role names.
+pub fn host_of_vault_role(webservice: &ResourceId, name: &str) -> Option<ResourceId> {
+    let id = format!("{}/roles/{}", webservice.identifier(), name.to_lowercase());
+    ResourceId::new(webservice.account().clone(), ResourceKind::Host, &id).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -127,8 +127,14 @@ pub struct Settings {
     pub connect: Option<ConnectSettings>,
     /// The account of requests to Vault's API that name no namespace.
     pub vault_account: Option<AccountName>,
-    /// Lifetime of the tokens of Vault's API, and of each extension.
+    /// The TTL of a Vault token, unless its role has one.
     pub vault_token_seconds: u32,
+    /// The maximum TTL of a host's Vault tokens, unless the host has one.
+    pub vault_host_token_seconds_max: u32,
+    /// Whether Vault's API reports a path that the caller cannot see as missing.
+    pub vault_hides_forbidden_paths: bool,
+    /// Whether a Vault token is extended only while it has a lease, unless its role has a maximum TTL.
+    pub vault_renewal_needs_lease: bool,
     /// The web console.
     pub console: ConsoleSettings,
     /// The DNS server that ACME's proofs are looked up with; by default those of the system.
@@ -423,6 +429,9 @@ impl Default for Settings {
             connect: None,
             vault_account: None,
             vault_token_seconds: 3600,
+            vault_host_token_seconds_max: 32 * 86_400,
+            vault_hides_forbidden_paths: false,
+            vault_renewal_needs_lease: false,
             console: ConsoleSettings::default(),
             dns_server: None,
         }

@@ -99,10 +99,18 @@ fn vault() -> Vec<Operation> {
         answers(with_token("vault.capabilities", "Get the caller's capabilities on paths"))
             .accepts(Json("Parameters"), "Fields: `paths` or `path`"),
         answers(with_token("vault.token", "Look up the caller's token")),
-        answers(with_token(
-            "vault.renew_token",
-            "Renew the caller's token if it is periodic or has a lease",
-        )),
+        answers(with_token("vault.renew_token", "Renew the caller's token up to its maximum TTL"))
+            .accepts(Json("Parameters"), "Fields: `increment`"),
+        answers(with_token("vault.named_token", "Look up a token, which must be the caller's"))
+            .accepts(Json("Parameters"), "Fields: `token`"),
+        answers(with_token("vault.renew_named_token", "Renew a token, which must be the caller's"))
+            .accepts(Json("Parameters"), "Fields: `token`, `increment`"),
+        with_token("vault.revoke_named_token", "Revoke a token, which must be the caller's")
+            .accepts(Json("Parameters"), "Fields: `token`")
+            .responds(204, Empty, "Success"),
+        with_token("vault.revoke_accessor", "Revoke the caller's token by its accessor")
+            .accepts(Json("Parameters"), "Fields: `accessor`")
+            .responds(204, Empty, "Success"),
         answers(with_token("vault.create_token", "Create a child of the caller's token"))
             .accepts(Json("Parameters"), "Fields: `ttl`, `explicit_max_ttl`"),
         answers(plain("vault.login_password", "Log in to the Vault API with a password"))
@@ -113,12 +121,12 @@ fn vault() -> Vec<Operation> {
             .responds(204, Empty, "Success"),
         answers(plain(
             "vault.login",
-            "Log in to the Vault API with an API key, JWT or client certificate",
+            "Log in to the Vault API with an API key, JWT, AWS signature or client certificate",
         ))
         .accepts(
             Json("Parameters"),
-            "`role_id` and `secret_id` (API key), `role` and `jwt` (JWT), or `name` \
-             (certificate)",
+            "`role_id` and `secret_id` (API key), `role` and `jwt` (JWT), `role` and the \
+             `iam_` fields (AWS), or `name` (certificate)",
         )
         .responds(
             403,

@@ -2,7 +2,7 @@
 //! Errors are lists of texts in JSON.
 
 use axum::body::Body;
-use conclave_api_core::error::ApiError;
+use conclave_api_core::error::{ApiError, JSON};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
@@ -10,13 +10,16 @@ use conclave_api_core::request::route_info::{Auth, RouteInfo};
 use conclave_api_core::wire::{json, path};
 use conclave_api_types::vault::VaultErrors;
 use futures::future::{BoxFuture, ready};
-use http::header::{CONTENT_TYPE, HeaderValue};
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Response, StatusCode};
 
-use super::protocol::{Circumstances, Found, Protocol, Route, not_found, route};
+use super::protocol::{Circumstances, Found, Protocol, Route, route};
 use crate::routes;
+use crate::routes::vault::body::MEDIA_TYPE;
 use crate::routes::vault::caller::{account, account_in, token};
-use crate::routes::vault::resolve::{CREDENTIAL_ACTIONS, Engine, is_system_path, resolve};
+use crate::routes::vault::resolve::{
+    CREDENTIAL_ACTIONS, Engine, NO_MOUNT, is_system_path, resolve,
+};
 
 pub(super) const PROTOCOL: &dyn Protocol = &Vault;
 
@@ -64,8 +67,16 @@ impl Protocol for Vault {
         let mut response = error.into_response();
         *response.status_mut() = status;
         *response.body_mut() = Body::from(json::to_vec(&VaultErrors { errors: texts }));
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(CONTENT_TYPE, MEDIA_TYPE);
         response
+    }
+
+    fn add_headers(&self, _call: &RequestContext, response: &mut Response<Body>) {
+        if let Some(media_type) = response.headers_mut().get_mut(CONTENT_TYPE)
+            && *media_type == JSON
+        {
+            *media_type = MEDIA_TYPE;
+        }
     }
 
     fn is_method_alias(&self, sent: &Method, route: &RouteInfo) -> bool {
@@ -114,10 +125,8 @@ static UNKNOWN: Route = route!(GET "", Open Read, "certificate" "request", "" =>
 async fn unsupported(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     const TEXT: &str =
         "unsupported path; use the conclave command to manage mounts, policies and identities";
-    if matches!(path::split(&call.path).get(1), Some(&("sys" | "auth"))) {
-        return Err(ApiError::Plain(StatusCode::NOT_FOUND, TEXT.to_owned()));
-    }
-    not_found(call).await
+    let is_system = matches!(path::split(&call.path).get(1), Some(&("sys" | "auth")));
+    Err(ApiError::Plain(StatusCode::NOT_FOUND, if is_system { TEXT } else { NO_MOUNT }.to_owned()))
 }
 
 /// The routes.
@@ -172,6 +181,14 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::token::create),
     route!(POST "/v1/auth/token/revoke-self", Token Write, "authn" "revoke", "vault.revoke_token"
         => routes::vault::token::revoke),
+    route!(POST "/v1/auth/token/lookup", Token Read BestEffort, "authn" "show", "vault.named_token"
+        => routes::vault::token::show_named),
+    route!(POST "/v1/auth/token/renew", Token ExternalEffect BestEffort, "authn" "renew",
+        "vault.renew_named_token" => @logins routes::vault::token::renew_named),
+    route!(POST "/v1/auth/token/revoke", Token Write, "authn" "revoke", "vault.revoke_named_token"
+        => routes::vault::token::revoke_named),
+    route!(POST "/v1/auth/token/revoke-accessor", Token Write, "authn" "revoke", "vault.revoke_accessor"
+        => routes::vault::token::revoke_named),
     // This comes first, so that a user can be named `login`.
     route!(POST "/v1/auth/*service/login/:login", Login Read, "authn" "login", "vault.login_password"
         => @logins routes::vault::login::create_with_password),

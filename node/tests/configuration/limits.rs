@@ -165,9 +165,9 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("[Leases]", vec![route("leases", "PAGE_MAX")]),
         ("Nested [child tokens]", vec![route("vault/token", "PARENTS_MAX")]),
         (
-            "Extended [periodic",
+            "[Renewed tokens]",
             ["EXTENSIONS_PER_ROLE_MAX", "EXTENSIONS_MAX", "EXTENSIONS_RESERVED"]
-                .map(|name| domain("rules/lease/token_period", name))
+                .map(|name| domain("rules/lease/token_extension", name))
                 .to_vec(),
         ),
         ("Audience values", vec![route("spiffe/token", "AUDIENCE_BYTES_MAX")]),

@@ -15,9 +15,7 @@ use conclave_domain::model::records::IssuerKey;
 use conclave_domain::model::secret_id::AUTH_PATH_ANNOTATION;
 use conclave_domain::preview::access_change::Preview;
 use conclave_domain::rules::kv::{RESERVED_MOUNTS, VAULT_DELETION};
-use conclave_domain::rules::lease::{
-    DatabaseIssuer, InvalidAnnotation, PERIOD_ANNOTATION, check_deletions,
-};
+use conclave_domain::rules::lease::{DatabaseIssuer, InvalidAnnotation, check_deletions};
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
 use conclave_domain::types::budget::Budget;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
@@ -26,6 +24,9 @@ use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};
 use super::load::{API_KEY_ANNOTATION, PolicyRules};
 use super::resolve::DesiredState;
+
+const TOKEN_LIFETIMES: [&str; 3] =
+    [annotation::VAULT_TOKEN_TTL, annotation::VAULT_TOKEN_MAX_TTL, annotation::VAULT_TOKEN_PERIOD];
 
 /// The records of a change that have to be checked.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ pub struct Review<'a> {
     variables: BTreeSet<&'a ResourceId>,
     issuers: BTreeSet<IssuerKey>,
     mounts: BTreeSet<&'a ResourceId>,
-    periodic_roles: BTreeSet<&'a ResourceId>,
+    roles_with_lifetimes: BTreeSet<&'a ResourceId>,
     path_bound_roles: BTreeSet<&'a ResourceId>,
 }
 
@@ -49,7 +50,7 @@ impl<'a> Review<'a> {
     pub fn new(before: &'a State, actor: Subject<'a>, changes: &'a [Event]) -> Self {
         let (mut variables, mut issuers, mut mounts) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        let (mut periodic_roles, mut path_bound_roles) = (BTreeSet::new(), BTreeSet::new());
+        let (mut roles_with_lifetimes, mut path_bound_roles) = (BTreeSet::new(), BTreeSet::new());
         for change in changes {
             if let Event::AnnotationSet { resource, name, .. }
             | Event::AnnotationRemoved { resource, name } = change
@@ -64,8 +65,8 @@ impl<'a> Review<'a> {
                     && resource.kind() == ResourceKind::Policy
                 {
                     mounts.insert(resource);
-                } else if name == PERIOD_ANNOTATION {
-                    periodic_roles.insert(resource);
+                } else if TOKEN_LIFETIMES.contains(&name.as_str()) {
+                    roles_with_lifetimes.insert(resource);
                 } else if name == AUTH_PATH_ANNOTATION {
                     path_bound_roles.insert(resource);
                 }
@@ -90,7 +91,7 @@ impl<'a> Review<'a> {
             variables,
             issuers,
             mounts,
-            periodic_roles,
+            roles_with_lifetimes,
             path_bound_roles,
         }
     }
@@ -104,7 +105,7 @@ impl<'a> Review<'a> {
         self.variables.is_empty()
             && self.issuers.is_empty()
             && self.mounts.is_empty()
-            && self.periodic_roles.is_empty()
+            && self.roles_with_lifetimes.is_empty()
             && self.path_bound_roles.is_empty()
     }
 
@@ -153,8 +154,8 @@ impl<'a> Review<'a> {
             check_mount(after, id)
                 .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
         }
-        for id in &self.periodic_roles {
-            check_period(after, id)
+        for id in &self.roles_with_lifetimes {
+            check_lifetimes(after, id)
                 .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
         }
         for id in &self.path_bound_roles {
@@ -260,14 +261,15 @@ fn check_auth_path(state: &State, role: &ResourceId) -> Result<(), InvalidAnnota
     check_value(state, role, AUTH_PATH_ANNOTATION)
 }
 
-fn check_period(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
-    if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer)
-        && state.annotation(role, PERIOD_ANNOTATION).is_some()
-    {
-        let problem = "is not inherited by members; add it to each host or user";
-        return Err(invalid(PERIOD_ANNOTATION, problem));
-    }
-    check_value(state, role, PERIOD_ANNOTATION)
+fn check_lifetimes(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
+    TOKEN_LIFETIMES.into_iter().try_for_each(|name| {
+        if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer)
+            && state.annotation(role, name).is_some()
+        {
+            return Err(invalid(name, "is not inherited by members; add it to each host or user"));
+        }
+        check_value(state, role, name)
+    })
 }
 
 /// Refuses an invalid value, which causes only a warning for most annotations.

@@ -8,7 +8,7 @@ use std::fmt;
 
 use conclave_domain::types::time::Timestamp;
 use http::HeaderMap;
-use http::header::{HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use time::{Date, Month, PrimitiveDateTime, Time};
 use zeroize::Zeroizing;
@@ -34,6 +34,17 @@ const FORBIDDEN_HEADERS: [&str; 15] = [
     "upgrade",
     "user-agent",
 ];
+/// Further headers that Vault's clients sign in a POST request.
+pub(super) const POST_SIGNED_HEADERS: [HeaderName; 6] = [
+    HeaderName::from_static("amz-sdk-invocation-id"),
+    HeaderName::from_static("amz-sdk-request"),
+    CONTENT_LENGTH,
+    CONTENT_TYPE,
+    USER_AGENT,
+    HeaderName::from_static("x-amz-user-agent"),
+];
+/// Names the server that a request is meant for, so that no other server can replay it there.
+pub(super) const SERVER_ID: HeaderName = HeaderName::from_static("x-vault-aws-iam-server-id");
 /// Limit of headers.
 const HEADERS_MAX: usize = 32;
 /// How old a signature may be, in milliseconds; the same limit as at STS.
@@ -56,6 +67,23 @@ const PARTITIONS: [(&str, &str, &str); 6] = [
     (".cloud.adc-e.uk", "eu-isoe-", "aws-iso-e"),
     (".csp.hci.ic.gov", "us-isof-", "aws-iso-f"),
 ];
+
+/// Marks a login whose client has signed a POST request instead of a GET request, and holds its body.
+#[derive(Debug, Clone, Copy)]
+pub struct SignedPost(pub(super) &'static str);
+
+impl SignedPost {
+    /// `None` if the body asks STS for anything but the caller's identity.
+    pub fn new(body: &str) -> Option<Self> {
+        [
+            "Action=GetCallerIdentity&Version=2011-06-15",
+            "Version=2011-06-15&Action=GetCallerIdentity",
+        ]
+        .into_iter()
+        .find(|known| *known == body)
+        .map(Self)
+    }
+}
 
 /// A validated request, as it is sent to STS.
 #[derive(Debug)]

@@ -57,8 +57,7 @@ pub(super) async fn login(
         source: Some(&LoginSource::Key),
         ..TokenRestrictions::default()
     };
-    let seconds = new_token::ttl_seconds(call);
-    new_token::issue(call, &role, seconds, restrictions).await
+    new_token::issue_for_login(call, &role, restrictions).await
 }
 
 async fn verify_secret_id(

@@ -9,11 +9,13 @@ use conclave_api_core::wire::json;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::unread::UnreadFields;
 use conclave_domain::types::duration;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
+/// The type of every JSON response. Some clients refuse one with a `charset`.
+pub(crate) const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/json");
 const FORM: &str = "application/x-www-form-urlencoded";
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Asks for response wrapping, which is not supported.
@@ -68,6 +70,11 @@ impl Fields {
         };
         self.unread.mark_read(name);
         (!text.is_empty()).then(|| Zeroizing::new(text))
+    }
+
+    pub(super) fn value(&self, name: &str) -> Option<&Value> {
+        self.unread.mark_read(name);
+        self.values.get(name).filter(|value| !value.is_null())
     }
 
     /// A string in which surrounding whitespace counts.
@@ -198,7 +205,6 @@ impl Frame<'_> {
         let warnings = Some(call.warnings()).filter(|warnings| !warnings.is_empty());
         let framed =
             Framed { request_id: &call.request_id, frame: self, data, wrap_info: (), warnings };
-        let content_type = Some(http::HeaderValue::from_static("application/json"));
-        ApiResponse { content_type, ..ApiResponse::secret_json(&framed) }
+        ApiResponse::secret_json(&framed)
     }
 }

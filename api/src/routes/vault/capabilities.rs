@@ -1,7 +1,6 @@
 //! `/v1/sys/capabilities-self`: translates the caller's privileges into Vault's capabilities.
 //!
-//! A capability results only from a privilege of the caller, so a path that it cannot see looks like one that does not
-//! exist.
+//! A capability results only from a privilege of the caller, so the response does not reveal whether a path exists.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::port::CaCaller;

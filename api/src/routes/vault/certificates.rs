@@ -19,7 +19,9 @@ use conclave_x509::Csr;
 
 use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
+use super::coverage::unserved;
 use super::issued::{Format, document};
+use super::resolve::{NO_MOUNT, is_ca};
 
 /// How a request is refused. Only what cannot become right by waiting may be a 4xx: clients wait an hour
 /// after one.
@@ -125,6 +127,9 @@ impl Request {
         let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
         let caller = call.ca_caller()?;
         add_event(call, operation, &ca, did);
+        if !call.with_view(|view, _| Ok(is_ca(view.state, &ca.account, &ca.name)))? {
+            return Err(unserved(call, NO_MOUNT));
+        }
         let fields = Fields::take(call).await?;
         if let Some(name) = fields.list("other_sans").into_iter().next() {
             return Err(refusal(Refusal::Name(name), &profile));

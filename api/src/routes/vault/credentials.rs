@@ -11,6 +11,8 @@ use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::access::rbac::{self, Denial};
 use conclave_domain::model::annotation;
+use conclave_domain::model::kv::KvPath;
+use conclave_domain::rules::kv;
 use conclave_domain::state::{ROTATOR_ANNOTATION, State};
 use conclave_domain::types::duration;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
@@ -19,6 +21,7 @@ use http::StatusCode;
 use serde::Serialize;
 
 use super::body::{Fields, Frame, note_wrapping, parse_duration, refused};
+use super::coverage::may_report_missing;
 use crate::dynamic::{self, Issued, variable};
 use crate::routes::secrets::get::add_audit_event;
 
@@ -26,6 +29,7 @@ pub(crate) async fn issue(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let unknown = unknown_role(call);
     let id = variable::in_vault_path(call).ok_or_else(|| unknown.clone())?;
     add_audit_event(call, &id, None);
+    check_coverage(call, &id)?;
     let fields = Fields::take(call).await?;
     if call.boolean("list")? {
         return Err(ApiError::MethodNotAllowed(
@@ -134,6 +138,7 @@ pub(crate) async fn show_static(call: &mut RequestContext) -> Result<ApiResponse
     let (username_id, password_id) = (id_of("username")?, id_of("password")?);
     add_audit_event(call, &username_id, None);
     add_audit_event(call, &password_id, None);
+    check_coverage(call, &password_id)?;
     note_wrapping(call);
     call.refuse_ignored_protections()?;
     let (cipher, now, unknown) = (call.services.cipher()?, call.now, unknown_role(call));
@@ -166,6 +171,17 @@ fn text_of(value: &Secret) -> Result<&str, ApiError> {
 
 fn mount_and_name(call: &RequestContext) -> [&str; 2] {
     [&call.params.issuer, &call.params.name].map(|part| part.as_deref().unwrap_or_default())
+}
+
+/// A caller who has lost access must not be told that the role is unknown.
+fn check_coverage(call: &mut RequestContext, id: &ResourceId) -> Result<(), ApiError> {
+    let is_covered = may_report_missing(call, |state, caller| {
+        rbac::is_visible(state, caller, id)
+            || state.resource(id).is_none()
+                && KvPath::of(id)
+                    .is_some_and(|(path, _)| kv::is_covered(state, caller, "execute", &path))
+    });
+    if is_covered? { Ok(()) } else { Err(ApiError::FORBIDDEN) }
 }
 
 fn unknown_role(call: &RequestContext) -> ApiError {

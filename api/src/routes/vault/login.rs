@@ -1,13 +1,14 @@
-//! `POST /v1/auth/{path}/login`: the fields select `AppRole`, a service of `authn-jwt`, or one of `authn-cert`.
+//! `POST /v1/auth/{path}/login`: the fields select `AppRole`, or a service of `authn-jwt`, `authn-iam` or `authn-cert`.
 //!
 //! `POST /v1/auth/{path}/login/{name}`: a password, for a service of `authn-ldap` or for Conclave itself.
 
 use axum::body::Body;
-use conclave_api_core::authenticator_names::{DEFAULT, LDAP, webservice};
+use conclave_api_core::authenticator_names::{DEFAULT, LDAP, host_of_vault_role, webservice};
 use conclave_api_core::credentials::access_token::TokenRestrictions;
 use conclave_api_core::credentials::login_source::LoginSource;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_types::mfa;
 use conclave_authn::{Attempt, Registry, explain_directory_error, explain_provider_error};
@@ -18,7 +19,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::body::{Fields, refused};
 use super::caller::{account, is_for_now};
-use super::{approle, new_token};
+use super::{approle, aws_login, new_token};
 use crate::routes::authn::authenticate::authenticate_attempt;
 use crate::routes::authn::{attempted_role, authn_event, set_audit_user_if_known, verify_password};
 
@@ -29,6 +30,7 @@ const USERPASS: &str = "userpass";
 /// The path that never does.
 const DEFAULT_LDAP_PATH: &str = "ldap";
 const JWT: &str = "authn-jwt";
+const IAM: &str = "authn-iam";
 
 pub(crate) async fn create(
     call: &mut RequestContext,
@@ -50,10 +52,16 @@ pub(crate) async fn create(
         if role.is_none() && !names_host {
             role = default_role(state, &account, &service);
         }
-        role = role.map(|name| role_host(state, &account, &service, &name).unwrap_or(name));
+        role = role.map(|name| role_host(state, &account, JWT, &service, &name).unwrap_or(name));
         let login = role.as_deref().filter(|_| !names_host).map(with_kind);
         let encoded = utf8_percent_encode(&token, NON_ALPHANUMERIC);
         (JWT, login, Body::from(format!("jwt={encoded}")))
+    } else if let Some(request) = aws_login::signed_request(&fields)? {
+        let version = call.version();
+        let host = |name: &str| role_host(version.view().state, &account, IAM, &service, name);
+        let login = role.take().map(|name| host(&name).unwrap_or_else(|| with_kind(&name)));
+        call.extensions.insert(request.post);
+        (IAM, login, Body::from(into_wiped_bytes(request.headers)))
     } else {
         ("authn-cert", fields.text("name").map(|name| with_kind(&name)), Body::empty())
     };
@@ -62,15 +70,47 @@ pub(crate) async fn create(
     let attempt = Attempt { authenticator: authenticator.to_owned(), service, account, login };
     let found = authenticate_attempt(call, logins, &attempt).await;
     let found = found.map_err(explain_provider_error).map_err(|error| {
-        if is_for_now(&error) { error } else { refused("invalid role or secret ID") }
+        if is_for_now(&error) { error } else { refusal(call, logins, &attempt, &path) }
     })?;
     // The token names the host, so a role that is another one is a mistake.
     if attempt.login.is_none() && role.is_some_and(|role| !is_login_of(&role, &found)) {
         call.audit_reason = Some("the role does not match the host identified by the token".into());
-        return Err(refused("invalid role or secret ID"));
+        return Err(refusal(call, logins, &attempt, &path));
     }
     let source = source_of(call, &attempt, &found)?;
     issue_token(call, &found, &source).await
+}
+
+/// Names the login method, but not the reason, which is in the audit trail. The enabled authenticators are public.
+fn refusal(
+    call: &mut RequestContext,
+    logins: &Registry,
+    attempt: &Attempt,
+    path: &str,
+) -> ApiError {
+    let (version, name) = (call.version(), attempt.authenticator.as_str());
+    let id =
+        attempt.account.as_ref().and_then(|one| webservice(one, name, attempt.service.as_deref()));
+    let (method, credential) = match name {
+        JWT => ("JWT or Kubernetes", "JWT"),
+        IAM => ("AWS IAM", "AWS signature"),
+        _ => ("certificate", "client certificate"),
+    };
+    let path = quoted(path);
+    refused(if id.is_some_and(|id| logins.is_enabled(version.view().state, &id)) {
+        format!(
+            "invalid role or {credential}; an administrator can find the reason in the audit trail"
+        )
+    } else if name == JWT || name == IAM {
+        format!(
+            "no {method} login method is enabled at the path {path}; check the path, or enable its {name} service"
+        )
+    } else {
+        format!(
+            "the login method at the path {path} is not supported or not enabled; Conclave supports AppRole, JWT, \
+             Kubernetes, AWS IAM, certificate, LDAP, userpass and OIDC logins"
+        )
+    })
 }
 
 pub(crate) async fn create_with_password(
@@ -146,14 +186,11 @@ pub(super) fn source_of(
     })
 }
 
-/// Responds with a token, whose lifetime the authenticator may have limited.
 pub(super) async fn issue_token(
     call: &mut RequestContext,
     role: &RoleId,
     source: &LoginSource,
 ) -> Result<ApiResponse, ApiError> {
-    let limit = call.token_lifetime_seconds.map_or(i64::MAX, i64::from);
-    let seconds = new_token::ttl_seconds(call).min(limit);
     let groups = std::mem::take(&mut call.token_groups);
     let restrictions = TokenRestrictions {
         groups: &groups,
@@ -161,7 +198,7 @@ pub(super) async fn issue_token(
         has_second_factor: call.has_second_factor,
         ..Default::default()
     };
-    new_token::issue(call, role, seconds, restrictions).await
+    new_token::issue_for_login(call, role, restrictions).await
 }
 
 /// Hosts may be named without their kind.
@@ -179,10 +216,15 @@ fn default_role(state: &State, account: &AccountName, service: &str) -> Option<S
     (!name.is_empty()).then_some(name)
 }
 
-/// The login of the host that stands for a Vault role, if it exists. Vault ignores the case of role names.
-fn role_host(state: &State, account: &AccountName, service: &str, name: &str) -> Option<String> {
-    let id = format!("conjur/{JWT}/{service}/roles/{}", name.to_lowercase());
-    let host = Id::new(account.clone(), ResourceKind::Host, &id).ok()?;
+/// The login of the host that stands for a Vault role, if it exists.
+fn role_host(
+    state: &State,
+    account: &AccountName,
+    authenticator: &str,
+    service: &str,
+    name: &str,
+) -> Option<String> {
+    let host = host_of_vault_role(&webservice(account, authenticator, Some(service))?, name)?;
     state.role(&host).is_some().then(|| host.to_login())
 }
 

@@ -2,19 +2,23 @@
 //! server. A profile is a role, a CA or a policy a mount, an account a namespace.
 
 mod approle;
-mod body;
+mod aws_login;
+pub(crate) mod body;
 pub(crate) mod caller;
 pub(crate) mod capabilities;
 pub(crate) mod certificates;
+mod coverage;
 pub(crate) mod credentials;
 mod issued;
 pub(crate) mod kv;
 pub(crate) mod leases;
+mod lifetime;
 pub(crate) mod login;
 pub(crate) mod mounts;
 mod new_token;
 pub(crate) mod oidc;
 pub(crate) mod read;
+mod renewal;
 pub(crate) mod resolve;
 pub(crate) mod revoke;
 pub(crate) mod system;

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::body::{Frame, refused};
 use super::caller::denied;
-use super::resolve::{Engine, Mounted, is_ca, resolve};
+use super::resolve::{Engine, Mounted, NO_MOUNT, is_ca, resolve};
 use super::usable_mounts;
 
 /// Tells any caller which engine is behind a path, as clients ask before they use it.
@@ -22,9 +22,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (account, path) =
         (call.account()?.clone(), call.params.identifier.take().unwrap_or_default());
     let found = call.with_view(|view, _| Ok(describe(view.state, &account, &path)))?;
-    let (name, kind, version) = found.ok_or_else(|| {
-        denied("no secrets engine is mounted at this path; check the path, or add the annotation kv/version to its policy")
-    })?;
+    let (name, kind, version) = found.ok_or_else(|| denied(NO_MOUNT))?;
     let mut data = document(&account, name, kind, version);
     data["path"] = json!(format!("{name}/"));
     Ok(Frame::default().around(call, &data))

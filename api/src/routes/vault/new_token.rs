@@ -5,35 +5,29 @@ use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::feature_level::VAULT_MIGRATION;
-use conclave_domain::rules::lease::{NO_PERIOD, PERIOD_ANNOTATION, token_period};
-use conclave_domain::state::State;
+use conclave_domain::rules::lease::{NO_PERIOD, PERIOD_ANNOTATION};
 use conclave_domain::types::digest::{hex, sha256};
 use conclave_domain::types::id::RoleId;
 use serde_json::{Value, json};
 
 use super::body::login_answer;
+use super::lifetime::Lifetime;
 
 /// These tokens are valid below `/v1` only.
 const AUDIENCE: &str = "/v1";
 
-/// The setting `vault.token_ttl`.
-pub(super) fn ttl_seconds(call: &RequestContext) -> i64 {
-    call.services.settings().vault_token_seconds.into()
-}
-
-/// The period of a token from a login, in seconds. One with groups from an identity provider has none, because only
-/// a new login can confirm them.
-pub(super) fn period(state: &State, role: &RoleId, groups: &[RoleId]) -> Option<i64> {
-    token_period(state, role).filter(|_| groups.is_empty()).map(i64::from)
-}
-
-/// As [`period`], with a warning if the role's annotation is not applied.
-fn period_at_login(call: &mut RequestContext, role: &RoleId, groups: &[RoleId]) -> Option<i64> {
+/// Responds to a login.
+pub(super) async fn issue_for_login(
+    call: &mut RequestContext,
+    role: &RoleId,
+    restrictions: TokenRestrictions<'_>,
+) -> Result<ApiResponse, ApiError> {
     let version = call.version();
-    let state = version.view().state;
-    let found = period(state, role, groups);
-    if found.is_none()
+    let (state, holder) = (version.view().state, Subject { role, groups: restrictions.groups });
+    let lifetime = Lifetime::of(state, &call.services.settings(), holder);
+    if lifetime.period.is_none()
         && state.annotation(role, PERIOD_ANNOTATION).is_some_and(|period| period.value != NO_PERIOD)
     {
         call.warn(format!(
@@ -41,11 +35,10 @@ fn period_at_login(call: &mut RequestContext, role: &RoleId, groups: &[RoleId]) 
              without groups from an identity provider, and a fully upgraded cluster"
         ));
     }
-    found
+    issue(call, role, lifetime.at_login(call.token_lifetime_seconds), restrictions).await
 }
 
-/// Responds with a token that is valid for `seconds`, and while the role keeps its API key. Unless it is a child, the
-/// role's period overrides `seconds`.
+/// Responds with a token that is valid for `seconds`, and while the role keeps its API key.
 pub(super) async fn issue(
     call: &mut RequestContext,
     role: &RoleId,
@@ -53,10 +46,6 @@ pub(super) async fn issue(
     restrictions: TokenRestrictions<'_>,
 ) -> Result<ApiResponse, ApiError> {
     call.refuse_ignored_protections()?;
-    let seconds = match restrictions.parents {
-        Some(_) => seconds,
-        None => period_at_login(call, role, restrictions.groups).unwrap_or(seconds),
-    };
     let version = call.version();
     let state = version.view().state;
     let found = state.account(role.account()).zip(state.credential(role));

@@ -17,12 +17,6 @@ use super::caller::{add_event, ca_in_path, denied};
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca = ca_in_path(call)?;
-    if ca.name == "auth/token" {
-        return Err(refused(
-            "a token can only be revoked by its holder, with auth/token/revoke-self; to \
-             invalidate all tokens of a role, rotate its API key",
-        ));
-    }
     let caller = call.ca_caller()?;
     add_event(call, "revoke", &ca, "revoked a certificate issued by");
     let fields = Fields::take(call).await?;

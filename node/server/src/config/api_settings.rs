@@ -94,6 +94,9 @@ impl Config {
             connect: self.connect.settings(),
             vault_account: self.vault.account.clone(),
             vault_token_seconds: self.vault.token_seconds,
+            vault_host_token_seconds_max: self.vault.host_token_seconds_max,
+            vault_hides_forbidden_paths: self.vault.hides_forbidden_paths,
+            vault_renewal_needs_lease: self.vault.renewal_needs_lease,
             console: ConsoleSettings {
                 enabled,
                 account,

@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use conclave_domain::model::annotation::value::TOKEN_TTL_SECONDS_MAX;
 use conclave_domain::types::id::AccountName;
 
 use super::checker::Checker;
 use super::declaration::{Scope, section};
-use super::given::{Given, Parsed, account, token_lifetime};
+use super::given::{Given, Parsed, account, flag, integer};
 
 const DNS_PORT: u16 = 53;
 
@@ -17,9 +18,21 @@ section! {
         /// single account.
         account: Option<AccountName> = "account".default("").scope(Scope::Cluster), |it| it.optional(account);
 
-        /// The lifetime, in seconds, of a token from a Vault login, and of each extension by `renew-self`. The range is
-        /// 1 to 18000.
-        token_seconds: u32 = "token_ttl".default(3600).scope(Scope::Cluster), token_lifetime;
+        /// The TTL, in seconds, of the Vault tokens of a role that has no annotation `vault/token-ttl`. The range is 1
+        /// to 315360000.
+        token_seconds: u32 = "token_ttl".default(3600).scope(Scope::Cluster), token_ttl;
+
+        /// For how many seconds after its login a host can renew a Vault token, unless the host has the annotation
+        /// `vault/token-max-ttl`. The default is 32 days, as in Vault. It does not apply to users.
+        host_token_seconds_max: u32 = "host_token_max_ttl".default(2_764_800).scope(Scope::Cluster), token_ttl;
+
+        /// If true, a path that the caller cannot see gets status 404 instead of 403, which clients take for a
+        /// deletion. An upgrade from 0.2.0 stores true.
+        hides_forbidden_paths: bool = "hide_forbidden_paths".default(false).scope(Scope::Cluster), flag;
+
+        /// If true, `host_token_max_ttl` is ignored, and the token of a role without `vault/token-max-ttl` or a period
+        /// is extended only while it has an active lease. An upgrade from 0.2.0 stores true.
+        renewal_needs_lease: bool = "renewal_needs_lease".default(false).scope(Scope::Cluster), flag;
     }
 }
 
@@ -40,4 +53,11 @@ fn dns_server(it: Given<'_>) -> Parsed<SocketAddr> {
     address
         .or_else(|_| text.parse())
         .map_err(|_| it.refuse("use an IP address, such as \"10.0.0.2\", or 10.0.0.2:5353"))
+}
+
+fn token_ttl(it: Given<'_>) -> Parsed<u32> {
+    let seconds = integer(it).ok().filter(|seconds| (1..=TOKEN_TTL_SECONDS_MAX).contains(seconds));
+    seconds.ok_or_else(|| {
+        it.refuse(format!("specify a number of seconds from 1 to {TOKEN_TTL_SECONDS_MAX}"))
+    })
 }

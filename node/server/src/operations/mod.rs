@@ -28,3 +28,4 @@ mod state;
 mod status;
 mod time;
 mod unfence;
+mod vault_advice;

@@ -1,7 +1,7 @@
 //! The status of a node and its cluster, as `conclave cluster status` shows it.
 
-use super::authenticator_advice;
 use super::call::{Call, Outcome, Perform};
+use super::{authenticator_advice, vault_advice};
 use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
@@ -44,6 +44,7 @@ impl Perform for GetStatus {
                     .state
                     .read(|view| authenticator_advice::unreviewed(view.state, account)),
             );
+            health.advice.extend(vault_advice::earlier_behavior(&call.node.app.settings()));
         }
         status.clients = busiest_clients(call);
         Ok(status)

@@ -165,6 +165,9 @@ pub const SEALED_SEGMENTS: u32 = 28;
 /// Every write to a folder is a change that can be undone, and secrets can be moved.
 pub const SECRET_CHANGES: u32 = 28;
 
+/// Any Vault token can be extended, and a path that no privilege covers is forbidden.
+pub const VAULT_SEMANTICS: u32 = 28;
+
 /// The feature level from which a role can be disabled and enabled.
 pub fn of_disabling(role: &ResourceId) -> u32 {
     if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }

@@ -194,7 +194,7 @@ pub enum LeaseCommand {
     /// Records the leader's progress, one step for each lease. If a step no longer applies, the whole command is
     /// rejected with [`crate::model::outcome::Rejection::LeaseNotFound`], so that its audit records are always true.
     Advance(Vec<(LeaseId, Step)>),
-    /// Extends a periodic token, or one with which the actor obtained a lease that is still valid.
+    /// Extends a token of the actor.
     ExtendToken {
         /// The token.
         token: TokenId,
@@ -231,6 +231,6 @@ pub enum LeaseEvent {
     TokenExtended(TokenId, Timestamp),
     /// An extended token has expired.
     TokenExpired(TokenId),
-    /// A periodic token counts against the limit of its role until it expires.
+    /// An extended token counts against the limit of its role until it expires.
     TokenCounted(TokenId, RoleId),
 }

@@ -41,6 +41,7 @@ pub(crate) mod secrets;
 pub(crate) mod stages;
 pub mod unbound_users;
 pub mod user;
+pub mod vault_upgrade;
 pub mod webhook;
 mod writer;
 

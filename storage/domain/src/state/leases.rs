@@ -115,7 +115,7 @@ impl Leases {
         self.extensions_by_expiry.len()
     }
 
-    /// Whether the token was extended because of its period.
+    /// Whether the token counts against its role's limit of extensions.
     pub(crate) fn is_periodic(&self, token: TokenId) -> bool {
         self.periodic.get(&token).is_some()
     }
@@ -124,7 +124,7 @@ impl Leases {
         self.periodic.get(&token)
     }
 
-    /// The tokens of a role that were extended because of its period. Some may have expired.
+    /// The tokens that count against a role's limit of extensions. Some may have expired.
     pub(crate) fn periodic_tokens(&self, role: &RoleId) -> Option<&Set<TokenId>> {
         self.periodic_by_role.get(role)
     }

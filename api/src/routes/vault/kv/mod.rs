@@ -8,6 +8,7 @@ mod deletion;
 mod json;
 mod list;
 mod metadata;
+mod missing;
 mod read;
 mod refusal;
 mod settings;
@@ -42,9 +43,10 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
         (Endpoint::Unversioned | Endpoint::Data | Endpoint::Subkeys, false) => {
             read::show(call, &target).await
         }
-        (Endpoint::Metadata, false) => metadata::show(call, target.path()?).await,
+        (Endpoint::Metadata, false) => async { metadata::show(call, target.path()?).await }.await,
         (Endpoint::Unversioned | Endpoint::Metadata, true) => {
-            return list::show(call, &target).await;
+            let outcome = list::show(call, &target).await;
+            return missing::or_forbidden(call, &target, true, outcome);
         }
         (Endpoint::Config, false) => settings::show(call, &target.mount),
         (Endpoint::Data | Endpoint::Subkeys | Endpoint::Config, true) => {
@@ -52,6 +54,7 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
         }
         (Endpoint::Versions(_), _) => Err(other_method("PUT")),
     };
+    let outcome = missing::or_forbidden(call, &target, false, outcome);
     refusal::record(call, &target, "fetch", outcome)
 }
 

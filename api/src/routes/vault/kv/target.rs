@@ -8,11 +8,14 @@ use conclave_domain::model::kv::{KvPath, VersionAction};
 use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT, MountVersion};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, ResourceId};
-use http::StatusCode;
 use serde::Serialize;
 
 use crate::routes::vault::body::{Frame, note_wrapping, refused};
-use crate::routes::vault::resolve::{Engine, Mounted, resolve};
+use crate::routes::vault::coverage::unserved;
+use crate::routes::vault::resolve::{Engine, Mounted, NO_MOUNT, resolve};
+
+const NO_ENDPOINT: &str =
+    "invalid path for a version 2 mount; use MOUNT/data/PATH or MOUNT/metadata/PATH";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Endpoint {
@@ -48,14 +51,17 @@ impl Target {
         let Some(Mounted { name, engine: Engine::Kv(version) }) =
             resolve(view.view().state, account, url)
         else {
-            return Err(ApiError::NOT_FOUND);
+            return Err(unserved(call, NO_MOUNT));
         };
         let rest = url[name.len()..].trim_start_matches('/');
         let mount = KvPath::new(account, name)?;
         let deletes_like_vault = kv::deletes_like_vault(view.view().state, &mount);
         let (endpoint, rest) = match version {
             MountVersion::V1 => (Endpoint::Unversioned, rest),
-            MountVersion::V2 => split_endpoint(rest, deletes_like_vault)?,
+            MountVersion::V2 => match split_endpoint(rest, deletes_like_vault)? {
+                Some(found) => found,
+                None => return Err(unserved(call, NO_ENDPOINT)),
+            },
         };
         let is_write = call.route.access == Access::Write;
         if is_write && name == BUILT_IN_MOUNT {
@@ -78,10 +84,13 @@ impl Target {
     }
 }
 
-/// The path below `/v1`. The router has dropped empty segments, which often stand for an unset shell variable.
+/// The path below `/v1`. The router has dropped empty segments, which often stand for an unset shell variable. A read
+/// may begin with one, as the paths in workflows of GitHub Actions do.
 fn checked_path(call: &RequestContext) -> Result<&str, ApiError> {
     let path = call.params.identifier.as_deref().unwrap_or_default().trim_end_matches('/');
-    if call.path.trim_matches('/').contains("//")
+    let sent = call.path.trim_matches('/');
+    let below = sent.strip_prefix("v1//").filter(|_| call.route.access != Access::Write);
+    if below.unwrap_or(sent).contains("//")
         || path.split('/').any(|segment| matches!(segment, "" | "." | ".."))
     {
         return Err(refused(
@@ -91,26 +100,26 @@ fn checked_path(call: &RequestContext) -> Result<&str, ApiError> {
     Ok(path)
 }
 
-fn split_endpoint(path: &str, deletes_like_vault: bool) -> Result<(Endpoint, &str), ApiError> {
+/// `None` if the path names no endpoint.
+fn split_endpoint(
+    path: &str,
+    deletes_like_vault: bool,
+) -> Result<Option<(Endpoint, &str)>, ApiError> {
     let (endpoint, rest) = path.split_once('/').unwrap_or((path, ""));
     let (action, alternative) = match endpoint {
-        "data" => return Ok((Endpoint::Data, rest)),
-        "metadata" => return Ok((Endpoint::Metadata, rest)),
-        "subkeys" => return Ok((Endpoint::Subkeys, rest)),
-        "config" if rest.is_empty() => return Ok((Endpoint::Config, rest)),
+        "data" => return Ok(Some((Endpoint::Data, rest))),
+        "metadata" => return Ok(Some((Endpoint::Metadata, rest))),
+        "subkeys" => return Ok(Some((Endpoint::Subkeys, rest))),
+        "config" if rest.is_empty() => return Ok(Some((Endpoint::Config, rest))),
         "delete" => (VersionAction::Delete, "`vault kv delete` without -versions"),
         "undelete" => (VersionAction::Undelete, "`vault kv rollback`"),
         "destroy" => {
             (VersionAction::Destroy, "`vault kv metadata delete` or `conclave secret destroy`")
         }
-        _ => {
-            let text =
-                "invalid path for a version 2 mount; use MOUNT/data/PATH or MOUNT/metadata/PATH";
-            return Err(ApiError::Plain(StatusCode::NOT_FOUND, text.to_owned()));
-        }
+        _ => return Ok(None),
     };
     if deletes_like_vault {
-        return Ok((Endpoint::Versions(action), rest));
+        return Ok(Some((Endpoint::Versions(action), rest)));
     }
     Err(unsupported(
         &format!("in this mount, the {endpoint} endpoint"),

@@ -83,7 +83,10 @@ pub(super) async fn read(
     let escaped = path.split('/').map(escape_segment).collect::<Vec<_>>().join("/");
     let request = ClientRequest::new(Method::GET, format!("/v1/conjur/{escaped}"));
     let response = server.send_vault(request.without_printed_warnings()).await?;
-    if response.status != StatusCode::NOT_FOUND {
+    // Without a visible key, a misspelled path is as likely as a missing privilege.
+    let is_unknown =
+        response.status == StatusCode::FORBIDDEN && (listing.is_none() || is_listed_empty);
+    if response.status != StatusCode::NOT_FOUND && !is_unknown {
         return parse_in(path, response);
     }
     if is_one_of_several && !is_listed_empty && is_fully_readable(server, path).await? {

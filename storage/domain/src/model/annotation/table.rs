@@ -66,6 +66,10 @@ const AUTH_PATH: Syntax =
     Parsed("the path between auth/ and /login, such as approle or teams/shop", |text| {
         !text.split('/').any(|segment| matches!(segment, "" | "."))
     });
+const AWS_PRINCIPALS: Syntax =
+    Parsed("a JSON array of ARNs, each of which can end with *", |text| {
+        value::aws_principals(text).is_some()
+    });
 const CA_KEY_TYPE: Syntax = Parsed("ec-p256, ec-p384 or rsa-3072", |text| {
     List(&KEY_TYPES).accepts(text) && value::words(text).next() != Some("ed25519")
 });
@@ -102,8 +106,14 @@ const ROTATION_INTERVAL: Syntax =
         value::rotation_interval(text).is_some()
     });
 const SPIFFE_IDS: Syntax = Parsed("SPIFFE IDs", value::is_uri_pattern);
+const TOKEN_MAX_TTL: Syntax = Parsed("a number of seconds from 1 to 315360000, or none", |text| {
+    text == value::NONE || value::parse_token_ttl(text).is_some()
+});
 const TOKEN_PERIOD: Syntax = Parsed("a number of seconds from 1 to 2764800, or none", |text| {
     text == value::NONE || value::parse_token_period(text).is_some()
+});
+const TOKEN_TTL: Syntax = Parsed("a number of seconds from 1 to 315360000", |text| {
+    value::parse_token_ttl(text).is_some()
 });
 const USAGE: Syntax =
     Parsed("server, client or both", |text| CertificateUsage::parse(text).is_some());
@@ -200,6 +210,14 @@ annotations! {
         CERT_SUBJECT = "authn-cert/SERVICE/subject", HOST_OR_USER, Text, Login, 28;
         /// The expected common name for all services.
         CERT_CN = "authn-cert/cn", HOST_OR_USER, Text, Login, 28;
+    }
+
+    IAM_PREFIX = "authn-iam/", "AWS IAM",
+    unknown(Warn, Login), reserved_on_hosts(Some(28)) {
+        /// The AWS principals that can log in as the host (default: the role in the host's ID).
+        IAM_PRINCIPALS = "authn-iam/SERVICE/principals", HOST, AWS_PRINCIPALS, Login, 28;
+        /// The value that clients must sign in the header `X-Vault-AWS-IAM-Server-ID`.
+        IAM_SERVER_ID = "authn-iam/server-id", AUTHENTICATOR, Text, Login, 28;
     }
 
     GCP_PREFIX = "authn-gcp/", "Google Cloud",
@@ -386,6 +404,10 @@ annotations! {
         VAULT_ROLE_ID = "vault/role-id", HOST, Text, Login, 28;
         /// The only AppRole path at which the host's secret IDs are accepted.
         VAULT_AUTH_PATH = "vault/auth-path", HOST, AUTH_PATH, Login, 28;
+        /// The TTL of the role's Vault tokens (default: the setting `vault.token_ttl`).
+        VAULT_TOKEN_TTL = "vault/token-ttl", HOST_OR_USER, TOKEN_TTL, Login, 28;
+        /// How long after the login a Vault token expires at the latest, however often it is renewed.
+        VAULT_TOKEN_MAX_TTL = "vault/token-max-ttl", HOST_OR_USER, TOKEN_MAX_TTL, Login, 28;
         /// Makes the role's Vault tokens periodic.
         VAULT_TOKEN_PERIOD = "vault/token-period", HOST_OR_USER, TOKEN_PERIOD, Login, 28;
         /// The role for JWT logins that do not name one.

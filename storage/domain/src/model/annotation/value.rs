@@ -10,10 +10,12 @@ use serde_json::Value;
 use crate::model::pki::names::SubjectName;
 use crate::types::duration;
 
-/// Turns a token period or a claim bound off, because a policy update cannot remove an annotation.
+/// Turns a token period, a maximum TTL or a claim bound off, because a policy update cannot remove an annotation.
 pub const NONE: &str = "none";
 /// The longest token period in seconds: 32 days, which is Vault's default limit.
 pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
+/// The longest TTL of a Vault token in seconds: ten years.
+pub const TOKEN_TTL_SECONDS_MAX: u32 = 3650 * 86_400;
 /// The claim with the audience of a JWT.
 pub const AUDIENCE: &str = "aud";
 /// The registered claims of a JWT that do not identify the client.
@@ -29,6 +31,21 @@ pub(crate) const HOST: &str = "{host}";
 /// Parses the period of a role's Vault tokens.
 pub fn parse_token_period(text: &str) -> Option<u32> {
     text.parse().ok().filter(|seconds| (1..=PERIOD_SECONDS_MAX).contains(seconds))
+}
+
+/// Parses the TTL or the maximum TTL of a role's Vault tokens.
+pub fn parse_token_ttl(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|seconds| (1..=TOKEN_TTL_SECONDS_MAX).contains(seconds))
+}
+
+/// Parses the AWS principals that may log in as a host: a JSON array of ARNs, each of which can end with `*`.
+pub fn aws_principals(text: &str) -> Option<Vec<String>> {
+    let is_item = |item: &String| {
+        let fixed = item.strip_suffix('*').unwrap_or(item);
+        fixed.starts_with("arn:") && !fixed.contains('*')
+    };
+    let items: Vec<String> = serde_json::from_str(text).ok()?;
+    items.iter().all(is_item).then_some(items)
 }
 
 /// Parses the values that a role allows for a claim: a JSON array of patterns, integers and booleans.

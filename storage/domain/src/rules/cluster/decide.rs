@@ -2,10 +2,10 @@
 
 use crate::model::cluster::{ClusterCommand, ClusterEvent, ClusterSettings};
 use crate::model::event::Event;
-use crate::model::feature_level::IDENTITIES;
+use crate::model::feature_level::{IDENTITIES, VAULT_SEMANTICS};
 use crate::model::outcome::{Outcome, Rejection, reason};
 use crate::rules::context::{Decision, DecisionContext};
-use crate::rules::identity_upgrade;
+use crate::rules::{identity_upgrade, vault_upgrade};
 use crate::state::State;
 
 impl DecisionContext<'_> {
@@ -25,6 +25,9 @@ impl DecisionContext<'_> {
         let mut events = vec![Event::LevelRaised { level }];
         if (present + 1..=level).contains(&IDENTITIES) {
             events.extend(identity_upgrade::events(self.state));
+        }
+        if (present + 1..=level).contains(&VAULT_SEMANTICS) {
+            events.extend(vault_upgrade::events(self.state));
         }
         Ok((events, Outcome::Done))
     }

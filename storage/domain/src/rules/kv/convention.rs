@@ -51,6 +51,11 @@ pub(super) fn is_writer(state: &State, subject: Subject<'_>, policy: &ResourceId
         .is_some_and(|group| holds(state, subject, &group))
 }
 
+pub(super) fn is_member(state: &State, subject: Subject<'_>, policy: &ResourceId) -> bool {
+    groups_of(state, policy.account(), policy.identifier())
+        .any(|(group, _)| holds(state, subject, &group))
+}
+
 /// The permits on a variable that is added to a policy.
 pub(super) fn permits(state: &State, policy: &ResourceId, variable: &ResourceId) -> Vec<Event> {
     let mut events = Vec::new();

@@ -16,8 +16,8 @@ pub use paths::{
     requires_check_and_set, variables,
 };
 pub use place::{
-    KEY_BYTES_MAX, NARROW_PRIVILEGES, has_narrow_privileges, is_valid_key, may_add_keys,
-    may_change, may_configure, may_inspect, may_patch, may_read_settings, may_write,
+    KEY_BYTES_MAX, NARROW_PRIVILEGES, has_narrow_privileges, is_covered, is_valid_key,
+    may_add_keys, may_change, may_configure, may_inspect, may_patch, may_read_settings, may_write,
     may_write_metadata,
 };
 pub use versions::{deleted_keys_at, history, keys_at};

@@ -3,7 +3,7 @@
 use super::convention;
 use super::paths::{deletes_like_vault, mount, mount_policy, variables};
 use crate::access::folder::nearest_policy;
-use crate::access::rbac::{Subject, admin_role, is_allowed, is_allowed_throughout};
+use crate::access::rbac::{Subject, admin_role, holds, is_allowed, is_allowed_throughout};
 use crate::model::annotation;
 use crate::model::event::Event;
 use crate::model::feature_level::{FOLDERS, VAULT_MIGRATION};
@@ -38,6 +38,16 @@ pub fn has_narrow_privileges(state: &State, path: &KvPath) -> bool {
 /// Whether a subject may add keys to a path.
 pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
     Place::of(state, path).allows_adding(subject)
+}
+
+/// Whether a subject would get a privilege on a key that is added to a path, or could permit itself by a policy load.
+/// This does not depend on the keys that exist.
+pub fn is_covered(state: &State, subject: Subject<'_>, privilege: &str, path: &KvPath) -> bool {
+    let place = Place::of(state, path);
+    is_allowed(state, subject, privilege, &path.folder())
+        || holds(state, subject, &place.owner_of_new_keys())
+        || is_allowed(state, subject, "create", &place.policy)
+        || place.is_mounted && convention::is_member(state, subject, &place.policy)
 }
 
 /// Whether a subject may change anything in a path.
@@ -188,7 +198,12 @@ impl<'a> Place<'a> {
             || self.allows(subject, privilege, &self.path.folder())
     }
 
-    /// The variable gets the owner that a declaration in the nearest policy would give it.
+    /// The owner that a declaration in the nearest policy would give a variable.
+    fn owner_of_new_keys(&self) -> ResourceId {
+        let is_root = self.policy.identifier() == "root";
+        if is_root { admin_role(self.path.account()) } else { self.policy.clone() }
+    }
+
     pub(crate) fn add_variable(
         &self,
         actor: Subject<'_>,
@@ -197,8 +212,7 @@ impl<'a> Place<'a> {
         if self.state.feature_level() >= FOLDERS && controls_foreign_ca(self.state, actor, id) {
             return Err(Rejection::Invalid(reason::variable_of_ca(id)));
         }
-        let is_root = self.policy.identifier() == "root";
-        let owner = if is_root { admin_role(id.account()) } else { self.policy.clone() };
+        let owner = self.owner_of_new_keys();
         let mut events = vec![Event::ResourceAdded { resource: id.clone(), owner, policy: None }];
         if self.is_mounted {
             events.extend(convention::permits(self.state, &self.policy, id));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::policy::{DatabaseIssuer, Terms, is_dynamic};
-use super::token_period::{has_room_for_extension, token_period};
+use super::token_extension::{has_room_for_extension, token_period};
 use super::user_name::UserName;
 use crate::access::rbac::{Subject, is_allowed, is_visible};
 use crate::model::event::Event;
@@ -190,10 +190,14 @@ fn extend_token(
     until: Timestamp,
 ) -> Result<Vec<LeaseEvent>, Rejection> {
     let leases = state.leases();
-    let is_periodic = holder.groups.is_empty()
-        && token_period(state, holder.role).is_some()
-        && has_room_for_extension(state, holder.role, token, now);
-    if !is_periodic && !leases.sustains(token, holder.role, now) {
+    // The log does not see the token, so the proposer has applied its maximum TTL.
+    let is_renewable = if state.feature_level() >= feature_level::VAULT_SEMANTICS {
+        state.role(holder.role).is_some()
+    } else {
+        holder.groups.is_empty() && token_period(state, holder.role).is_some()
+    };
+    let is_counted = is_renewable && has_room_for_extension(state, holder.role, token, now);
+    if !is_counted && !leases.sustains(token, holder.role, now) {
         return Err(Rejection::LeaseNotFound);
     }
     // The token would be valid again once its revocation has expired.
@@ -206,7 +210,7 @@ fn extend_token(
     let until = leases.token_extension(token).map_or(until, |promised| promised.max(until));
     let expired =
         leases.expired_extensions(now).take(EXPIRED_EXTENSIONS_MAX).map(LeaseEvent::TokenExpired);
-    let counted = is_periodic.then(|| LeaseEvent::TokenCounted(token, holder.role.clone()));
+    let counted = is_counted.then(|| LeaseEvent::TokenCounted(token, holder.role.clone()));
     Ok(expired.chain([LeaseEvent::TokenExtended(token, until)]).chain(counted).collect())
 }
 

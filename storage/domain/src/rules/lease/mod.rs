@@ -4,7 +4,7 @@
 mod consequences;
 mod decide;
 mod policy;
-mod token_period;
+mod token_extension;
 mod user_name;
 
 pub use consequences::check_deletions;
@@ -16,7 +16,7 @@ pub use policy::{
     DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION,
     STORED_CODE_ANNOTATION, TYPE_ANNOTATION, Terms, is_dynamic,
 };
-pub use token_period::{
+pub use token_extension::{
     EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, NO_PERIOD, PERIOD_ANNOTATION,
     PERIOD_SECONDS_MAX, has_room_for_extension, parse_token_period, token_period,
 };

@@ -1,4 +1,4 @@
-//! Periodic tokens, which can be extended without a lease.
+//! The periods of Vault tokens, and the limits on the extensions that the state holds.
 
 use crate::model::annotation;
 pub use crate::model::annotation::value::{
@@ -25,7 +25,7 @@ pub fn token_period(state: &State, role: &RoleId) -> Option<u32> {
     (state.feature_level() >= VAULT_MIGRATION).then_some(seconds)
 }
 
-/// Whether extending a periodic token stays within the limits of its role and of the cluster.
+/// Whether extending a token stays within the limits of its role and of the cluster.
 pub fn has_room_for_extension(
     state: &State,
     role: &RoleId,
