@@ -1,4 +1,4 @@
-"""Follows `node/docs/credentials/dynamic-secrets.md` with PostgreSQL, and then takes and manages leases with
+"""Follows `postgresql.md` and `leases.md` in `node/docs/credentials`, and then takes and manages leases with
 real clients."""
 
 import contextlib
@@ -16,17 +16,18 @@ from machines import CONCLAVE, WORK
 from toolbox import TOOLS, installed
 
 HERE = Path(__file__).resolve().parent
-PAGE = (HERE / "../../docs/credentials/dynamic-secrets.md").read_text()
+SETUP = (HERE / "../../docs/credentials/postgresql.md").read_text()
+LEASES = (HERE / "../../docs/credentials/leases.md").read_text()
 VARIABLE = "data/dynamic/database/shop-rw"
 NOT_FOUND, REFUSED = 6, 7
 
 
-def examples(language):
-    return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", PAGE, re.DOTALL)]
+def examples(language, page=SETUP):
+    return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", page, re.DOTALL)]
 
 
 class Shop:
-    """The administrator's shell after the first section of the page."""
+    """The administrator's shell after the PostgreSQL guide."""
 
     def __init__(self, cluster, database):
         self.cluster, self.database, self.node = cluster, database, cluster.nodes[0]
@@ -46,7 +47,7 @@ class Shop:
         contents = [*examples("yaml"), databases.ISSUER_PASSWORD, database.certificate.read_text()]
         for name, text in zip(["issuer.yml", "shop.yml", "password.txt", "db-ca.pem"], contents, strict=True):
             (self.home / name).write_text(text)
-        output = self.script("".join(examples("sh")[:2]).replace("db.example.com:5432/shop", database.url))
+        output = self.script("".join(examples("sh")).replace("db.example.com:5432/shop", database.url))
         assert self.can_log_in(json.loads(output.splitlines()[-1]))
 
     def run(self, *command, code=0, stdin=""):
@@ -72,7 +73,7 @@ def variable(name, terms):
 
 
 def documented_commands_manage_leases(shop):
-    shop.script("".join(examples("sh")[2:]))
+    shop.script("".join(examples("sh", LEASES)))
     assert json.loads(shop.run("conclave", "lease", "list", "--output", "json")) == []
     shop.run("conclave", "lease", "revoke", "--prefix", "database/creds/shop-rw", code=NOT_FOUND)
     forgotten = json.loads(shop.run("conclave", "variable", "get", VARIABLE))

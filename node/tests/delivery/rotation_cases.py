@@ -13,13 +13,14 @@ from lease_cluster import ACCOUNT, PATIENCE_S, Proxy, until
 from machines import WORK
 from toolbox import program
 
-PAGE = (Path(__file__).resolve().parent / "../../docs/credentials/rotation.md").read_text()
+GUIDES = Path(__file__).resolve().parent / "../../docs/credentials"
+PAGES = (GUIDES / "rotation.md").read_text() + (GUIDES / "rotation-two-users.md").read_text()
 FIRST, SPARE = "1st Päss\"word", "2nd Password!"
 PASSWORD_CHANGE = rb"WITH PASSWORD|SET PASSWORD"
 
 
 def examples(language):
-    return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", PAGE, re.DOTALL)]
+    return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", PAGES, re.DOTALL)]
 
 
 class Rotation:
