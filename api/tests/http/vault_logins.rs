@@ -39,3 +39,17 @@ async fn login_metadata_has_the_role_name_of_a_host() {
     let reply = server.post_vault_auth("approle/login", &body).await;
     assert_eq!(reply.json()["auth"]["metadata"], json!({"role": login, "role_name": "shop"}));
 }
+
+#[tokio::test]
+async fn login_method_that_is_missing_or_unsupported_says_so() {
+    let server = TestServer::with_settings(|_| {});
+    for (path, fields, expected) in [
+        ("github", json!({"token": "x"}), "not supported"),
+        ("aws", json!({"role": "web", "pkcs7": "x"}), "not supported"),
+        ("gcp", json!({"role": "web", "jwt": "x"}), "authn-jwt"),
+    ] {
+        let reply = server.post_vault_auth(&format!("{path}/login"), &fields).await;
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST);
+        assert!(reply.text().contains(expected) && reply.text().contains(path), "{}", reply.text());
+    }
+}

@@ -1,4 +1,4 @@
-//! Tokens of Vault's API: password logins, child tokens, periodic tokens, and extension by leases.
+//! Tokens of Vault's API: password logins, lifetimes, child tokens and revocation.
 
 use std::time::Duration;
 
@@ -42,6 +42,13 @@ struct Fixture(TestServer);
 impl Fixture {
     async fn new() -> Self {
         Self::at_level(feature_level::NEWEST).await
+    }
+
+    /// A cluster that has kept the extension of tokens by their leases.
+    async fn upgraded() -> Self {
+        let fixture = Self::at_level(feature_level::VAULT_SEMANTICS - 1).await;
+        fixture.0.upgrade();
+        fixture
     }
 
     async fn at_level(level: u32) -> Self {
@@ -149,10 +156,20 @@ impl Fixture {
     }
 
     async fn set_period(&self, value: &str) -> StatusCode {
-        self.update_policy(format!(
-            "- !host {{id: web, annotations: {{vault/token-period: '{value}'}}}}"
-        ))
-        .await
+        self.annotate(&format!("vault/token-period: '{value}'")).await
+    }
+
+    async fn annotate(&self, annotations: &str) -> StatusCode {
+        self.update_policy(format!("- !host {{id: web, annotations: {{{annotations}}}}}")).await
+    }
+
+    /// The new TTL, and whether there was a warning.
+    async fn renew_by(&self, increment: &str, token: &str) -> (u64, bool) {
+        let reply =
+            self.post(token, "token/renew-self", json!({ "increment": increment })).await.json();
+        let ttl = reply["auth"]["lease_duration"].as_u64();
+        assert_eq!(self.ttl(token).await, ttl);
+        (ttl.unwrap(), reply["warnings"].is_array())
     }
 
     fn extended_tokens(&self) -> Vec<TokenId> {
@@ -260,8 +277,74 @@ async fn revoking_a_token_ends_its_descendants_but_not_its_ancestors() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn token_is_extended_only_while_a_lease_from_its_first_ttl_is_active() {
+async fn renewals_extend_a_token_up_to_the_maximum_of_its_role() {
+    for fixture in [Fixture::new().await, Fixture::upgraded().await] {
+        assert_eq!(fixture.annotate("vault/token-ttl: 100, vault/token-max-ttl: 1000").await, 201);
+        let token = fixture.log_in().await;
+        assert_eq!(fixture.ttl(&token).await, Some(100));
+        assert_eq!(fixture.ttl(&fixture.child(&token, json!({})).await).await, Some(100));
+        assert_eq!(fixture.renew_after(99, &token).await, Some(100));
+        assert_eq!(fixture.renew_by("15m", &token).await, (900, false));
+        assert_eq!(fixture.renew_by("10s", &token).await, (900, false));
+        assert_eq!(fixture.renew_by("2h", &token).await, (901, true));
+        let index = fixture.0.state.applied_index();
+        assert_eq!(fixture.renew_after(900, &token).await, Some(1));
+        assert_eq!(fixture.renew_after(1, &token).await, None);
+        assert_eq!(fixture.0.state.applied_index(), index);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn maximum_limits_the_first_ttl_a_period_and_a_token_with_a_lease() {
+    let fixture = Fixture::upgraded().await;
+    for annotations in ["vault/token-max-ttl: 60", "vault/token-period: 100"] {
+        assert_eq!(fixture.annotate(annotations).await, 201);
+        let token = fixture.log_in().await;
+        fixture.lease(&token).await;
+        assert_eq!(fixture.ttl(&token).await, Some(60));
+        assert_eq!(fixture.renew_after(50, &token).await, Some(10));
+    }
+    assert_eq!(fixture.annotate("vault/token-period: none, vault/token-max-ttl: none").await, 201);
+    assert_eq!(fixture.renew_by("100d", &fixture.log_in().await).await, (8_640_000, false));
+    for invalid in ["vault/token-ttl: none", "vault/token-ttl: 1h", "vault/token-max-ttl: 0"] {
+        assert_eq!(fixture.annotate(invalid).await, 422, "{invalid}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_maximum_applies_to_hosts_but_not_to_users() {
     let fixture = Fixture::new().await;
+    assert_eq!(fixture.renew_by("100d", &fixture.log_in().await).await, (32 * 86_400, true));
+    let key = json!({"password": fixture.0.api_key("demo/alice")});
+    let token = client_token(&fixture.post("", "userpass/login/alice", key).await);
+    assert_eq!(fixture.renew_by("1h", &token).await, (600, true));
+    let longer = "- !user {id: alice, annotations: {vault/token-max-ttl: 28800}}";
+    assert_eq!(fixture.update_policy(longer.into()).await, 201);
+    assert_eq!(fixture.renew_by("1h", &token).await, (3600, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn routes_that_name_a_token_serve_only_the_callers_own() {
+    let fixture = Fixture::new().await;
+    let (token, other) = (fixture.log_in().await, fixture.log_in().await);
+    let found = fixture.post(&token, "token/lookup", json!({ "token": token })).await.json();
+    let accessor = json!({ "accessor": found["data"]["accessor"] });
+    assert!(found["data"]["issue_time"].is_string(), "{found}");
+    for path in ["token/lookup", "token/renew", "token/revoke"] {
+        assert_eq!(fixture.post(&other, path, json!({ "token": token })).await.status, 403);
+        assert_eq!(fixture.post(&other, path, json!({})).await.status, 400);
+    }
+    assert_eq!(fixture.post(&other, "token/revoke-accessor", accessor.clone()).await.status, 403);
+    fixture.post(&token, "token/renew", json!({ "token": token, "increment": 900 })).await;
+    assert_eq!([fixture.ttl(&token).await, fixture.ttl(&other).await], [Some(900), Some(600)]);
+    assert_eq!(fixture.post(&token, "token/revoke-accessor", accessor).await.status, 204);
+    assert_eq!(fixture.post(&other, "token/revoke", json!({ "token": other })).await.status, 204);
+    assert_eq!([fixture.ttl(&token).await, fixture.ttl(&other).await], [None, None]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_an_upgrade_a_token_is_extended_only_while_a_lease_from_its_first_ttl_is_active() {
+    let fixture = Fixture::upgraded().await;
     let (token, idle) = (fixture.log_in().await, fixture.log_in().await);
     let child = fixture.child(&token, json!({})).await;
     let first = fixture.lease(&token).await;
@@ -287,7 +370,6 @@ async fn extended_token_ends_by_expiry_revocation_or_key_rotation() {
     let tokens = [fixture.log_in().await, fixture.log_in().await, fixture.log_in().await];
     fixture.0.clock.advance(Duration::from_secs(500));
     for token in &tokens {
-        fixture.lease(token).await;
         assert_eq!(fixture.renew_after(0, token).await, Some(600));
     }
     let [expired, revoked, rotated] = &tokens;
@@ -324,7 +406,6 @@ async fn revocation_outlasts_an_extension_that_it_did_not_see() {
 async fn read_only_follower_warns_that_it_cannot_extend_a_token() {
     let fixture = Fixture::new().await;
     let token = fixture.log_in().await;
-    fixture.lease(&token).await;
     fixture.0.become_follower_without_leader();
     assert_eq!(fixture.renew_after(400, &token).await, Some(200));
     let reply = fixture.post(&token, "token/renew-self", json!({})).await;
@@ -363,9 +444,7 @@ async fn periodic_token_lives_while_it_is_renewed_and_reports_its_true_ttl() {
     assert_eq!(fixture.renew_after(0, &abandoned).await, None);
     assert_eq!(fixture.extended_tokens().len(), 1);
 
-    let without_period =
-        fixture.0.send_as("demo/admin", &Method::PUT, "/policies/demo/policy/root", "- !host web");
-    assert_eq!(without_period.await.status, 201);
+    assert_eq!(fixture.annotate("vault/token-period: none, vault/token-max-ttl: 600").await, 201);
     assert_eq!(fixture.renew_after(900, &token).await, Some(100));
     assert_eq!(fixture.renew_after(100, &token).await, None);
 }

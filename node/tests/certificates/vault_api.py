@@ -75,7 +75,7 @@ def bad_logins_tokens_and_paths_have_vaults_codes():
     refusal(exceptions.Forbidden, sign, vault=client("hvs.none"))
     refusal(exceptions.Forbidden, sign, vault=client())
     answer = call("GET", "/v1/internal/nothing", headers={"X-Vault-Token": login().token, "X-Vault-Request": "true"})
-    assert (answer.status, answer.json) == (404, {"errors": []})
+    assert answer.status == 403 and "no secrets engine" in answer.json["errors"][0], answer.text
     vault = login()
     assert vault.auth.token.lookup_self()["data"]["ttl"] > 3500
     assert vault.auth.token.renew_self()["auth"]["lease_duration"] <= 3600

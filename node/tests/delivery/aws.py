@@ -39,9 +39,14 @@ def sts(request):
     signer = SigV4Auth(KEY, "sts", region)
     signed = AWSRequest("POST", request.url, {name: request.headers[name] for name in names.split(";")}, body)
     signed.context["timestamp"] = request.headers["X-Amz-Date"]
-    assert signer.payload(signed) == request.headers["X-Amz-Content-SHA256"]
+    is_login = request.form["Action"] == "GetCallerIdentity"
+    assert is_login or signer.payload(signed) == request.headers["X-Amz-Content-SHA256"]
     if signature != signer.signature(signer.string_to_sign(signed, signer.canonical_request(signed)), signed):
         return Response(MISMATCH.format(request.url), 403)
+    if is_login:
+        # Unlike STS, moto cannot respond with JSON.
+        identity = {"Account": "123456789012", "Arn": "arn:aws:sts::123456789012:assumed-role/web/session"}
+        return Response(json.dumps({"GetCallerIdentityResponse": {"GetCallerIdentityResult": identity}}))
     if request.form.get("RoleArn", "").endswith("/silent"):
         threading.Event().wait()
     return moto.post("/", data=body, headers=dict(request.headers))
@@ -58,7 +63,8 @@ with tempfile.TemporaryDirectory() as name:
     certificates(work)
     server = make_server("127.0.0.1", 0, sts, threaded=True, ssl_context=(work / "server.pem", work / "server.key"))
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    settings = {"CONCLAVE_STS_URI": f"https://localhost:{server.port}", "CONCLAVE_CLOUDS_CA_FILE": f"{work}/ca.pem"}
+    settings = {"CONCLAVE_STS_URI": f"https://localhost:{server.port}", "CONCLAVE_CLOUDS_CA_FILE": f"{work}/ca.pem",
+                "AWS_ACCESS_KEY_ID": KEY.access_key, "AWS_SECRET_ACCESS_KEY": KEY.secret_key}
     command = [os.environ["CONCLAVE"], "dev", "--voters", "1", "--followers", "1",
                "--run", sys.executable, HERE / "aws_cases.py", requests_file]
     sys.exit(subprocess.run(command, env=os.environ | settings, check=False).returncode)

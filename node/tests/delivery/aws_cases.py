@@ -14,6 +14,7 @@ HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / name) for name in ("support", "dev", "certificates")]
 from around import CERT, Case, installed, paused_voters, run_all
 from server import URL, Client, call
+from toolbox import program
 
 assert os.environ["CONCLAVE_STS_URI"].startswith("https://localhost:"), "run aws.py instead"
 REQUESTS = Path(sys.argv[1])
@@ -109,7 +110,30 @@ def batch_has_at_most_ten_dynamic_variables():
     assert len({json.loads(value)["data"]["access_key_id"] for value in values.values()}) == 10
 
 
-run_all([documented_example_works, *(Case(case, needs=[documented_example_works]) for case in (
+def vault_and_hvac_log_in_with_their_own_signatures():
+    admin.load(f"""
+- !policy
+  id: conjur/authn-iam/aws
+  body:
+  - !webservice {{annotations: {{authn-iam/server-id: secrets.example.com}}}}
+  - !host {{id: roles/web, annotations: {{authn-iam/aws/principals: '["{ROLE}/web"]'}}}}
+  - !permit {{role: !host roles/web, privilege: authenticate, resource: !webservice }}
+""")
+    assert admin.call("PATCH", "/authn-iam/aws/dev", "enabled=true").status == 204
+    key, secret = os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"]
+    client = hvac.Client(URL, token="", verify=CERT)
+    client.auth.aws.iam_login(key, secret, header_value="secrets.example.com", role="web")
+    assert client.auth.token.lookup_self()["data"]["meta"]["role_name"] == "web"
+    environment = os.environ | {"VAULT_ADDR": URL, "VAULT_CACERT": CERT, "HOME": str(REQUESTS.parent),
+                                "DBUS_SESSION_BUS_ADDRESS": "disabled:"}
+    for server, region, code in (("secrets.example.com", "us-east-1", 0), ("secrets.example.com", "eu-west-1", 0),
+                                 ("other.example.com", "us-east-1", 2)):
+        command = [program("vault"), "login", "-no-store", "-method=aws", f"header_value={server}", f"region={region}"]
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stderr
+
+
+run_all([vault_and_hvac_log_in_with_their_own_signatures, documented_example_works, *(Case(case, needs=[documented_example_works]) for case in (
     refusal_has_the_code_and_no_address,
     silent_sts_is_a_gateway_timeout,
     batch_has_at_most_ten_dynamic_variables,

@@ -5,8 +5,10 @@ import contextlib
 import json
 import os
 import sys
+import time
 
 import vault_differential
+import vault_differential_access
 import vault_external_secrets
 import vault_folders
 import vault_hvac
@@ -86,6 +88,47 @@ def spring_starts_without_the_shared_path():
         assert application.wait_for("properties.txt") == "shop:example"
 
 
+def agent_keeps_its_file_and_fails_when_it_loses_access():
+    permit = "{role: !host leaver, privileges: [read, execute], resource: !folder secret/leaver}"
+    host = admin.load(f"- !host leaver\n- !permit {permit}")["leaver"]
+    log_in(deploy).secrets.kv.v2.create_or_update_secret("leaver/db", {"password": "kept"})
+    login = example("Vault Agent", "hcl").split("template_config")[0]
+    login = login.replace("ca_cert", "retry { num_retries = 1 }\n  ca_cert")
+    template = ('{{ range secrets "secret/metadata/leaver/" }}{{ with secret (print "secret/data/leaver/" .) }}'
+                "{{ .Data.data.password }}{{ end }}{{ end }}")
+    machine = Machine()
+    machine.save("role-id", host.login)
+    machine.save("shop.key", host.key)
+    machine.save("agent.hcl", f"""{login}
+template_config {{ exit_on_retry_failure = true }}
+template {{
+  contents    = {json.dumps(template)}
+  destination = "password.txt"
+}}""")
+    command = (program("vault"), "agent", "-config", "agent.hcl", "-exit-after-auth")
+    machine.run(*command)
+    assert machine.read("password.txt") == "kept"
+    admin.load(f"- !deny {permit}", "PATCH")
+    assert "permission denied" in machine.run(*command, code=1)
+    assert machine.read("password.txt") == "kept"
+
+
+def application_that_only_renews_its_token_runs_until_the_maximum():
+    ttl, maximum = 5, 12
+    annotations = f"{{vault/token-ttl: {ttl}, vault/token-max-ttl: {maximum}}}"
+    client = log_in(admin.load(f"- !host {{id: renewer, annotations: {annotations}}}")["renewer"])
+    issued, renewed = client.auth.token.lookup_self()["data"]["creation_time"], []
+
+    def is_refused():
+        answer = call("POST", "/v1/auth/token/renew-self", {}, {"X-Vault-Token": client.token})
+        if answer.status == 200:
+            renewed.append(answer.json["auth"]["lease_duration"])
+        return answer.status == 403
+
+    until("the token has outlived its maximum", is_refused, maximum + DEADLINE_S / 10)
+    assert time.time() >= issued + maximum and max(renewed) == ttl > renewed[-1], renewed
+
+
 def opentofu_applies_changes_and_destroys():
     machine, reader, tofu = Machine.logged_in(deploy), log_in(shop), program("tofu")
     machine.save("main.tf", example("OpenTofu and Terraform", "hcl"))
@@ -133,6 +176,9 @@ run_all([
     *vault_hvac.CASES,
     *vault_folders.CASES,
     *vault_differential.CASES,
+    *vault_differential_access.CASES,
+    agent_keeps_its_file_and_fails_when_it_loses_access,
+    application_that_only_renews_its_token_runs_until_the_maximum,
     opentofu_applies_changes_and_destroys,
     *vault_external_secrets.CASES,
     *after_first_example(templates_render_at_a_follower_without_voters_and_follow_changes),

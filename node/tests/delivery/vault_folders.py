@@ -52,14 +52,14 @@ def folder_permits_cover_later_keys_and_nothing_beside_the_folder():
     assert conjur(storefront, *ids, "store/production/KEY", "store/prod/VAULT=x") == [*prod.values(), 404, 403]
     for name in ("vault", "bao"):
         assert json.loads(kv(storefront, name, "get -format=json store/prod"))["data"]["data"] == prod
-        assert "No value found" in kv(storefront, name, "get store/production", code=2)
+        assert "permission denied" in kv(storefront, name, "get store/production", code=2)
 
     kv(developer, "bao", "put store/dev A=1")
     conclave(developer, "secret create store/dev/B -v 2")
     assert conjur(developer, "store/dev/A=3", "store/dev/B") == ["3", "2"]
     conclave(developer, "secret delete store/dev/A")
     assert conjur(developer, "store/dev/A", "store/prod/VAULT", "store/prod/VAULT=x") == [404, 404, 404]
-    assert "No value found" in kv(developer, "bao", "get store/prod", code=2)
+    assert "permission denied" in kv(developer, "bao", "get store/prod", code=2)
     assert "Code: 403" in kv(developer, "bao", "put store/prod NEW=x", code=2)
     conclave(developer, "secret create store/prod/NEW -v x", code=5)
     conclave(developer, "secret copy store/prod/ store/dev/", code=6)

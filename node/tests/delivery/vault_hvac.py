@@ -4,7 +4,7 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
+from hvac.exceptions import Forbidden, InvalidRequest
 from vault_page import DEADLINE_S, HERE, Machine, admin, deploy, log_in, shop
 
 # isort: split
@@ -43,9 +43,9 @@ def read_returns_allowed_keys_and_reveals_only_visible_ones():
     assert response["data"]["data"] == {"allowed": "value"}, response
     assert "listed" in " ".join(response["warnings"]) and "hidden" not in json.dumps(response), response
     refusal(Forbidden, read, client.secrets.kv.v2, "listed", mount_point="partial")
-    hidden, missing = (refusal(InvalidPath, read, client.secrets.kv.v2, path, mount_point="partial")
+    hidden, missing = (refusal(Forbidden, read, client.secrets.kv.v2, path, mount_point="partial")
                        for path in ("hidden", "missing"))
-    assert hidden.text == missing.text and missing.json == {"errors": []}, (hidden.text, missing.text)
+    assert hidden.text == missing.text, (hidden.text, missing.text)
 
 
 def conjur_and_vault_clients_see_each_others_writes():

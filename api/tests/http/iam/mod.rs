@@ -2,6 +2,7 @@
 //! fails.
 
 mod refusals;
+mod vault_login;
 
 use std::time::Duration;
 

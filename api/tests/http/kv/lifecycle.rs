@@ -594,8 +594,8 @@ async fn empty_secret_is_read_listed_and_patched_without_the_annotation() {
     assert_eq!(kv.put("a", json!({})).await, 1);
     assert_eq!(kv.data("viewer", "GET secret/data/a").await["data"], json!({}));
     assert_eq!(kv.data("viewer", "LIST secret/metadata").await["keys"], json!(["a"]));
-    kv.refuses("stranger", "GET secret/data/a", "", 404).await;
-    kv.refuses("stranger", "LIST secret/metadata", "", 404).await;
+    kv.refuses("stranger", "GET secret/data/a", "", 403).await;
+    kv.refuses("stranger", "LIST secret/metadata", "", 403).await;
     let patch = json!({"data": {"k": {"a": {"b": 1}, "c": {}}, "text": "{\"a\":1}"}});
     kv.call("admin", "PATCH secret/data/a", &patch.to_string()).await.is(200);
     for (query, inner) in [("", json!({"b": null})), ("?depth=2", Value::Null)] {

@@ -1,5 +1,6 @@
 //! Vault's key-value API.
 
+mod coverage;
 mod discovery;
 mod fixture;
 mod folder_deletions;

@@ -68,7 +68,7 @@ async fn each_request_needs_its_own_privilege() {
         assert!(status != 404 || reply.json()["data"].is_object(), "{request}");
     }
     kv.call("list", "GET sys/internal/ui/mounts/secret/shop", "").await.is(200);
-    kv.refuses("stranger", "GET secret/metadata/shop/a", "", 404).await;
+    kv.refuses("stranger", "GET secret/metadata/shop/a", "", 403).await;
 
     let custom = r#"{"custom_metadata":{"a":"b"}}"#;
     for user in ["user destroy", "user manage"] {
@@ -91,5 +91,5 @@ async fn list_shows_all_entries_of_its_directories_and_nothing_above_them() {
     }
     assert_eq!(kv.data("list", "LIST secret/metadata/shop/b").await["keys"], json!(["c"]));
     kv.refuses("list", "LIST secret/metadata", "", 403).await;
-    kv.refuses("stranger", "LIST secret/metadata/shop/b", "", 404).await;
+    kv.refuses("stranger", "LIST secret/metadata/shop/b", "", 403).await;
 }

@@ -22,17 +22,17 @@ async fn callers_get_allowed_keys_a_warning_for_visible_ones_and_no_trace_of_oth
     }
     kv.data("viewer", "GET secret/metadata/mixed").await;
     let missing = kv.call("stranger", "GET secret/data/other", "").await;
-    assert_eq!(missing.is(404).text(), r#"{"errors":[]}"#);
+    assert_eq!(missing.is(403).text(), r#"{"errors":["permission denied"]}"#);
+    kv.refuses("admin", "GET secret/data/mixed?version=3", "", 404).await;
     for (user, request) in [
         ("stranger", "GET secret/data/mixed"),
         ("stranger", "GET secret/metadata/mixed"),
         ("stranger", "LIST secret/metadata"),
         ("stranger", "GET conjur/secret/mixed"),
         ("writer", "GET secret/data/mixed"),
-        ("admin", "GET secret/data/mixed?version=3"),
     ] {
         let reply = kv.call(user, request, "").await;
-        assert_eq!((reply.is(404).text(), &reply.headers), (missing.text(), &missing.headers));
+        assert_eq!((reply.is(403).text(), &reply.headers), (missing.text(), &missing.headers));
     }
 }
 
@@ -72,7 +72,7 @@ async fn refusal_names_the_path_and_the_variables_that_the_caller_cannot_see() {
         let expected = [format!("{operation} failure secret/mixed/hidden")];
         assert_eq!(kv.audit("stranger", request, body).await, expected, "{request}");
     }
-    kv.call("stranger", "GET secret/data/missing", "").await.is(404);
+    kv.call("stranger", "GET secret/data/missing", "").await.is(403);
     let record = kv.last_record();
     assert_eq!(record["subject"]["kv_path"], "secret/missing");
     assert!(record["message"].as_str().unwrap().contains("secret/missing"));

@@ -58,8 +58,17 @@ async fn refused_requests_and_the_console_take_no_lease() {
     ] {
         assert_eq!(shop.status(login, request).await, status, "{login} {request}");
     }
-    assert_error(&shop.send("stranger", CREDS, "").await, 400, "unknown role: rw");
-    assert_error(&shop.send("app", "GET /v1/database/creds/no", "").await, 400, "unknown role: no");
+    assert_error(&shop.send("stranger", CREDS, "").await, 403, "permission denied");
+    assert_error(
+        &shop.send("app", "GET /v1/database/creds/no", "").await,
+        403,
+        "permission denied",
+    );
+    assert_error(
+        &shop.send("admin", "GET /v1/database/creds/no", "").await,
+        400,
+        "unknown role: no",
+    );
     let login = json!({"login": "admin", "password": shop.server.api_key("demo/admin")});
     let cookie = console::cookie(&console::log_in(&shop.server, &login).await);
     for (request, status) in [(FETCH, 422), (BATCH, 422), ("GET /leases/demo", 200)] {

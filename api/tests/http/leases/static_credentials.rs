@@ -33,5 +33,5 @@ async fn rotated_password_is_returned_with_its_user_and_schedule() {
     });
     assert_eq!(shop.send("app", READ, "").await.json()["data"], expected);
     assert_eq!(shop.status("viewer", READ).await, 403);
-    assert_error(&shop.send("stranger", READ, "").await, 400, "unknown role: web");
+    assert_error(&shop.send("stranger", READ, "").await, 403, "permission denied");
 }

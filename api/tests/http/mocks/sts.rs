@@ -37,6 +37,8 @@ fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
 /// What a signature covers: query, signed headers in order, date, region and service.
 pub(crate) struct SignedRequest<'a> {
     pub(crate) query: &'a str,
+    /// Whether the query is the body of a POST request.
+    pub(crate) is_post: bool,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) date: &'a str,
     pub(crate) region: &'a str,
@@ -50,7 +52,10 @@ impl SignedRequest<'_> {
         let lines = lines.concat();
         let names: Vec<&str> = self.headers.iter().map(|(name, _)| name.as_str()).collect();
         let sha = |text: &[u8]| hex(digest::digest(&digest::SHA256, text).as_ref());
-        let request = format!("GET\n/\n{}\n{lines}\n{}\n{}", self.query, names.join(";"), sha(b""));
+        let (method, query, body) =
+            if self.is_post { ("POST", "", self.query) } else { ("GET", self.query, "") };
+        let request =
+            format!("{method}\n/\n{query}\n{lines}\n{}\n{}", names.join(";"), sha(body.as_bytes()));
         let day = &self.date[..8];
         let scope = format!("{day}/{}/{}/aws4_request", self.region, self.service);
         let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", self.date, sha(request.as_bytes()));
@@ -66,6 +71,7 @@ impl SignedRequest<'_> {
 fn signature_matches_the_example_published_by_aws() {
     let signed = SignedRequest {
         query: "",
+        is_post: false,
         headers: vec![
             ("host".to_owned(), "example.amazonaws.com".to_owned()),
             ("x-amz-date".to_owned(), "20150830T123600Z".to_owned()),
@@ -138,7 +144,7 @@ impl AwsCredentials {
         self.sign_with(host, region, DATE, QUERY, &[])
     }
 
-    /// The same with another date, another query, or more headers.
+    /// The same with another date, another query, or more headers. With `content-type`, it is a POST request.
     pub(crate) fn sign_with(
         &self,
         host: &str,
@@ -155,7 +161,8 @@ impl AwsCredentials {
         let names: Vec<String> = headers.iter().map(|(name, _)| name.clone()).collect();
         let mut all: Map<String, Value> =
             headers.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        let signed = SignedRequest { query, headers, date, region, service: "sts" };
+        let is_post = all.contains_key("content-type");
+        let signed = SignedRequest { query, is_post, headers, date, region, service: "sts" };
         let signature = signed.signature(self.secret);
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{}/{region}/sts/aws4_request, SignedHeaders={}, \
@@ -242,6 +249,9 @@ async fn handle_request(request: Request<Body>, behavior: StsBehavior) -> Respon
         }
         StsBehavior::Delayed(pause) => tokio::time::sleep(pause).await,
     }
+    let (parts, body) = request.into_parts();
+    let body = axum::body::to_bytes(body, 1024).await.unwrap();
+    let request = Request::from_parts(parts, String::from_utf8(body.to_vec()).unwrap());
     match verify_signature(&request) {
         Err(code) => of(403, json!({"Error": {"Code": code}}).to_string()),
         Ok((account, arn)) => {
@@ -254,9 +264,10 @@ async fn handle_request(request: Request<Body>, behavior: StsBehavior) -> Respon
     }
 }
 
-fn verify_signature(request: &Request<Body>) -> Result<(String, String), &'static str> {
+fn verify_signature(request: &Request<String>) -> Result<(String, String), &'static str> {
     let text = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
-    if request.method() != http::Method::GET || request.uri().path() != "/" {
+    let is_post = request.method() == http::Method::POST;
+    if request.uri().path() != "/" {
         return Err("MalformedRequest");
     }
     let authorization = text("authorization").ok_or("MissingAuthenticationToken")?;
@@ -289,7 +300,8 @@ fn verify_signature(request: &Request<Body>) -> Result<(String, String), &'stati
         return Err("AccessDenied");
     }
     let signed = SignedRequest {
-        query: request.uri().query().unwrap_or_default(),
+        query: if is_post { request.body() } else { request.uri().query().unwrap_or_default() },
+        is_post,
         headers: headers.ok_or("SignatureDoesNotMatch")?,
         date,
         region,
