@@ -45,6 +45,7 @@ const CALLERS: &str = "
     authn-cert/ci/common-name: web
 - !group callers
 - !grant {role: !group callers, members: [!user alice, !host app]}
+- !permit {role: !group callers, privilege: execute, resources: [!folder data/dynamic/aws, !folder database]}
 - !layer l
 - !host-factory {id: hf, layers: !layer l}
 ";

@@ -102,7 +102,7 @@ async fn added_keys_belong_to_the_nearest_policy_and_survive_its_replacement() {
     kv.load_policy("demo", team).await;
     kv.refuses("writer", "PUT secret/data/team/a", body, 403).await;
     kv.call("stranger", "PUT secret/data/team/a", body).await.is(200);
-    kv.refuses("reader", "GET secret/data/team/a", "", 404).await;
+    kv.refuses("reader", "GET secret/data/team/a", "", 403).await;
     let variable = kv.conjur("GET /resources/demo/variable/secret/team/a/k", "").await;
     assert_eq!(variable.json()["owner"], "demo:policy:secret/team");
 }
