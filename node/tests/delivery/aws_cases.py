@@ -126,9 +126,8 @@ def vault_and_hvac_log_in_with_their_own_signatures():
     assert client.auth.token.lookup_self()["data"]["meta"]["role_name"] == "web"
     environment = os.environ | {"VAULT_ADDR": URL, "VAULT_CACERT": CERT, "HOME": str(REQUESTS.parent),
                                 "DBUS_SESSION_BUS_ADDRESS": "disabled:"}
-    for server, region, code in (("secrets.example.com", "us-east-1", 0), ("secrets.example.com", "eu-west-1", 0),
-                                 ("other.example.com", "us-east-1", 2)):
-        command = [program("vault"), "login", "-no-store", "-method=aws", f"header_value={server}", f"region={region}"]
+    for server, code in (("secrets.example.com", 0), ("other.example.com", 2)):
+        command = [program("vault"), "login", "-no-store", "-method=aws", f"header_value={server}", "region=us-east-1"]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stderr
 

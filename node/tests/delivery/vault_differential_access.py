@@ -3,7 +3,7 @@
 import json
 import os
 
-from vault_differential import Server, with_mounts
+from vault_differential import RESET, Server, with_mounts
 from vault_kv_sequences import V1, V2
 
 # isort: split
@@ -59,6 +59,7 @@ def log_in_to_both(bao, conclave, host, name, fields):
 
 def access_differences(admin, bao, conclave):
     for server in (bao, conclave):
+        assert server.send(RESET, "").status == 204
         for folder in ("covered", "other"):
             for mount in (f"{V2}/data", V1):
                 for path in ("team/present", "team/deleted"):

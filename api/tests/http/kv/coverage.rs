@@ -43,6 +43,9 @@ async fn path_without_a_privilege_is_forbidden_whether_or_not_it_exists() {
                 "{request}"
             );
         }
+        for path in ["other/db", "other/gone", "web/gone"] {
+            kv.call("reader", &format!("PATCH shop/data/{path}"), r#"{"data":{}}"#).await.is(403);
+        }
         for (user, request, status) in [
             ("reader", "GET shop/data/web/gone", 404),
             ("reader", "GET shop/data/web/db?version=2", 404),

@@ -1,4 +1,4 @@
-//! Decides whether a read that has found nothing may say so.
+//! Decides whether a request that has found nothing may say so.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -7,15 +7,24 @@ use conclave_domain::access::rbac::is_allowed;
 use conclave_domain::rules::kv;
 use http::StatusCode;
 
-use super::target::{Endpoint, Target, descendants};
+use super::target::{Target, descendants};
 use super::versions::SeenPath;
 use crate::routes::vault::coverage::may_report_missing;
+
+/// What a request asks for.
+#[derive(Clone, Copy)]
+pub(super) enum Request {
+    Data,
+    Metadata,
+    List,
+    Patch,
+}
 
 /// Turns status 404 into 403, unless the caller's privileges cover the path and no value there is hidden from it.
 pub(super) fn or_forbidden(
     call: &mut RequestContext,
     target: &Target,
-    is_list: bool,
+    request: Request,
     outcome: Result<ApiResponse, ApiError>,
 ) -> Result<ApiResponse, ApiError> {
     if outcome.as_ref().map_or_else(ApiError::status, |found| found.status) != StatusCode::NOT_FOUND
@@ -25,33 +34,40 @@ pub(super) fn or_forbidden(
     let path = target.path().unwrap_or(&target.mount);
     let is_missing = may_report_missing(call, |state, caller| {
         let seen = SeenPath { state, caller, path };
-        let covers = |privilege: &str| kv::is_covered(state, caller, privilege, path);
-        let has_key_with = |privilege: &str| {
-            kv::variables(state, path).any(|(_, id)| is_allowed(state, caller, privilege, id))
-        };
-        let hides_secret =
-            || kv::keys(state, path).next().is_some() && seen.keys().next().is_none();
-        let is_narrow = kv::has_narrow_privileges(state, &target.mount);
-        if is_list {
-            let hides_entry = || {
-                descendants(state, path.account(), &target.prefix).any(|(rest, id)| {
-                    rest.contains('/') && kv::has_value(state, id) && !seen.sees(id)
-                })
-            };
-            let others: &[&str] = if is_narrow { &["list"] } else { &["execute", "update"] };
-            (covers("read")
-                || others.iter().copied().any(covers)
-                || kv::may_add_keys(state, caller, path))
-                && !hides_entry()
-        } else if target.endpoint == Endpoint::Metadata {
-            let others: &[&str] = if is_narrow { &["metadata"] } else { &["execute", "update"] };
-            let mut privileges = others.iter().copied().chain(["read"]);
-            (privileges.any(|one| covers(one) || has_key_with(one))
-                || !is_narrow && seen.sees_all_keys())
-                && !hides_secret()
-        } else {
-            (covers("execute") || has_key_with("execute")) && !hides_secret()
-        }
+        is_covered(seen, request) && !hides_value(seen, target, request)
     });
     if is_missing? { outcome } else { Err(ApiError::FORBIDDEN) }
+}
+
+fn is_covered(seen: SeenPath<'_>, request: Request) -> bool {
+    let SeenPath { state, caller, path } = seen;
+    let on_path = |privilege: &&str| kv::is_covered(state, caller, privilege, path);
+    let on_path_or_key = |privilege: &&str| {
+        on_path(privilege)
+            || kv::variables(state, path).any(|(_, id)| is_allowed(state, caller, privilege, id))
+    };
+    match (request, kv::has_narrow_privileges(state, path)) {
+        (Request::Data, _) => on_path_or_key(&"execute"),
+        (Request::Metadata, true) => ["read", "metadata"].iter().any(on_path_or_key),
+        (Request::Metadata, false) => {
+            ["read", "execute", "update"].iter().any(on_path_or_key) || seen.sees_all_keys()
+        }
+        (Request::List, is_narrow) => {
+            let privileges: &[&str] =
+                if is_narrow { &["read", "list"] } else { &["read", "execute", "update"] };
+            privileges.iter().any(on_path) || kv::may_add_keys(state, caller, path)
+        }
+        (Request::Patch, _) => kv::may_patch(state, caller, path),
+    }
+}
+
+fn hides_value(seen: SeenPath<'_>, target: &Target, request: Request) -> bool {
+    let SeenPath { state, path, .. } = seen;
+    match request {
+        Request::List => descendants(state, path.account(), &target.prefix)
+            .any(|(rest, id)| rest.contains('/') && kv::has_value(state, id) && !seen.sees(id)),
+        Request::Data | Request::Metadata | Request::Patch => {
+            kv::keys(state, path).next().is_some() && seen.keys().next().is_none()
+        }
+    }
 }

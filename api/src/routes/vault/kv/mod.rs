@@ -22,6 +22,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
 
+use self::missing::Request;
 use self::target::{Endpoint, Target, unsupported};
 
 pub(crate) async fn get(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -46,7 +47,7 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
         (Endpoint::Metadata, false) => async { metadata::show(call, target.path()?).await }.await,
         (Endpoint::Unversioned | Endpoint::Metadata, true) => {
             let outcome = list::show(call, &target).await;
-            return missing::or_forbidden(call, &target, true, outcome);
+            return missing::or_forbidden(call, &target, Request::List, outcome);
         }
         (Endpoint::Config, false) => settings::show(call, &target.mount),
         (Endpoint::Data | Endpoint::Subkeys | Endpoint::Config, true) => {
@@ -54,7 +55,9 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
         }
         (Endpoint::Versions(_), _) => Err(other_method("PUT")),
     };
-    let outcome = missing::or_forbidden(call, &target, false, outcome);
+    let request =
+        if target.endpoint == Endpoint::Metadata { Request::Metadata } else { Request::Data };
+    let outcome = missing::or_forbidden(call, &target, request, outcome);
     refusal::record(call, &target, "fetch", outcome)
 }
 
@@ -75,7 +78,10 @@ pub(crate) async fn patch(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let target = Target::of(call)?;
     let outcome = match target.endpoint {
         Endpoint::Unversioned => Err(unsupported("patching in a version 1 mount", "use PUT")),
-        Endpoint::Data => write::patch(call, target.path()?).await,
+        Endpoint::Data => {
+            let outcome = write::patch(call, target.path()?).await;
+            missing::or_forbidden(call, &target, Request::Patch, outcome)
+        }
         Endpoint::Metadata => metadata::update(call, &target, true).await,
         Endpoint::Versions(_) | Endpoint::Config => Err(other_method("PUT")),
         Endpoint::Subkeys => Err(other_method("GET")),
