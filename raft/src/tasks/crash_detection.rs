@@ -94,6 +94,8 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
             was_overdue = is_overdue;
         }
         let silence = node.leader_silence();
+        // Nothing wakes this task when the checks after a start end, and by then the leader may have stopped.
+        let needs_timer = followed.is_some() || !node.may_stand_early();
         let appends = Arc::clone(&node.appends);
         drop(node);
         let pause = match overdue.checked_sub(silence) {
@@ -106,7 +108,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
             result = changes.changed() => if result.is_err() { return },
             // Restarting the timer while the thread is awake saves a wake-up for each heartbeat.
             () = appends.notified() => {}
-            () = sleep(pause), if followed.is_some() => {}
+            () = sleep(pause), if needs_timer => {}
         }
     }
 }
