@@ -13,6 +13,7 @@ mod connect;
 mod console;
 mod folders;
 mod identities;
+mod imports;
 mod kv;
 mod leases;
 mod operation;
@@ -45,6 +46,7 @@ fn operations() -> Vec<Operation> {
         certificates::operations(),
         folders::operations(),
         identities::operations(),
+        imports::operations(),
         kv::operations(),
         leases::operations(),
         requests::operations(),

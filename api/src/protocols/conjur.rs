@@ -237,6 +237,10 @@ pub(super) static ROUTES: &[Route] = &[
         "secret_ids.add" => @logins routes::secret_ids::add),
     route!(DELETE "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "secret-id" "revoke",
         "secret_ids.revoke" => routes::secret_ids::revoke),
+    route!(POST "/enrolled-hosts/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "policy" "add",
+        "imports.host" => routes::imports::host::create),
+    route!(PUT "/api-keys/:account/:kind/*id" [&[ResourceKind::User, ResourceKind::Host]], Token Write,
+        "api-key" "rotate", "imports.api_key" => @logins routes::imports::api_key::update),
     route!(GET "/requests/:account", Token Scan, "request" "list", "requests.list"
         => routes::requests::list::show),
     route!(POST "/requests/:account", Token Write, "request" "create", "requests.create"

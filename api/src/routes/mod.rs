@@ -17,6 +17,7 @@ pub(crate) mod events;
 pub(crate) mod folders;
 pub(crate) mod host_factories;
 pub(crate) mod identities;
+pub(crate) mod imports;
 pub(crate) mod issuers;
 pub(crate) mod journal;
 pub(crate) mod ldap_sync;

@@ -36,6 +36,7 @@ mod host_factories;
 mod iam;
 mod idempotency;
 mod ignored_fields;
+mod imports;
 mod incarnations;
 mod inherited_access;
 mod jwt;

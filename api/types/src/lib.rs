@@ -1,12 +1,13 @@
 //! The JSON bodies of the HTTP API as plain data. The server writes these types, the client reads them, and the OpenAPI
 //! document derives its schemas from them. This crate must not know about the state or about HTTP, so a body that
 //! borrows from the state is defined next to the code that builds it.
-//! The server and the client also share [`file_writer`].
+//! The server and the client also share [`file_writer`] and [`api_key_form`].
 //!
 //! The name of a type is the name of its schema, and its comments are the descriptions there. Fields are written in the
 //! order of their declaration. A new field needs `#[serde(default)]`, so that the client can read older servers.
 
 pub mod access;
+pub mod api_key_form;
 pub mod audit;
 pub mod authn;
 pub mod certificates;
@@ -19,6 +20,7 @@ pub mod filters;
 pub mod folders;
 pub mod identities;
 pub mod ids;
+pub mod imports;
 pub mod issuer_status;
 pub mod issuers;
 pub mod journal;

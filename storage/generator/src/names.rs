@@ -65,7 +65,8 @@ named!(Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate, Reseal, ChainAudit, RefoundCluster,
     RaiseLevel, ForgetHistory, AsMember, WithAudit, ImportSecret, RotateSecrets, IssueSiteJoinToken,
-    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, MarkAuditDelivered;
+    WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, MarkAuditDelivered, ImportHost,
+    ImportApiKey;
     ServiceCa(command) => command, CaCommand;
     Keys(command) => command, KeyCommand;
     Journal(command) => command, JournalCommand;

@@ -35,9 +35,10 @@ pub(super) use self::jurisdiction::Proof;
 use conclave_api_core::authenticator_names::LDAP;
 use conclave_api_core::console::session_key;
 use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
-use conclave_api_core::credentials::api_keys::{looks_like_api_key, matches_digest};
+use conclave_api_core::credentials::api_keys::matches_digest;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_types::api_key_form::looks_like_api_key;
 use conclave_outbound::client::OutboundClient;
 use conclave_outbound::ldap::binding::Binding;
 use conclave_outbound::ldap::client::{

@@ -1,5 +1,6 @@
 //! Creates and checks API keys.
 
+use conclave_api_types::api_key_form::CROCKFORD;
 use conclave_domain::model::command::Command;
 use conclave_domain::model::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::types::digest::sha256;
@@ -11,9 +12,6 @@ use crate::credentials::random::fill_random;
 use crate::credentials::signing_keys::new_signing_key;
 use crate::error::ApiError;
 use crate::ports::{Cipher, Secret};
-
-/// Crockford's base 32 alphabet, in lower case.
-const CROCKFORD: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 
 /// A new API key: 256 random bits as eight numbers in Crockford's base 32.
 ///
@@ -40,14 +38,6 @@ fn encode_api_key(bytes: &[u8; 32]) -> Zeroizing<String> {
         digits.zeroize();
     }
     text
-}
-
-/// Whether a text has the form of an API key or a host factory token. A hexadecimal one is far more likely to be a
-/// generated password.
-pub fn looks_like_api_key(text: &[u8]) -> bool {
-    (45..=56).contains(&text.len())
-        && text.iter().all(|byte| CROCKFORD.contains(byte))
-        && !text.iter().all(u8::is_ascii_hexdigit)
 }
 
 /// The digest that is stored to compare API keys.
@@ -116,6 +106,8 @@ pub fn new_account(
 
 #[cfg(test)]
 mod tests {
+    use conclave_api_types::api_key_form::{is_generated_api_key, looks_like_api_key};
+
     use super::*;
 
     #[test]
@@ -129,7 +121,7 @@ mod tests {
             let key = new_api_key().unwrap();
             assert!((45..=60).contains(&key.len()), "{}", key.len());
             assert!(key.bytes().all(|byte| CROCKFORD.contains(&byte)));
-            assert!(looks_like_api_key(key.as_bytes()));
+            assert!(is_generated_api_key(key.as_bytes()));
         }
     }
 

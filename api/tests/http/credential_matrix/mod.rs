@@ -86,7 +86,10 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         // As in Conjur, an access token was checked when it was issued. It must not yield a lasting credential.
         Case::WrongAddress => refused_if(
             !is_access_token
-                || matches!(route.name, "authn.rotate" | "secret_ids.add" | "users.invite"),
+                || matches!(
+                    route.name,
+                    "authn.rotate" | "imports.api_key" | "secret_ids.add" | "users.invite"
+                ),
         ),
         // A silent stream would tell its client that nothing has changed.
         Case::StaleFollower if route.name == "events.watch" => Some(Unavailable),

@@ -129,6 +129,7 @@ impl DecisionContext<'_> {
             Command::ExpireSecret { resource } => self.expire_secret(resource),
             Command::RecordRejectedRotation(variable, _) => self.record_rejected_rotation(variable),
             Command::RotateApiKey { role, key, proof } => self.rotate_api_key(role, key, proof),
+            Command::ImportApiKey(role, key) => self.import_api_key(role, key),
             Command::ChangePassword { role, password_hash, proof } => {
                 self.change_password(role, password_hash, proof)
             }
@@ -162,6 +163,9 @@ impl DecisionContext<'_> {
             Command::RevokeHostFactoryToken { digest } => self.revoke_host_factory_token(*digest),
             Command::EnrolHost { token, host, key, annotations } => {
                 self.enrol_host(*token, self.client_ip.parse().ok(), host, key, annotations)
+            }
+            Command::ImportHost { host, factory, key, restricted_to, annotations } => {
+                self.import_host(host, factory, key, restricted_to, annotations)
             }
             Command::SweepHostFactoryTokens => self.sweep_host_factory_tokens(),
             Command::ToggleAuthenticator { webservice, enabled } => {

@@ -458,6 +458,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(journal::moves().map(Command::Journal))
         .chain([delivery::folder_write(Some("text"))])
         .chain(access::notifications())
+        .chain(import_commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -467,6 +468,19 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         }
     }
     envelopes
+}
+
+fn import_commands() -> [Command; 2] {
+    [
+        Command::ImportHost {
+            host: id("host:app/web"),
+            factory: id("host_factory:app/hf"),
+            key: api_key(2),
+            restricted_to: vec!["192.0.2.0/24".parse().unwrap()],
+            annotations: vec![("os".to_owned(), "linux".to_owned())],
+        },
+        Command::ImportApiKey(id("host:app/web"), api_key(3)),
+    ]
 }
 
 fn stage_commands() -> [StageCommand; 3] {

@@ -2,6 +2,7 @@
 
 use conclave_domain::model::command::Command;
 use conclave_domain::model::records::Digest;
+use conclave_domain::types::id::RoleId;
 
 use super::journal::undo_last;
 use super::users::{disable_host, enable_host};
@@ -17,6 +18,8 @@ pub(super) const WORKLOAD: Workload = Workload {
         (4, &[enroll]),
         (2, &[revoke]),
         (1, &[create_tokens, enroll, disable_host, enroll, enroll, enable_host]),
+        (2, &[import_host, import_key, import_key]),
+        (1, &[import_host, undo_last]),
         (1, &[delete_factory, undo_last]),
     ],
 };
@@ -73,6 +76,24 @@ fn enroll(cx: &Context<'_>) -> Option<Proposal> {
             annotations: vec![(name.into(), "60".into())],
         },
     )
+}
+
+fn imported_host(cx: &Context<'_>) -> RoleId {
+    cx.id(cx.same(["host:old1", "host:old2", "host:old3", "host:team/old", "host:conjur/old"]))
+}
+
+fn import_host(cx: &Context<'_>) -> Option<Proposal> {
+    cx.by_admin(Command::ImportHost {
+        host: imported_host(cx),
+        factory: cx.id(FACTORY),
+        key: cx.api_key(),
+        restricted_to: Vec::from_iter("192.0.2.0/24".parse().ok().filter(|_| cx.one_in(2))),
+        annotations: vec![("authn-jwt/ci/sub".into(), "old".into())],
+    })
+}
+
+fn import_key(cx: &Context<'_>) -> Option<Proposal> {
+    cx.by_admin(Command::ImportApiKey(imported_host(cx), cx.api_key()))
 }
 
 fn revoke(cx: &Context<'_>) -> Option<Proposal> {

@@ -162,6 +162,8 @@ reasons! {
     admin_user() => "this change cannot be made to admin; to regain access, run `conclave account reset-admin` on a voter";
     user_disabled(user) => "{user} is disabled; enable the user first";
     host_disabled(host) => "{host} is disabled; ask an administrator to enable it, or enroll with another ID";
+    credentials_changed(role) =>
+        "the credentials of {role} have changed since it was created, so an API key cannot be imported; rotate its key instead";
     user_has_password(user) =>
         "{user} already has a password; to replace it, run `conclave user invite` with --reset-password";
     factor_name_too_long(bytes_max) => "the name of the factor is too long; use at most {bytes_max} bytes";

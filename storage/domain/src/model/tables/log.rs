@@ -690,6 +690,27 @@ variants! {
                 site_lease: true, staging: false, reauthentication: Always,
             },
         },
+        /// Creates a host that has enrolled on another server. It joins no layer.
+        60: ImportHost {
+            /// The host.
+            host: RoleId,
+            /// Its owner.
+            factory: RoleId,
+            /// Its first API key.
+            key: NewApiKey,
+            /// Addresses from which it may authenticate; empty means any.
+            restricted_to: Vec<IpNet> as Texts,
+            /// Names and values.
+            annotations: Vec<(String, String)>,
+        } => {
+            level: CONJUR_MIGRATION, journal: Some(Api), ends_logins: true, stores_reply: true,
+            site_lease: true, staging: false, reauthentication: Always,
+        },
+        /// Replaces a role's first API key with the one that it has on another server.
+        61: ImportApiKey(role: RoleId, key: NewApiKey) => {
+            level: CONJUR_MIGRATION, journal: None, ends_logins: false, stores_reply: true,
+            site_lease: true, staging: false, reauthentication: Always,
+        },
     }
 }
 

@@ -5,8 +5,22 @@ use crate::model::command::{Actor, Proof};
 use crate::model::event::Event;
 use crate::model::outcome::{Rejection, reason};
 use crate::model::records::{Credential, Digest, NewApiKey};
-use crate::rules::context::{Decision, DecisionContext, forbidden, not_found, single_event};
+use crate::rules::context::{Decision, DecisionContext, done, forbidden, not_found, single_event};
+use crate::state::State;
 use crate::types::id::{ResourceKind, RoleId};
+
+impl State {
+    /// Whether a role has the API key that was created with it, and has not been given a password or a second factor,
+    /// or been disabled by an administrator.
+    pub fn has_initial_credentials(&self, role: &RoleId) -> bool {
+        self.credential(role).zip(self.resource(role)).is_some_and(|(credential, record)| {
+            credential.rotated_at == record.created_at
+                && credential.password_hash.is_none()
+                && credential.factors.is_none()
+                && !credential.disabled
+        })
+    }
+}
 
 impl DecisionContext<'_> {
     pub(crate) fn rotate_api_key(&self, role: &RoleId, key: &NewApiKey, proof: &Proof) -> Decision {
@@ -18,6 +32,18 @@ impl DecisionContext<'_> {
                 self.verify_credentials(role, *digest)?;
             }
             Proof::Token => self.authorize_rotation(role)?,
+        }
+        single_event(Event::ApiKeyRotated { role: role.clone(), key: key.clone() })
+    }
+
+    /// Only the first key can be replaced, or a repeated import would restore a key that a rotation has revoked.
+    pub(crate) fn import_api_key(&self, role: &RoleId, key: &NewApiKey) -> Decision {
+        self.authorize_rotation(role)?;
+        if self.credential(role)?.api_key_digest == key.digest {
+            return Ok(done(Vec::new()));
+        }
+        if !self.state.has_initial_credentials(role) {
+            return Err(Rejection::Invalid(reason::credentials_changed(role)));
         }
         single_event(Event::ApiKeyRotated { role: role.clone(), key: key.clone() })
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::enrollment::{self, EnrolmentKind};
-use crate::access::rbac::is_allowed;
+use crate::access::rbac::{is_allowed, root_policy};
 use crate::model::command::Actor;
 use crate::model::event::Event;
 use crate::model::feature_level;
@@ -89,10 +89,45 @@ impl DecisionContext<'_> {
                 if self.state.feature_level() >= feature_level::REVOCATION {
                     enrollment::validate_annotations(self.state, factory, annotations)?;
                 }
-                enrollment::enrolment_events(self.state, factory, host, key, annotations)
+                let layers = enrollment::layers(self.state, factory);
+                enrollment::enrolment_events(factory, host, key, layers, &[], annotations)
             }
         };
         events.extend(token.uses_left.map(|_uses| Event::HostFactoryTokenUsed { digest }));
+        Ok((events, Outcome::Done))
+    }
+
+    /// The limits of an enrollment do not apply, because the actor could declare the same host in the root policy.
+    pub(crate) fn import_host(
+        &self,
+        host: &RoleId,
+        factory: &RoleId,
+        key: &NewApiKey,
+        restricted_to: &[IpNet],
+        annotations: &[(String, String)],
+    ) -> Decision {
+        self.authorize("create", &root_policy(host.account()))?;
+        self.authorize("execute", factory)?;
+        if factory.kind() != ResourceKind::HostFactory {
+            return Err(Rejection::Invalid(reason::invalid_kind(factory.kind())));
+        }
+        if host.kind() != ResourceKind::Host
+            || host.account() != factory.account()
+            || !enrollment::is_valid_host_id(host.identifier())
+        {
+            return Err(Rejection::Invalid(reason::invalid_host_id(host.identifier())));
+        }
+        if self.state.resource(host).is_some() || self.state.role(host).is_some() {
+            return Err(already_exists("host", host.identifier()));
+        }
+        let events = enrollment::enrolment_events(
+            factory,
+            host,
+            key,
+            Vec::new(),
+            restricted_to,
+            annotations,
+        );
         Ok((events, Outcome::Done))
     }
 

@@ -4,6 +4,8 @@
 //! policy must be at or below the factory's own policy. Otherwise the token of one team could
 //! create a host in another team's branch, which that team's policies might trust.
 
+use ipnet::IpNet;
+
 use super::legacy;
 use crate::access::rbac::root_policy;
 use crate::model::annotation::{self, Syntax};
@@ -66,11 +68,16 @@ pub fn validate_enrolment(
             resource: host.clone(),
         });
     }
-    let is_invalid_segment = |segment: &str| matches!(segment, "" | "." | "..");
-    if identifier.split('/').any(is_invalid_segment) || !is_in_branch(state, factory, host) {
+    if !is_valid_host_id(identifier) || !is_in_branch(state, factory, host) {
         return Err(invalid());
     }
     Ok(EnrolmentKind::New)
+}
+
+/// Whether a new host of some factory can have this identifier.
+pub fn is_valid_host_id(identifier: &str) -> bool {
+    !identifier.starts_with("conjur/")
+        && !identifier.split('/').any(|segment| matches!(segment, "" | "." | ".."))
 }
 
 /// Checks the annotations of a new host by the rules of the cluster's feature level.
@@ -165,12 +172,13 @@ pub fn layers(state: &State, factory: &ResourceId) -> Vec<RoleId> {
         .collect()
 }
 
-/// The events that create a host: owned by the factory, in its layers, and declared by no policy.
+/// The events that create a host: owned by the factory, in these layers, and declared by no policy.
 pub(crate) fn enrolment_events(
-    state: &State,
     factory: &RoleId,
     host: &RoleId,
     key: &NewApiKey,
+    layers: Vec<RoleId>,
+    restricted_to: &[IpNet],
     annotations: &[(String, String)],
 ) -> Vec<Event> {
     let mut events = vec![
@@ -178,11 +186,11 @@ pub(crate) fn enrolment_events(
         Event::CredentialCreated {
             role: host.clone(),
             key: key.clone(),
-            restricted_to: Vec::new(),
+            restricted_to: restricted_to.to_vec(),
         },
         Event::ResourceAdded { resource: host.clone(), owner: factory.clone(), policy: None },
     ];
-    events.extend(layers(state, factory).into_iter().map(|layer| Event::MembershipAdded {
+    events.extend(layers.into_iter().map(|layer| Event::MembershipAdded {
         key: MembershipKey { role: layer, member: host.clone(), ownership: false },
         admin_option: false,
         policy: None,
