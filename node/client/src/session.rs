@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use conclave_common::clock::monotonic;
 use conclave_common::exit::{Exit, Failure};
 use reqwest::Method;
+use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use crate::api::retry::Retry;
@@ -18,7 +19,7 @@ use crate::config::settings::Settings;
 use crate::environment::ClientEnvironment;
 use crate::terminal::input;
 
-/// Age at which a token is renewed; it expires after eight minutes.
+/// Age at which a token is renewed at the latest. By default, it expires after eight minutes.
 const RENEW_AFTER: Duration = Duration::from_mins(4);
 
 /// The credentials of a login.
@@ -169,7 +170,7 @@ impl Session {
     /// # Errors
     /// When the server refuses the login, or does not answer.
     pub(super) async fn renew(&mut self) -> Result<(), Failure> {
-        if monotonic() - self.renewed >= RENEW_AFTER {
+        if monotonic() - self.renewed >= renewal_age(&self.token) {
             self.log_in().await?;
         }
         Ok(())
@@ -181,6 +182,26 @@ impl Session {
         self.renewed = monotonic();
         Ok(())
     }
+}
+
+/// Half of the token's lifetime, which Conjur's `user_authorization_token_ttl` can shorten.
+fn renewal_age(token: &Token) -> Duration {
+    #[derive(Deserialize)]
+    struct Envelope {
+        payload: String,
+    }
+    #[derive(Deserialize)]
+    struct Claims {
+        iat: u64,
+        exp: u64,
+    }
+    let lifetime = || {
+        let Envelope { payload } = serde_json::from_str(&token.json).ok()?;
+        let payload = URL_SAFE_NO_PAD.decode(payload.trim_end_matches('=')).ok()?;
+        let Claims { iat, exp } = serde_json::from_slice(&payload).ok()?;
+        exp.checked_sub(iat).map(Duration::from_secs)
+    };
+    lifetime().map_or(RENEW_AFTER, |lifetime| RENEW_AFTER.min(lifetime / 2))
 }
 
 /// Requests a new access token, or returns the existing one if the credentials are an access token.
@@ -254,4 +275,24 @@ pub async fn get(
     make: impl FnOnce(&HttpsClient) -> Result<String, Failure>,
 ) -> Result<Zeroizing<Vec<u8>>, Failure> {
     send(|api| Ok(ClientRequest::new(Method::GET, make(api)?))).await?.success()
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::engine::general_purpose::URL_SAFE;
+
+    use super::*;
+
+    #[test]
+    fn short_lived_token_is_renewed_before_it_expires() {
+        for (claims, seconds) in [
+            (r#"{"sub":"admin","exp":1060,"iat":1000}"#, 30),
+            (r#"{"sub":"admin","exp":19000,"iat":1000}"#, 240),
+            (r#"{"sub":"admin","iat":1000}"#, 240),
+        ] {
+            let payload = URL_SAFE.encode(claims);
+            let json = format!(r#"{{"protected":"e30=","payload":"{payload}","signature":""}}"#);
+            assert_eq!(renewal_age(&Token { json: json.into() }).as_secs(), seconds, "{claims}");
+        }
+    }
 }
