@@ -272,7 +272,7 @@ Examples:
   conclave migrate -d policies --check  # validate the files without importing them
   conclave migrate -d policies -v values.yml
   conclave migrate -v values.json
-  conclave migrate --from-conjur https://conjur.example.com
+  conclave migrate --from-conjur https://conjur.example.com --existing-keys keys.txt
   conclave migrate --from-vault https://vault.example.com:8200 --mount secret")]
     Import(client::ImportArgs),
     /// Generate a shell completion script.

@@ -17,6 +17,7 @@ mod fixture;
 mod followers;
 mod grammar;
 mod import;
+mod import_conjur;
 mod joining;
 mod key_rotation;
 mod large_changes;

@@ -171,7 +171,8 @@ def enrolled_host_is_copied_and_policy_files_keep_working(target: dict[str, str]
     token = conclave(SOURCE, "hostfactory", "tokens", "create", "-i", "shop/factory")[0]["token"]
     conclave(SOURCE, "hostfactory", "hosts", "create", "-i", "enrolled", "--token-file", "-", text=token)
     report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
-    assert "policy of host:enrolled" in str(report["not_copied"]), report
+    assert "host:enrolled" not in str(report["not_copied"]), report
+    assert "policy" not in conclave(target, "resource", "show", "host:enrolled")
     assert conclave(target, "policy", "replace", "-b", "shop", "-f", "-", text=SHOP)["created_roles"] == {}
     assert "shop/many/" not in run(CONCLAVE, "list", env=target)
     assert "copy:layer:shop" in conclave(target, "role", "memberships", "host:enrolled")

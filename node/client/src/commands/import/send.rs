@@ -1,15 +1,18 @@
 //! Sends the policies and values of an import to the server, and saves the API keys of new roles.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use conclave_api_types::field::SecretText;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::types::digest::hex;
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -37,10 +40,50 @@ pub(super) struct ImportSummary {
     pub(super) values_equal: usize,
     values_done_before: usize,
     keys: usize,
+    /// The full IDs of the roles whose generated API keys are not saved.
+    pub(super) keys_to_discard: BTreeSet<String>,
     pub(super) refused: Vec<String>,
 }
 
+/// A new user or host, and a line of the file of API keys.
+#[derive(Serialize, Deserialize)]
+pub(super) struct CreatedRole {
+    id: String,
+    api_key: SecretText,
+}
+
+#[derive(Deserialize)]
+struct LoadResult {
+    #[serde(default)]
+    created_roles: BTreeMap<String, CreatedRole>,
+}
+
 impl ImportSummary {
+    /// Appends the API keys of new roles to the file and syncs it, because the server does not show them again.
+    pub(super) fn save_api_keys<'a>(
+        &mut self,
+        path: &Path,
+        roles: impl Iterator<Item = &'a CreatedRole>,
+    ) -> Result<(), Failure> {
+        let (mut lines, mut count) = (Zeroizing::new(Vec::new()), 0);
+        for role in roles.filter(|role| !self.keys_to_discard.contains(&role.id)) {
+            serde_json::to_writer(&mut *lines, role)
+                .context(Exit::Failed, "cannot encode the API keys")?;
+            lines.push(b'\n');
+            count += 1;
+        }
+        let write = || -> io::Result<()> {
+            let mut file = open_keys_file(path)?;
+            file.write_all(&lines)?;
+            file.sync_data()
+        };
+        if count > 0 {
+            write().context(Exit::Configuration, path.display())?;
+        }
+        self.keys += count;
+        Ok(())
+    }
+
     pub(super) fn print_notes(&self, keys_file: &Path) {
         for line in &self.refused {
             output::print_note(line.as_str());
@@ -119,7 +162,8 @@ pub(super) async fn load_texts(
         let body = answer
             .success()
             .map_err(|failure| with_file_position(&step.file, position, &failure))?;
-        tally.keys += save_api_keys(keys_file, &body)?;
+        let LoadResult { created_roles } = parse_response(&body)?;
+        tally.save_api_keys(keys_file, created_roles.values())?;
         load_warnings::print(&load_warnings::parse(&body));
         if let Some(journal) = &mut journal {
             journal.record_policy(&step.name, &step.branch, &sha256)?;
@@ -146,28 +190,6 @@ pub(super) fn ensure_appendable(path: &Path) -> Result<(), Failure> {
     let opened = open_keys_file(path).map(drop);
     let checked = if is_new { opened.and_then(|()| fs::remove_file(path)) } else { opened };
     checked.context(Exit::Configuration, path.display())
-}
-
-/// Appends the API keys of new roles to the file and syncs it, because the server does not show them again.
-fn save_api_keys(path: &Path, body: &[u8]) -> Result<usize, Failure> {
-    let document: Value = parse_response(body)?;
-    let Some(roles) = document["created_roles"].as_object().filter(|roles| !roles.is_empty())
-    else {
-        return Ok(0);
-    };
-    let mut lines = Zeroizing::new(Vec::new());
-    for role in roles.values() {
-        serde_json::to_writer(&mut *lines, role)
-            .context(Exit::Failed, "cannot encode the API keys")?;
-        lines.push(b'\n');
-    }
-    let write = || -> io::Result<()> {
-        let mut file = open_keys_file(path)?;
-        file.write_all(&lines)?;
-        file.sync_data()
-    };
-    write().context(Exit::Configuration, path.display())?;
-    Ok(roles.len())
 }
 
 /// The result of setting one value.

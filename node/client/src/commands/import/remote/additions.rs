@@ -1,4 +1,4 @@
-//! Adds variables through the folder route, which declares them in no policy.
+//! Sends a plan, and adds its variables through the folder route, which declares them in no policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,18 +8,17 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_api_types::field::SecretText;
 use conclave_api_types::folders::FolderChange;
 use conclave_common::exit::{Context, Exit, Failure};
-use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId, Record};
 use super::plan::{self, Plan};
+use super::{concurrent, undeclared_roles};
 use crate::api::retry::Retry;
 use crate::api::{Caller, ClientRequest, escape_segment};
-use crate::commands::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary, load_texts};
+use crate::commands::import::send::{ImportSummary, load_texts};
 use crate::commands::import::values::ValueEntry;
 use crate::session::Session;
-use crate::terminal::progress::Progress;
 
 /// Sends the loads of a plan, and its additions between them. Returns the identifiers of the variables that need no
 /// further version.
@@ -33,9 +32,14 @@ pub(super) async fn send_with_loads<'a>(
 ) -> Result<BTreeSet<&'a str>, Failure> {
     let values: BTreeMap<_, _> = values.iter().map(|one| (&one.id.identifier, one)).collect();
     let (mut complete, mut loaded) = (BTreeSet::new(), 0);
-    for (&stage, ids) in &plan.additions {
+    let stages: BTreeSet<usize> = plan.additions.keys().chain(plan.hosts.keys()).copied().collect();
+    for stage in stages {
         load_texts(session, &plan.loads[loaded..stage], None, keys_file, summary).await?;
         loaded = stage;
+        if let Some(hosts) = plan.hosts.get(&stage) {
+            undeclared_roles::add_hosts(session, hosts, source, keys_file, summary).await?;
+        }
+        let Some(ids) = plan.additions.get(&stage) else { continue };
         let entries: Vec<&ValueEntry> =
             ids.iter().filter_map(|id| values.get(&id.identifier).copied()).collect();
         let mut refused = Vec::new();
@@ -53,6 +57,7 @@ pub(super) async fn send_with_loads<'a>(
         load_texts(session, &plan::amend("variables", &refused), None, keys_file, summary).await?;
     }
     load_texts(session, &plan.loads[loaded..], None, keys_file, summary).await?;
+    undeclared_roles::add_members(session, &plan.members, summary).await?;
     Ok(complete)
 }
 
@@ -61,23 +66,17 @@ async fn add_all(
     session: &mut Session,
     entries: &[&ValueEntry],
 ) -> Result<Vec<Option<Failure>>, Failure> {
-    let mut progress = Progress::new("secrets", entries.len());
     let mut refusals = Vec::with_capacity(entries.len());
-    for chunk in entries.chunks(CHUNK_SIZE) {
-        session.renew().await?;
-        let mut outcomes = stream::iter(chunk).map(|entry| add(session, entry)).buffered(IN_FLIGHT);
-        while let Some(outcome) = outcomes.next().await {
-            refusals.push(match outcome {
-                Ok(()) => None,
-                Err(failure) if matches!(failure.exit, Exit::Refused | Exit::NotFound) => {
-                    Some(failure)
-                }
-                Err(failure) => return Err(failure),
-            });
-            progress.advance(1);
-        }
-    }
-    progress.finish();
+    let send = async |session: &Session, entry: &&ValueEntry| add(session, entry).await;
+    concurrent::for_each(session, "secrets", entries, send, |_, result| {
+        refusals.push(match result {
+            Ok(()) => None,
+            Err(failure) if matches!(failure.exit, Exit::Refused | Exit::NotFound) => Some(failure),
+            Err(failure) => return Err(failure),
+        });
+        Ok(())
+    })
+    .await?;
     Ok(refusals)
 }
 

@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::model::records::NO_ADDRESS;
-use futures::stream::{self, StreamExt};
+use conclave_domain::rules::host_factory::is_valid_host_id;
 use reqwest::Method;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId, Record, Relation};
-use super::listing;
+use super::{concurrent, listing};
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
-use crate::commands::import::send::{CHUNK_SIZE, IN_FLIGHT};
 use crate::session::Session;
-use crate::terminal::progress::Progress;
 
 pub(super) const NEVER_COPIED: &str = "API keys, passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
+pub(super) const NEVER_COPIED_WITH_KEYS: &str = "passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
 const DELETED: &str = "it was deleted during the import";
 const NO_VALUE: &str = "it was destroyed, or it was deleted during the import";
 const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
@@ -157,19 +156,24 @@ pub(super) async fn read_without_values(session: &mut Session) -> Result<Content
                 continue;
             }
         };
-        for grant in
-            document.members.iter().filter(|grant| !grant.ownership && grant.expires_at.is_none())
-        {
-            let member = LocalId::parse(&grant.member, &account);
-            let relation =
-                Relation::Grant { role: role.clone(), member, is_admin: grant.admin_option };
-            contents.relations.insert(relation, policy_or_root(grant.policy.as_deref(), &account));
-        }
-        for permission in document.folder_permissions {
-            add_permission(&mut contents, permission, None, &account);
-        }
+        add_role(&mut contents, role, document, &account);
     }
     Ok(contents)
+}
+
+fn add_role(contents: &mut Contents, role: &LocalId, document: RoleDocument, account: &str) {
+    for grant in document.members.iter().filter(|one| !one.ownership && one.expires_at.is_none()) {
+        let member = LocalId::parse(&grant.member, account);
+        let relation = Relation::Grant { role: role.clone(), member, is_admin: grant.admin_option };
+        // Only a policy can grant the admin option.
+        if grant.policy.is_none() && !grant.admin_option {
+            contents.undeclared_grants.insert(relation.clone());
+        }
+        contents.relations.insert(relation, policy_or_root(grant.policy.as_deref(), account));
+    }
+    for permission in document.folder_permissions {
+        add_permission(contents, permission, None, account);
+    }
 }
 
 /// Moves public keys to their users, which is where a policy declares them.
@@ -179,15 +183,29 @@ async fn read_public_keys(session: &mut Session, contents: &mut Contents) -> Res
     users.dedup();
     let mut moved = BTreeSet::new();
     for (user, keys) in users.iter().zip(read_each(session, "public_keys", &users).await?) {
-        if let Some((record, keys)) = records.get_mut(user).zip(keys.ok()) {
-            let keys = String::from_utf8_lossy(&keys);
-            record.public_keys =
-                keys.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect();
+        let keys = keys.ok().map(|keys| own_public_keys(records, user, &keys));
+        if let Some((record, keys)) = records.get_mut(user).zip(keys) {
+            record.public_keys = keys;
             moved.insert(user);
         }
     }
     records.retain(|id, _| user_of_key(id).is_none_or(|user| !moved.contains(&user)));
     Ok(())
+}
+
+/// Conjur matches the login as an SQL pattern, so its response for `a_b` includes the keys of `a.b`.
+fn own_public_keys(
+    records: &BTreeMap<LocalId, Record>,
+    user: &LocalId,
+    body: &[u8],
+) -> Vec<String> {
+    let is_own = |key: &str| {
+        let name = key.splitn(3, ' ').nth(2).unwrap_or_default();
+        let id = LocalId::new("public_key", &format!("user/{}/{name}", user.identifier));
+        !user.identifier.contains(['_', '%']) || records.contains_key(&id)
+    };
+    let keys = String::from_utf8_lossy(body);
+    keys.lines().filter(|key| !key.is_empty() && is_own(key)).map(str::to_owned).collect()
 }
 
 /// Reads `/ROUTE/ID` for each id.
@@ -212,21 +230,17 @@ pub(super) async fn read_versions(
         })
         .collect();
     let missing = if route == "secrets" { NO_VALUE } else { DELETED };
-    let mut progress = Progress::new(route, paths.len());
     let mut bodies = Vec::with_capacity(paths.len());
-    for chunk in paths.chunks(CHUNK_SIZE) {
-        session.renew().await?;
-        let mut answers = stream::iter(chunk).map(|path| get(session, path)).buffered(IN_FLIGHT);
-        while let Some(answer) = answers.next().await {
-            bodies.push(match answer {
-                Err(failure) if failure.exit == Exit::Forbidden => Err("permission denied"),
-                Err(failure) if failure.exit == Exit::NotFound => Err(missing),
-                answer => Ok(answer?),
-            });
-            progress.advance(1);
-        }
-    }
-    progress.finish();
+    let send = async |session: &Session, path: &String| get(session, path).await;
+    concurrent::for_each(session, route, &paths, send, |_, response| {
+        bodies.push(match response {
+            Err(failure) if failure.exit == Exit::Forbidden => Err("permission denied"),
+            Err(failure) if failure.exit == Exit::NotFound => Err(missing),
+            response => Ok(response?),
+        });
+        Ok(())
+    })
+    .await?;
     Ok(bodies)
 }
 
@@ -240,17 +254,21 @@ fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &s
     for permission in document.permissions.into_iter().chain(document.inherited_permissions) {
         add_permission(contents, permission, Some(&id), account);
     }
-    let mut policy = document.policy;
+    let (mut policy, owner) = (document.policy, LocalId::parse(&document.owner, account));
+    let is_enrolled =
+        id.kind == "host" && owner.kind == "host_factory" && is_valid_host_id(&id.identifier);
     if policy.is_none() && id.kind == "variable" {
         contents.undeclared.insert(id.clone());
         policy = document.annotations.iter().find_map(|one| one.policy.clone());
+    } else if policy.is_none() && is_enrolled {
+        contents.enrolled.insert(id.clone());
     } else if policy.is_none() && id != LocalId::root() && id != LocalId::admin() {
         let reason = "not set in the source; the record is imported into root, and replacing \
                       the root policy will delete it";
         contents.not_copied.push(format!("policy of {id}: {reason}"));
     }
     let record = Record {
-        owner: LocalId::parse(&document.owner, account),
+        owner,
         policy: policy_or_root(policy.as_deref(), account),
         annotations: document.annotations.into_iter().map(|one| (one.name, one.value)).collect(),
         // Policy can disable a user only in this way.
@@ -291,4 +309,100 @@ fn policy_or_root(policy: Option<&str>, account: &str) -> LocalId {
 fn user_of_key(id: &LocalId) -> Option<LocalId> {
     let (login, _) = id.identifier.strip_prefix("user/")?.split_once('/')?;
     (id.kind == "public_key").then(|| LocalId::new("user", login))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::commands::import::remote::plan::plan;
+
+    /// Conjur omits `policy` from a row that has none, and has no fields for folders.
+    fn conjur_account() -> Contents {
+        let root = "acme:policy:root";
+        let resource = |id: &str, owner: &str, more: Value| {
+            let mut document = json!({
+                "created_at": "2024-05-06T07:08:09.123+00:00", "id": format!("acme:{id}"),
+                "owner": format!("acme:{owner}"), "permissions": [], "annotations": [],
+            });
+            document.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            serde_json::from_value(document).unwrap()
+        };
+        let layers = ["acme:layer:web", "acme:layer:added"];
+        let subject = json!([{"name": "authn-jwt/ci/sub", "value": "a/../b"}]);
+        let mut contents = Contents::default();
+        for document in [
+            resource("layer:web", "user:admin", json!({"policy": root})),
+            resource("layer:added", "user:admin", json!({"policy": root})),
+            resource(
+                "host_factory:hf",
+                "user:admin",
+                json!({"policy": root, "tokens": [], "layers": layers}),
+            ),
+            resource(
+                "host:vm",
+                "host_factory:hf",
+                json!({"annotations": subject, "restricted_to": []}),
+            ),
+            resource(
+                "variable:own",
+                "host:vm",
+                json!({"policy": root, "secrets": [{"version": 3, "expires_at": null}]}),
+            ),
+        ] {
+            add_resource(&mut contents, document, "acme");
+        }
+        for (role, members) in [
+            (
+                "web",
+                json!([
+                    {"admin_option": true, "ownership": true, "member": "acme:user:admin", "policy": root},
+                    {"admin_option": false, "ownership": false, "member": "acme:host_factory:hf", "policy": root},
+                    {"admin_option": false, "ownership": false, "member": "acme:host:vm"},
+                ]),
+            ),
+            (
+                "added",
+                json!([{"admin_option": false, "ownership": false, "member": "acme:host_factory:hf"}]),
+            ),
+        ] {
+            let document = serde_json::from_value(json!({ "members": members })).unwrap();
+            add_role(&mut contents, &LocalId::new("layer", role), document, "acme");
+        }
+        contents
+    }
+
+    #[test]
+    fn no_policy_declares_what_has_no_policy_in_conjur() {
+        let mut source = conjur_account();
+        let planned = plan(&mut source, &Contents::default());
+        assert_eq!(source.not_copied, Vec::<String>::new());
+        let host = LocalId::new("host", "vm");
+        assert_eq!(source.records[&host].annotations["authn-jwt/ci/sub"], "a/../b");
+        // After the layers and the factory, and before the variable that it owns.
+        assert_eq!(planned.hosts, BTreeMap::from([(2, vec![host])]));
+        let members: Vec<_> = planned.members.iter().map(ToString::to_string).collect();
+        assert_eq!(
+            members,
+            ["membership of host_factory:hf in layer:added", "membership of host:vm in layer:web"]
+        );
+        let texts: Vec<_> =
+            planned.loads.iter().map(|load| String::from_utf8_lossy(&load.bytes)).collect();
+        assert!(texts[1].contains("!host-factory") && !texts[1].contains("added"), "{texts:?}");
+        assert!(texts[2].contains("!variable"), "{texts:?}");
+        assert!(!texts[3].contains("vm") && !texts[3].contains("added"), "{texts:?}");
+
+        let repeated = plan(&mut conjur_account(), &conjur_account());
+        assert!(repeated.hosts.is_empty() && repeated.members.is_empty());
+    }
+
+    #[test]
+    fn public_keys_of_a_user_with_a_similar_login_are_not_copied() {
+        let record = Record::new(LocalId::admin(), LocalId::root());
+        let records = BTreeMap::from([(LocalId::new("public_key", "user/a_b/my laptop"), record)]);
+        let body = b"ssh-ed25519 AAAA other\nssh-ed25519 BBBB my laptop\n";
+        let keys = own_public_keys(&records, &LocalId::new("user", "a_b"), body);
+        assert_eq!(keys, ["ssh-ed25519 BBBB my laptop"]);
+    }
 }

@@ -28,6 +28,10 @@ pub(super) struct Contents {
     pub(super) undeclared: BTreeSet<LocalId>,
     /// The permits among `relations` that such a write has added.
     pub(super) undeclared_permits: BTreeSet<Relation>,
+    /// The hosts that a host factory has created, which no policy declares either.
+    pub(super) enrolled: BTreeSet<LocalId>,
+    /// The memberships among `relations` that an enrollment or the API has added.
+    pub(super) undeclared_grants: BTreeSet<Relation>,
     pub(super) values: BTreeMap<LocalId, Zeroizing<Vec<u8>>>,
     /// Includes the current values. Empty if the source does not number them.
     pub(super) versions: BTreeMap<LocalId, Versions>,
@@ -86,6 +90,10 @@ impl LocalId {
     /// A folder is only a path, so it needs no record.
     pub(super) fn is_folder(&self) -> bool {
         self.kind == "folder"
+    }
+
+    pub(super) fn has_api_key(&self) -> bool {
+        matches!(self.kind.as_str(), "user" | "host")
     }
 
     pub(super) fn in_account(&self, account: &str) -> FullId {

@@ -4,8 +4,11 @@
 mod additions;
 mod admin;
 mod compare;
+mod concurrent;
 mod conjur;
 mod contents;
+mod existing_keys;
+mod key_file;
 mod kv;
 mod kv_api;
 mod kv_changes;
@@ -20,6 +23,7 @@ mod plan;
 mod policy_text;
 mod report;
 mod schedules;
+mod undeclared_roles;
 mod vault;
 
 use std::path::{Path, PathBuf};
@@ -40,14 +44,17 @@ use crate::terminal::input;
 use crate::terminal::output::{OutputFormat, print_note};
 use compare::Stage;
 use contents::Contents;
+use existing_keys::KeyPlan;
+use key_file::KeyFile;
 use kv_copies::Copies;
-use report::Report;
+use report::{KeyReport, Report};
 pub(super) use schedules::resume;
 
 #[derive(Debug, Args)]
 #[command(group(
     ArgGroup::new("source").conflicts_with_all(["folder", "values", "journal", "mode", "force"])
 ))]
+#[command(group(ArgGroup::new("replaceable").args(["from_vault", "existing_keys"])))]
 pub(super) struct RemoteArgs {
     /// Import an account from this Conjur server. Only resources and secrets that the source login can access are
     /// copied.
@@ -71,9 +78,14 @@ pub(super) struct RemoteArgs {
     #[arg(conflicts_with_all = ["mount", "from_conjur", "folder", "values", "resume_schedules"])]
     write_policy: Option<PathBuf>,
     /// In a version 1 mount with `kv/deletion: vault`, replace values that differ from those in Vault. They cannot be
-    /// recovered.
-    #[arg(long, requires = "from_vault", conflicts_with = "write_policy")]
+    /// recovered. With --existing-keys, replace the first API keys of roles that already exist.
+    #[arg(long, requires = "replaceable", conflicts_with = "write_policy")]
     overwrite: bool,
+    /// Give users and hosts the API keys that they have in Conjur. Each line of the file (`-` for standard input) has
+    /// the form `ACCOUNT:KIND:ID KEY`.
+    #[arg(long, value_name = "FILE", requires = "from_conjur")]
+    #[arg(conflicts_with_all = ["from_vault", "folder", "values", "resume_schedules"])]
+    existing_keys: Option<PathBuf>,
     /// Source account in Conjur. Defaults to the name of the current account.
     #[arg(long, value_name = "NAME", requires = "from_conjur")]
     source_account: Option<String>,
@@ -95,6 +107,31 @@ impl RemoteArgs {
 
     fn url(&self) -> Option<&str> {
         self.from_conjur.as_deref().or(self.from_vault.as_deref())
+    }
+
+    fn source_account<'a>(&'a self, own_account: &'a str) -> &'a str {
+        self.source_account.as_deref().unwrap_or(own_account)
+    }
+
+    fn read_existing_keys(&self, own_account: &str) -> Result<Option<KeyFile>, Failure> {
+        let Some(path) = &self.existing_keys else { return Ok(None) };
+        let stdin = Path::new("-");
+        if path == stdin && self.source_key_file.as_deref().is_none_or(|file| file == stdin) {
+            let text = "--existing-keys reads standard input, so pass the API key of --source-login \
+                        with --source-key-file FILE";
+            return Err(Failure::new(Exit::Usage, text));
+        }
+        KeyFile::read(path, self.source_account(own_account)).map(Some)
+    }
+
+    fn never_copied(&self) -> &'static str {
+        if self.from_vault.is_some() {
+            vault::NEVER_COPIED
+        } else if self.existing_keys.is_some() {
+            conjur::NEVER_COPIED_WITH_KEYS
+        } else {
+            conjur::NEVER_COPIED
+        }
     }
 }
 
@@ -120,7 +157,8 @@ pub(super) async fn import(
     let mut session = Session::open().await?;
     session.api.set_retry_window(IMPORT_WINDOW);
     let account = session.api.account().to_owned();
-    let mut contents = read_source(args, url, &account)
+    let exported = args.read_existing_keys(&account)?;
+    let mut contents = Box::pin(read_source(args, url, &account, exported.as_ref()))
         .await
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
     let target = conjur::read_without_values(&mut session).await?;
@@ -131,7 +169,12 @@ pub(super) async fn import(
     planned.loads.extend(plan::amend("restricted_to of admin", admin.as_slice()));
     paused.retain(|id| contents.records.contains_key(id));
     let values = contents.take_values(&account);
-    let (mut warnings, mut copies, mut value_count) = (Vec::new(), Copies::default(), values.len());
+    let mut keys = match &exported {
+        Some(file) => Box::pin(existing_keys::plan(&mut session, file, &contents, &target)).await?,
+        None => KeyPlan::default(),
+    };
+    let mut warnings = std::mem::take(&mut keys.warnings);
+    let (mut copies, mut value_count) = (Copies::default(), values.len());
     if let Some(mount) = &mount {
         value_count += mount.value_count();
         warnings.extend(kv::deletion_warning(mount));
@@ -144,17 +187,17 @@ pub(super) async fn import(
     }
     let records = contents.records.len();
     let mut report = Report {
-        never_copied: if args.from_vault.is_some() {
-            vault::NEVER_COPIED
-        } else {
-            conjur::NEVER_COPIED
-        },
+        never_copied: args.never_copied(),
         not_copied: std::mem::take(&mut contents.not_copied),
         only_here: compare::check_target(&target, &contents)?,
         paused: paused.iter().map(ToString::to_string).collect(),
         root_statement: mount.as_ref().and_then(|mount| kv::root_statement(mount, &target)),
         missing_grants: mount.iter().flat_map(|mount| kv::missing_grants(mount, &target)).collect(),
         warnings,
+        keys: exported.is_some().then(|| KeyReport {
+            kept: keys.entries.len(),
+            roles_without_key: std::mem::take(&mut keys.roles_without_key),
+        }),
     };
     if args.from_vault.is_some() {
         // Permissions are not read from Vault, so there are none to compare.
@@ -196,12 +239,22 @@ pub(super) async fn import(
         );
         return Err(Failure::new(Exit::Refused, text));
     }
+    if keys.replaced > 0 && !args.overwrite {
+        let text = format!(
+            "nothing was imported because {} of the roles in the warnings would lose their current \
+             API keys; if an earlier import created them, add --overwrite, and otherwise remove \
+             their lines from the file",
+            keys.replaced
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
     if is_check {
         return Ok(());
     }
 
     ensure_appendable(keys_file)?;
     let mut summary = ImportSummary::default();
+    summary.keys_to_discard = std::mem::take(&mut keys.keys_to_discard);
     let sent = async {
         let complete = additions::send_with_loads(
             &mut session,
@@ -212,6 +265,7 @@ pub(super) async fn import(
             &mut summary,
         )
         .await?;
+        keys.send(&mut session, &mut summary).await?;
         if let Some(mount) = &mount {
             // Variables that existed before the mount are its secrets now.
             if !kv::exists(mount, &target) {
@@ -230,6 +284,7 @@ pub(super) async fn import(
     report.not_copied.extend_from_slice(&summary.refused);
     contents.records.extend(admin);
     let mut differences = compare::differences(&mut session, &contents, &values).await?;
+    differences.extend(Box::pin(keys.differences(&mut session)).await?);
     if let Some(mount) = &mount {
         if !kv::exists(mount, &target)
             && let Some(warning) = kv_changes::limit_warning(mount, &copies)
@@ -261,8 +316,13 @@ pub(super) async fn import(
     Err(Failure::new(Exit::Refused, text))
 }
 
-async fn read_source(args: &RemoteArgs, url: &str, own_account: &str) -> Result<Contents, Failure> {
-    let account = args.source_account.as_deref().unwrap_or(own_account);
+async fn read_source(
+    args: &RemoteArgs,
+    url: &str,
+    own_account: &str,
+    existing_keys: Option<&KeyFile>,
+) -> Result<Contents, Failure> {
+    let account = args.source_account(own_account);
     let mut api = HttpsClient::new(url, account, args.source_cert_file.as_deref())?
         .with_ca_option("--source-cert-file");
     api.set_retry_window(IMPORT_WINDOW);
@@ -286,5 +346,9 @@ async fn read_source(args: &RemoteArgs, url: &str, own_account: &str) -> Result<
             failure
         }
     })?;
-    conjur::read(&mut session).await
+    let contents = conjur::read(&mut session).await?;
+    if let Some(file) = existing_keys {
+        existing_keys::check_at_source(&mut session, file, &contents).await?;
+    }
+    Ok(contents)
 }

@@ -8,7 +8,7 @@ use conclave_domain::rules::kv::convention;
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, LocalId, Record};
+use super::contents::{Contents, LocalId, Record, Relation};
 use super::placement::Timeline;
 use super::policy_text::{declaration, has_parent_segment, statement};
 use crate::commands::import::policy_files::{ImportMode, PolicyFile};
@@ -25,6 +25,10 @@ pub(super) struct Plan {
     pub(super) loads: Vec<PolicySource>,
     /// The variables that no policy declares, by the number of loads that precede their addition.
     pub(super) additions: BTreeMap<usize, Vec<LocalId>>,
+    /// The same for enrolled hosts.
+    pub(super) hosts: BTreeMap<usize, Vec<LocalId>>,
+    /// The memberships that no policy declares, which follow the last load.
+    pub(super) members: Vec<Relation>,
 }
 
 /// What the plan does not create is removed from `contents` and noted there.
@@ -33,10 +37,11 @@ pub(super) fn plan(contents: &mut Contents, target: &Contents) -> Plan {
     adapt_records(contents, &built_in);
     let mut loaded: BTreeMap<LocalId, usize> = built_in.into_iter().map(|id| (id, 0)).collect();
     let mut plan = Plan::default();
-    declare_records(contents, &mut loaded, &mut plan.loads);
+    declare_records(contents, target, &mut loaded, &mut plan);
+    note_declared_hosts(contents, target);
     add_undeclared(contents, target, &mut loaded, &mut plan);
     let existing: BTreeSet<LocalId> = loaded.into_keys().collect();
-    let Contents { records, relations, not_copied, .. } = contents;
+    let Contents { records, relations, undeclared_grants, not_copied, .. } = contents;
     for (id, _) in records.extract_if(.., |id, _| !existing.contains(id)) {
         not_copied.push(format!(
             "{id}: the record, its owner or its layers cannot be expressed in policy"
@@ -53,7 +58,15 @@ pub(super) fn plan(contents: &mut Contents, target: &Contents) -> Plan {
             not_copied.push(format!("{relation}: it refers to a record that is not imported"));
             return false;
         };
-        statements.entry(policy.clone()).or_default().push(line);
+        if !undeclared_grants.contains(relation) {
+            statements.entry(policy.clone()).or_default().push(line);
+        } else if let Some(declared_by) = target.relations.get(relation) {
+            if !target.undeclared_grants.contains(relation) {
+                not_copied.push(declared_instead(relation, declared_by, "it already exists"));
+            }
+        } else {
+            plan.members.push(relation.clone());
+        }
         true
     });
     add_loads(&mut plan.loads, "grants and permits", &statements);
@@ -74,14 +87,26 @@ fn level(id: &LocalId) -> usize {
 /// In rounds, because the owner of a record can be in any other policy.
 fn declare_records(
     contents: &Contents,
+    target: &Contents,
     loaded: &mut BTreeMap<LocalId, usize>,
-    loads: &mut Vec<PolicySource>,
+    plan: &mut Plan,
 ) {
+    let Plan { loads, hosts, .. } = plan;
     loop {
+        for (id, record) in contents.records.iter().filter(|(id, _)| contents.enrolled.contains(id))
+        {
+            if !loaded.contains_key(id) && loaded.contains_key(&record.owner) {
+                loaded.insert(id.clone(), loads.len());
+                if !target.records.contains_key(id) {
+                    hosts.entry(loads.len()).or_default().push(id.clone());
+                }
+            }
+        }
         let mut ready = Vec::new();
         for (id, record) in &contents.records {
             if !loaded.contains_key(id)
                 && !contents.undeclared.contains(id)
+                && !contents.enrolled.contains(id)
                 && let Some(line) = declaration_if_ready(id, record, loaded)
             {
                 ready.push((id, record, line));
@@ -95,6 +120,14 @@ fn declare_records(
         }
         add_loads(loads, "records", &statements);
         loaded.extend(declared.into_iter().map(|id| (id, loads.len())));
+    }
+}
+
+fn note_declared_hosts(contents: &mut Contents, target: &Contents) {
+    for id in contents.enrolled.difference(&target.enrolled) {
+        if let Some(found) = target.records.get(id) {
+            contents.not_copied.push(declared_instead(id, &found.policy, "it already exists"));
+        }
     }
 }
 
@@ -163,8 +196,8 @@ fn add_undeclared(
     contents.not_copied.extend(notes);
 }
 
-/// The note for a variable that a policy declares in the copy, but not in the source.
-pub(super) fn declared_instead(id: &LocalId, policy: &LocalId, cause: impl Display) -> String {
+/// The note for something that a policy declares in the copy, but not in the source.
+pub(super) fn declared_instead(id: &impl Display, policy: &LocalId, cause: impl Display) -> String {
     format!(
         "policy of {id}: not set in the source, but {policy} declares it here, and replacing that \
          policy will delete it ({cause})"
@@ -180,7 +213,12 @@ fn extra_first_version(id: &LocalId, versions: &Versions) -> Option<String> {
 }
 
 fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
-    let Contents { records, not_copied, .. } = contents;
+    let Contents { records, enrolled, undeclared_grants, not_copied, .. } = contents;
+    let is_orphan =
+        |id: &LocalId| records.get(id).is_some_and(|one| !records.contains_key(&one.owner));
+    for id in enrolled.extract_if(.., is_orphan) {
+        not_copied.push(declared_instead(&id, &LocalId::root(), "its host factory is not visible"));
+    }
     for (id, record) in records.extract_if(.., |id, _| built_in.contains(id)) {
         if record.annotations.len() + record.public_keys.len() > 0 {
             not_copied.push(format!(
@@ -195,7 +233,9 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
     }
     let loses_constraint =
         |(name, value): (&String, &String)| name.starts_with("authn") && has_parent_segment(value);
-    for (id, _) in records.extract_if(.., |_, one| one.annotations.iter().any(loses_constraint)) {
+    for (id, _) in records.extract_if(.., |id, one| {
+        !enrolled.contains(id) && one.annotations.iter().any(loses_constraint)
+    }) {
         not_copied.push(format!(
             "{id}: its login restrictions contain `..`, which a policy load would resolve as a path"
         ));
@@ -212,6 +252,18 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
                 ));
                 *other = replacement;
             }
+        }
+        let is_declared = |layer: &LocalId| {
+            let grant =
+                Relation::Grant { role: layer.clone(), member: id.clone(), is_admin: false };
+            !undeclared_grants.contains(&grant)
+        };
+        // The declaration of a host factory needs a layer.
+        if record.layers.iter().any(is_declared) {
+            record.layers.retain(is_declared);
+        }
+        if enrolled.contains(id) {
+            continue;
         }
         for (name, _) in record.annotations.extract_if(.., |_, value| has_parent_segment(value)) {
             not_copied.push(format!(

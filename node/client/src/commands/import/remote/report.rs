@@ -15,6 +15,14 @@ pub(super) struct Report {
     pub(super) root_statement: Option<String>,
     pub(super) missing_grants: Vec<String>,
     pub(super) warnings: Vec<String>,
+    /// Present if there is a file of existing API keys.
+    pub(super) keys: Option<KeyReport>,
+}
+
+pub(super) struct KeyReport {
+    /// The number of roles that keep their keys.
+    pub(super) kept: usize,
+    pub(super) roles_without_key: Vec<String>,
 }
 
 impl Report {
@@ -30,6 +38,9 @@ impl Report {
             for item in items {
                 print_note(format_args!("{label}: {item}"));
             }
+        }
+        for role in self.keys.iter().flat_map(|keys| &keys.roles_without_key) {
+            print_note(format_args!("without an existing API key: {role}"));
         }
         if !self.paused.is_empty() {
             print_note("After you retire the source, run `conclave migrate --resume-schedules`.");
@@ -51,11 +62,21 @@ impl Report {
         result["root_statement"] = json!(self.root_statement);
         result["missing_grants"] = json!(self.missing_grants);
         result["warnings"] = json!(self.warnings);
+        if let Some(keys) = &self.keys {
+            result["existing_keys"] = json!(keys.kept);
+            result["roles_without_key"] = json!(keys.roles_without_key);
+        }
         result
     }
 
     pub(super) fn last_line(&self) -> Text {
         let (paused, not_copied) = (self.paused.len(), self.not_copied.len());
-        Text::line(format_args!("Schedules paused: {paused}. Items not copied: {not_copied}."))
+        let keys = self.keys.as_ref().map_or_else(String::new, |keys| {
+            let (kept, without) = (keys.kept, keys.roles_without_key.len());
+            format!("Existing API keys: {kept}. Users and hosts without one: {without}. ")
+        });
+        Text::line(format_args!(
+            "{keys}Schedules paused: {paused}. Items not copied: {not_copied}."
+        ))
     }
 }
