@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::model::annotation::value::{
-    AUDIENCE, NON_IDENTITY_CLAIMS, claim_values, is_claim_name,
+    AUDIENCE, ISSUER, NON_IDENTITY_CLAIMS, claim_values, is_claim_name,
 };
 use serde_json::Value;
 
@@ -73,7 +73,7 @@ impl ClaimBound {
             Denied::new(format!("CONJ00069E Annotation '{prefix}{pointer}' {reason}"))
         };
         let claim = match pointer {
-            AUDIENCE => ClaimPath::parse(pointer),
+            AUDIENCE | ISSUER => ClaimPath::parse(pointer),
             _ => ClaimPath::parse_identity_claim(&unescape(pointer)),
         };
         let claim = claim.ok_or_else(|| invalid("does not name a claim that can be matched"))?;
@@ -397,7 +397,9 @@ mod tests {
             ("aud", r#"["va*"]"#, None),
             ("ref", r#"["a", "b"]"#, Some("CONJ00049E")),
             ("gone", r#"["*"]"#, Some("CONJ00051E")),
-            ("iss", r#"["me"]"#, Some("CONJ00069E")),
+            ("iss", r#"["me"]"#, None),
+            ("iss", r#"["you"]"#, Some("CONJ00049E")),
+            ("jti", r#"["*"]"#, Some("CONJ00069E")),
             ("ref", "*", Some("CONJ00069E")),
             ("ref", "[]", Some("CONJ00069E")),
             ("ref", r#"["*", 1.5]"#, Some("CONJ00069E")),

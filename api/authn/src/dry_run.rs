@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use crate::attempt::{Denied, authorize_login};
 use crate::claim_rules::AnnotationCheck;
-use crate::jwt_verification::{Claims, ExpectedClaims, ExpectedIssuer, KeySet, UnverifiedToken};
+use crate::jwt_verification::{
+    Claims, ExpectedClaims, ExpectedIssuer, KeyChoice, KeySet, UnverifiedToken,
+};
 use crate::key_cache::{KeyCache, KeySource};
 
 /// The report of a dry run.
@@ -75,7 +77,7 @@ impl LoginDryRun {
         token: &str,
         expected: &ExpectedClaims<'_>,
     ) -> Option<Claims> {
-        let unverified = self.record("token", UnverifiedToken::parse(token))?;
+        let unverified = self.record("token", UnverifiedToken::parse(token, KeyChoice::ById))?;
         let known = keys.keys(service, source, &unverified.key_id).await;
         let known = self.record("keys", known)?;
         if expected.issuer != ExpectedIssuer::Provider {
@@ -92,10 +94,11 @@ impl LoginDryRun {
     pub(super) fn check_token_with_keys(
         &mut self,
         keys: &KeySet,
+        choice: KeyChoice,
         token: &str,
         expected: &ExpectedClaims<'_>,
     ) -> Option<Claims> {
-        let unverified = self.record("token", UnverifiedToken::parse(token))?;
+        let unverified = self.record("token", UnverifiedToken::parse(token, choice))?;
         self.check_signature(&unverified, keys, expected)
     }
 

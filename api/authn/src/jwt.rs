@@ -22,7 +22,7 @@ use super::authenticator::Authenticator;
 use super::claim_rules::{ClaimBound, ClaimPath, ClaimRules};
 use super::dry_run::LoginDryRun;
 use super::jwt_verification::{
-    Claims, ExpectedClaims, ExpectedIssuer, KeySet, TOKEN_BYTES_MAX, UnverifiedToken,
+    Claims, ExpectedClaims, ExpectedIssuer, KeyChoice, KeySet, TOKEN_BYTES_MAX, UnverifiedToken,
 };
 use super::k8s::service_account_token;
 use super::k8s::token_review::{ReviewMode, ReviewRequest, TokenReviewer};
@@ -31,6 +31,8 @@ use super::variables::Variables;
 use super::{groups, spiffe};
 
 const NAME: &str = "authn-jwt";
+/// The name of the route at which Vault's clients log in.
+const VAULT_LOGIN: &str = "vault.login";
 const KEY_SOURCES: [&str; 4] = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
 
 const VARIABLES: [&str; 14] = [
@@ -86,7 +88,10 @@ impl Authenticator for JwtAuthenticator {
             let service = report.record("configuration", JwtConfig::read(call, &webservice))?;
             let expected = service.expected(call);
             let claims = match &service.keys {
-                JwtKeys::Static(keys) => report.check_token_with_keys(keys, token, &expected)?,
+                JwtKeys::Static(keys) => {
+                    let choice = static_key_choice(names_vault_role(attempt));
+                    report.check_token_with_keys(keys, choice, token, &expected)?
+                }
                 JwtKeys::Fetched(source) => {
                     report
                         .check_token(&self.key_cache, &webservice, source, token, &expected)
@@ -351,6 +356,16 @@ impl RoleClaims {
     }
 }
 
+fn static_key_choice(is_vault_login: bool) -> KeyChoice {
+    if is_vault_login { KeyChoice::Any } else { KeyChoice::ById }
+}
+
+/// A dry run does not say which route the client uses, but such a host exists for Vault's.
+fn names_vault_role(attempt: &Attempt) -> bool {
+    let roles = format!("host/conjur/{}/roles/", attempt.full_name());
+    attempt.login.as_ref().is_some_and(|login| login.starts_with(&roles))
+}
+
 /// The audiences that a token names, separated by commas.
 fn own_audiences(claims: &Claims) -> Option<String> {
     let claim = claims.get("aud")?;
@@ -398,7 +413,8 @@ impl JwtAuthenticator {
         let expected = service.expected(call);
         let claims = match &service.keys {
             JwtKeys::Static(keys) => {
-                let claims = UnverifiedToken::parse(&token)?.verify(keys)?;
+                let choice = static_key_choice(call.route.name == VAULT_LOGIN);
+                let claims = UnverifiedToken::parse(&token, choice)?.verify(keys)?;
                 expected.check(&claims)?;
                 claims
             }

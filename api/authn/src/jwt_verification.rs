@@ -50,17 +50,27 @@ impl JwtError {
     }
 }
 
+/// Which of the issuer's keys can verify a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyChoice {
+    /// Those that its header names, as in Conjur.
+    ById,
+    /// All of them, as with Vault's static keys, which have no IDs.
+    Any,
+}
+
 /// A well-formed token whose signature is not verified yet.
 pub(crate) struct UnverifiedToken<'a> {
     text: &'a str,
-    /// The id of the key that signed it (`kid`).
+    /// The id of the key that signed it (`kid`). It can be empty with [`KeyChoice::Any`].
     pub(crate) key_id: String,
+    choice: KeyChoice,
     algorithm: Algorithm,
 }
 
 impl<'a> UnverifiedToken<'a> {
     /// Checks the form and the header.
-    pub(crate) fn parse(text: &'a str) -> Result<Self, JwtError> {
+    pub(crate) fn parse(text: &'a str, choice: KeyChoice) -> Result<Self, JwtError> {
         check_form(text)?;
         let header = jsonwebtoken::decode_header(text).map_err(|_| header_error(text))?;
         let is_taken = RSA_ALGORITHMS.contains(&header.alg)
@@ -73,10 +83,11 @@ impl<'a> UnverifiedToken<'a> {
         if header.crit.is_some() || header.enc.is_some() || header.zip.is_some() {
             return Err(JwtError::new("CONJ00035E The token's header has unsupported fields"));
         }
-        let key_id = header.kid.filter(|kid| !kid.is_empty());
-        let key_id =
-            key_id.ok_or(JwtError::new("CONJ00035E The token's header has no key ID (kid)"))?;
-        Ok(Self { text, key_id, algorithm: header.alg })
+        let key_id = header.kid.unwrap_or_default();
+        if key_id.is_empty() && choice == KeyChoice::ById {
+            return Err(JwtError::new("CONJ00035E The token's header has no key ID (kid)"));
+        }
+        Ok(Self { text, key_id, choice, algorithm: header.alg })
     }
 
     /// The claims without a verified signature, only to explain why a token is refused.
@@ -84,7 +95,7 @@ impl<'a> UnverifiedToken<'a> {
         unverified_claims(self.text).ok()
     }
 
-    /// The claims, if one of the issuer's keys with this id verifies the signature.
+    /// The claims, if one of the chosen keys verifies the signature.
     pub(crate) fn verify(&self, keys: &KeySet) -> Result<Claims, JwtError> {
         let mut validation = Validation::new(self.algorithm);
         // `check` validates the claims, with the caller's clock.
@@ -92,11 +103,13 @@ impl<'a> UnverifiedToken<'a> {
         validation.validate_exp = false;
         validation.validate_nbf = false;
         validation.validate_aud = false;
-        let mut named = keys.with_id(&self.key_id).peekable();
-        if named.peek().is_none() {
+        let is_chosen =
+            |key: &&VerificationKey| self.choice == KeyChoice::Any || key.id == self.key_id;
+        let mut chosen = keys.keys.iter().filter(is_chosen).peekable();
+        if chosen.peek().is_none() {
             return Err(JwtError::new("CONJ00035E The issuer has no key with the token's kid"));
         }
-        for key in named.filter(|key| key.algorithms.contains(&self.algorithm)) {
+        for key in chosen.filter(|key| key.algorithms.contains(&self.algorithm)) {
             if let Ok(token) = jsonwebtoken::decode::<Claims>(self.text, &key.verifier, &validation)
             {
                 return Ok(token.claims);
@@ -283,11 +296,7 @@ impl KeySet {
 
     /// Whether there is a key with this id.
     pub(crate) fn has(&self, id: &str) -> bool {
-        self.with_id(id).next().is_some()
-    }
-
-    fn with_id<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a VerificationKey> {
-        self.keys.iter().filter(move |key| key.id == id)
+        self.keys.iter().any(|key| key.id == id)
     }
 }
 

@@ -19,7 +19,9 @@ use tokio::time::Instant;
 
 use crate::attempt::{Denied, StatusError};
 use crate::crl;
-use crate::jwt_verification::{Claims, ExpectedClaims, ExpectedIssuer, KeySet, UnverifiedToken};
+use crate::jwt_verification::{
+    Claims, ExpectedClaims, ExpectedIssuer, KeyChoice, KeySet, UnverifiedToken,
+};
 use crate::spiffe::{self, TrustBundle};
 use crate::variables::Variables;
 
@@ -256,7 +258,7 @@ impl KeyCache {
         token: &str,
         expected: &ExpectedClaims<'_>,
     ) -> Result<Claims, Denied> {
-        let unverified = UnverifiedToken::parse(token)?;
+        let unverified = UnverifiedToken::parse(token, KeyChoice::ById)?;
         let keys = self.keys(service, source, &unverified.key_id).await?;
         let claims = unverified.verify(&keys)?;
         if expected.issuer == ExpectedIssuer::Provider {

@@ -114,6 +114,62 @@ async fn role_names_select_hosts_whose_bounds_apply_on_every_route() {
     assert_eq!(dry_run(server, "url", "no-audience", &good, false).await, ["aud"]);
 }
 
+/// A role that accepts this issuer.
+fn role_of_issuer(service: &str, name: &str, issuer: &str) -> String {
+    format!(
+        "- !host
+  id: conjur/authn-jwt/{service}/roles/{name}
+  annotations:
+    authn-jwt-match/{service}/aud: '[\"conclave\"]'
+    authn-jwt-match/{service}/iss: '[\"{issuer}\"]'
+- !grant
+  role: !group conjur/authn-jwt/{service}/apps
+  member: !host conjur/authn-jwt/{service}/roles/{name}
+"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bound_issuer_applies_in_addition_to_that_of_the_service() {
+    let fixture = start_fixture().await;
+    let server = &fixture.server;
+    let roles = [("ours", "https://idp.*"), ("theirs", "https://other.example")];
+    let policy = roles.map(|(name, issuer)| role_of_issuer("url", name, issuer)).concat();
+    server.load_policy("demo", &policy).await;
+    let [ours, theirs] = ["https://idp.example", "https://other.example"]
+        .map(|issuer| keys()[0].token(&claims_with(&json!({"iss": issuer}))));
+    let reply = log_in(server, "url", "ours", &ours).await;
+    server.assert_logged_in(
+        "the bound issuer",
+        &reply,
+        "demo:host:conjur/authn-jwt/url/roles/ours",
+    );
+    server.assert_vault_refused(&log_in(server, "url", "theirs", &ours).await, "CONJ00049E");
+    server.assert_vault_refused(&log_in(server, "url", "theirs", &theirs).await, "CONJ00035E");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_vault_logins_try_every_static_key() {
+    let fixture = start_fixture().await;
+    let server = &fixture.server;
+    let set = json!({"type": "jwks", "value": {"keys": [keys()[1].jwk(), keys()[0].jwk()]}});
+    fixture.set_variable("given", "public-keys", &set.to_string()).await;
+    server.load_policy("demo", &role_of_issuer("url", "job", "*")).await;
+    let claims = claims_with(&json!({}));
+    for header in [json!({"alg": "RS256"}), json!({"alg": "RS256", "kid": "unlisted"})] {
+        let (token, foreign) = (keys()[0].sign(&header, &claims), keys()[2].sign(&header, &claims));
+        let reply = log_in(server, "given", "apps/web", &token).await;
+        server.assert_logged_in("a static key", &reply, "demo:host:apps/web");
+        let reply = log_in(server, "given", "apps/web", &foreign).await;
+        server.assert_vault_refused(&reply, "CONJ00035E");
+        server.assert_vault_refused(&log_in(server, "url", "job", &token).await, "CONJ00035E");
+        let reply = fixture.try_token("given", &token).await;
+        server.assert_refused("Conjur's route", &reply, 401, "CONJ00035E");
+        let passed = dry_run(server, "given", "job", &token, true).await;
+        assert!(passed.contains(&"signature".to_owned()), "{passed:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn own_cluster_does_not_verify_tokens_for_the_service_of_another() {
     let own = MockKubernetes::start().await;
@@ -144,7 +200,8 @@ async fn load_warns_about_bounds_that_are_malformed_or_ignored() {
         ("host", "ci/a/b", r#"["main"]"#, 0),
         ("host", "ci/ref", "none", 0),
         ("host", "ci/ref", "main", 1),
-        ("host", "ci/iss", r#"["me"]"#, 1),
+        ("host", "ci/iss", r#"["me"]"#, 0),
+        ("host", "ci/jti", r#"["me"]"#, 1),
         ("host", "ref", r#"["main"]"#, 1),
         ("layer", "ci/ref", r#"["main"]"#, 1),
     ]

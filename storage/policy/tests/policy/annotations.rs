@@ -36,7 +36,7 @@ fn each_mistake_is_stored_with_one_warning_that_has_a_remedy() {
         ("webservice", "mfa/trusted: maybe", "true or false"),
         ("host", "authn-jwt-match/ci/ref: main", "JSON array"),
         ("host", "authn-jwt/ci/aud: x", "such as sub"),
-        ("host", "authn-jwt-match/ci/iss: '[1]'", "such as sub"),
+        ("host", "authn-jwt-match/ci/exp: '[1]'", "such as sub"),
         ("policy", "issuer/type: postgresql", "'issuer/allow-stored-code'"),
         ("layer", "authn-jwt/ci/sub: x", "to a host or user"),
         ("policy", "mfa/trusted: true", "to an authenticator's webservice"),
@@ -55,7 +55,7 @@ fn own_imported_and_disabled_annotations_cause_no_warning() {
     for (kind, annotations) in [
         ("host", "team/owner: x, authn-method: x, kubernetes: true, kubernetes/cluster: x, é/é: x"),
         ("host", "authn/api-key: true, authn-k8s/pod: x, authn-jwt/ci/kubernetes.io/namespace: x"),
-        ("host", "authn-jwt-match/ci/aud: '[\"a\"]', authn-jwt-match/ci/iss: none"),
+        ("host", "authn-jwt-match/ci/aud: '[\"a\"]', authn-jwt-match/ci/exp: none"),
         ("variable", "vault/team: x, vault/token-period: x, conjur/editable: true"),
         ("policy", "issuer/type: postgresql, issuer/allow-stored-code: true"),
         ("host", "ci/names: x, fault/domain: x"),

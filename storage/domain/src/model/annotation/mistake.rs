@@ -4,7 +4,7 @@ use super::declaration::{Declaration, Namespace, Unknown};
 use super::login_bound::LoginBound;
 use super::lookup::{declarations, find, matching};
 use super::table::{JWT_CLAIM, JWT_MATCH_CLAIM, NAMESPACES};
-use super::value::{AUDIENCE, NON_IDENTITY_CLAIMS, is_claim_name};
+use super::value::{AUDIENCE, ISSUER, NON_IDENTITY_CLAIMS, is_claim_name};
 use crate::types::id::{ResourceId, ResourceKind};
 use crate::types::spelling;
 use crate::types::text::excerpt;
@@ -92,7 +92,7 @@ fn misspelled_namespace(kind: ResourceKind, name: &str) -> Option<&'static Names
 
 fn has_unusable_claim(row: &Declaration, name: &str) -> bool {
     match (row.name, name.splitn(3, '/').nth(2)) {
-        (JWT_MATCH_CLAIM, Some(AUDIENCE)) => false,
+        (JWT_MATCH_CLAIM, Some(AUDIENCE | ISSUER)) => false,
         (JWT_CLAIM | JWT_MATCH_CLAIM, Some(claim)) => {
             !is_claim_name(claim) || NON_IDENTITY_CLAIMS.contains(&claim)
         }

@@ -18,8 +18,10 @@ pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
 pub const TOKEN_TTL_SECONDS_MAX: u32 = 3650 * 86_400;
 /// The claim with the audience of a JWT.
 pub const AUDIENCE: &str = "aud";
+/// The claim with the issuer of a JWT.
+pub const ISSUER: &str = "iss";
 /// The registered claims of a JWT that do not identify the client.
-pub const NON_IDENTITY_CLAIMS: [&str; 6] = ["iss", "exp", "nbf", "iat", "jti", AUDIENCE];
+pub const NON_IDENTITY_CLAIMS: [&str; 6] = [ISSUER, "exp", "nbf", "iat", "jti", AUDIENCE];
 
 pub(crate) const APPROVALS_MAX: u8 = 10;
 pub(crate) const LEASE_SECONDS_MIN: u32 = 5;
