@@ -22,11 +22,14 @@ pub const AUDIENCE: &str = "aud";
 pub const ISSUER: &str = "iss";
 /// The registered claims of a JWT that do not identify the client.
 pub const NON_IDENTITY_CLAIMS: [&str; 6] = [ISSUER, "exp", "nbf", "iat", "jti", AUDIENCE];
+/// The shortest TTL of a lease.
+pub const LEASE_SECONDS_MIN: u32 = 5;
+/// The longest TTL of a lease.
+pub const LEASE_SECONDS_MAX: u32 = 32 * 86_400;
+/// The most leases that a variable can allow.
+pub const LEASES_MAX: u32 = 1_000_000;
 
 pub(crate) const APPROVALS_MAX: u8 = 10;
-pub(crate) const LEASE_SECONDS_MIN: u32 = 5;
-pub(crate) const LEASE_SECONDS_MAX: u32 = 32 * 86_400;
-pub(crate) const LEASES_MAX: u32 = 1_000_000;
 /// Where a URI pattern has the ID of the host.
 pub(crate) const HOST: &str = "{host}";
 

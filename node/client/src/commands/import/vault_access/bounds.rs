@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::inventory::{text, texts};
+use super::pattern::matches_glob;
 
 /// The allowed values of each claim, by its JSON pointer without the first slash.
 pub(super) type Claims = BTreeMap<String, Vec<Value>>;
@@ -15,7 +16,10 @@ pub(super) type Claims = BTreeMap<String, Vec<Value>>;
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// The claims that a bound claim cannot name.
-const UNMATCHABLE: [&str; 7] = ["", "aud", "iss", "exp", "nbf", "iat", "jti"];
+const UNMATCHABLE: [&str; 5] = ["", "exp", "nbf", "iat", "jti"];
+
+pub(super) const NAMESPACE: &str = "kubernetes.io/namespace";
+pub(super) const SERVICE_ACCOUNT: &str = "kubernetes.io/serviceaccount/name";
 
 /// The networks that satisfy all of the role's lists; empty if it has none.
 pub(super) fn networks(role: &Value) -> Result<Vec<String>, String> {
@@ -45,8 +49,8 @@ fn intersection(left: &BTreeSet<IpNet>, right: &BTreeSet<IpNet>) -> BTreeSet<IpN
 pub(super) fn kubernetes_claims(role: &Value) -> Result<Claims, String> {
     let mut claims = Claims::new();
     for (claim, field) in [
-        ("kubernetes.io/namespace", "bound_service_account_namespaces"),
-        ("kubernetes.io/serviceaccount/name", "bound_service_account_names"),
+        (NAMESPACE, "bound_service_account_namespaces"),
+        (SERVICE_ACCOUNT, "bound_service_account_names"),
     ] {
         let patterns = texts(role, field);
         if patterns.is_empty() {
@@ -58,26 +62,35 @@ pub(super) fn kubernetes_claims(role: &Value) -> Result<Claims, String> {
     Ok(claims)
 }
 
-pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
+/// Adds to `differences` where the bounds are stricter than Vault's.
+pub(super) fn jwt_claims(role: &Value, differences: &mut Vec<String>) -> Result<Claims, String> {
     if text(role, "role_type") != "jwt" {
         return Err("it is for browser logins; set up authn-oidc instead".to_owned());
     }
     let mut claims = Claims::new();
     add_literals(&mut claims, "aud", texts(role, "bound_audiences"))?;
     add_literals(&mut claims, "sub", optional(role, "bound_subject"))?;
+    let is_glob = text(role, "bound_claims_type") == "glob";
     for (name, value) in role["bound_claims"].as_object().into_iter().flatten() {
-        // With a leading slash, the name is a JSON pointer. Otherwise a slash is part of the name.
-        let claim = name.strip_prefix('/').map_or_else(|| escape(name), str::to_owned);
+        let claim = pointer(name);
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        // Vault refuses a token with an audience unless `bound_audiences` lists it.
         let is_expressible = !UNMATCHABLE.contains(&claim.as_str())
-            && !claims.contains_key(&claim)
+            && (!claims.contains_key(&claim) || ["aud", "sub"].contains(&name.as_str()))
             && !values.is_empty()
             && values.iter().all(is_comparable);
         if !is_expressible {
             return Err(format!("the bound claim {name} cannot be expressed"));
         }
-        if text(role, "bound_claims_type") == "glob" {
+        if let Some(listed) = claims.get_mut(&claim) {
+            if !keep_common(listed, values, is_glob) {
+                differences.push(format!("one value of {name} must satisfy both of its bounds"));
+            }
+            if listed.is_empty() {
+                return Err(format!("its two bounds on {name} have no value in common"));
+            }
+        } else if claim == "aud" {
+            return Err("Vault refuses its tokens unless bound_audiences is set too".to_owned());
+        } else if is_glob {
             claims.insert(claim, values.to_vec());
         } else {
             add_literals(&mut claims, &claim, values.to_vec())?;
@@ -86,14 +99,37 @@ pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
     if claims.is_empty() {
         return Err("it has no bound audience, subject or claim".to_owned());
     }
-    // Vault refuses a token that lacks the claim for the user's name.
-    let name = text(role, "user_claim");
-    let pointer = name.strip_prefix('/').filter(|_| role["user_claim_json_pointer"] == true);
-    let claim = pointer.map_or_else(|| escape(name), str::to_owned);
-    if !UNMATCHABLE.contains(&claim.as_str()) {
+    // Vault refuses a token that lacks the claim for the user's name, or that has an audience without a bound.
+    let claim = user_claim(role);
+    if !UNMATCHABLE.contains(&claim.as_str()) && claim != "aud" {
         claims.entry(claim).or_insert_with(|| vec![Value::from("*")]);
     }
     Ok(claims)
+}
+
+/// Keeps the listed values that a second bound allows too. Returns whether that is exact: if neither bound includes the
+/// other, a token with several values can satisfy them with different ones.
+fn keep_common(listed: &mut Vec<Value>, second: &[Value], is_glob: bool) -> bool {
+    let (count, includes_second) = (listed.len(), second.iter().all(|one| listed.contains(one)));
+    listed.retain(|value| {
+        second.iter().any(|one| match (one.as_str(), value.as_str()) {
+            (Some(pattern), Some(value)) if is_glob => matches_glob(pattern, value),
+            _ => one == value,
+        })
+    });
+    includes_second || listed.len() == count
+}
+
+/// The key in [`Claims`] for a claim that a role names. With a leading slash, the name is a JSON pointer. Otherwise a
+/// slash is part of the name.
+pub(super) fn pointer(name: &str) -> String {
+    name.strip_prefix('/').map_or_else(|| escape(name), str::to_owned)
+}
+
+/// The key in [`Claims`] for the claim with the user's name.
+pub(super) fn user_claim(role: &Value) -> String {
+    let name = text(role, "user_claim");
+    if role["user_claim_json_pointer"] == true { pointer(name) } else { escape(name) }
 }
 
 /// A name as one segment of a JSON pointer.

@@ -2,17 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_domain::model::issuer::DYNAMIC_PREFIX;
+use conclave_domain::rules::lease::Engine;
+
 use super::decision::Access;
 
 pub(super) type Annotations = BTreeMap<String, String>;
 pub(super) type Permits = BTreeMap<Target, Permit>;
 
-/// What a folder covers at its path.
+/// What a permit covers at its path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Extent {
     Whole,
     Own,
     Below,
+    /// The path is the ID of a variable, not of a folder.
+    Variable,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -22,9 +27,10 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn folder(&self) -> String {
+    /// The ID of the folder or variable.
+    pub(super) fn id(&self) -> String {
         let suffix = match self.extent {
-            Extent::Whole => "",
+            Extent::Whole | Extent::Variable => "",
             Extent::Own => "/.",
             Extent::Below => "/./*",
         };
@@ -66,7 +72,57 @@ pub(super) struct Role {
     pub(super) policies: BTreeSet<String>,
     /// The policies that only some of its tokens have.
     pub(super) possible_policies: BTreeSet<String>,
+    /// The values of the placeholders that are the same for all of its tokens.
+    pub(super) template_values: BTreeMap<String, String>,
     pub(super) member_of: Vec<String>,
+    /// Why it is only reported, if it is.
+    pub(super) draft: Option<String>,
+}
+
+/// The issuer of a database.
+pub(super) struct Issuer {
+    pub(super) name: String,
+    pub(super) engine: Engine,
+    pub(super) roles: Vec<String>,
+}
+
+pub(super) struct Variable {
+    pub(super) id: String,
+    pub(super) annotations: Annotations,
+}
+
+/// A role of a database or AWS engine.
+pub(super) struct Credential {
+    /// Its path in Vault.
+    pub(super) source: String,
+    /// The paths at which Vault returns its credentials.
+    pub(super) paths: Vec<String>,
+    /// Whether those requests take parameters, and can therefore also be updates.
+    pub(super) has_parameters: bool,
+    pub(super) variables: Vec<Variable>,
+    /// The IDs of the variables that its clients fetch.
+    pub(super) fetched: Vec<String>,
+    pub(super) draft: Option<Draft>,
+}
+
+impl Credential {
+    pub(super) fn dynamic(source: String, mount: &str, name: &str, terms: Annotations) -> Self {
+        let id = format!("{DYNAMIC_PREFIX}{mount}/{name}");
+        Self {
+            source,
+            paths: vec![format!("{mount}/creds/{name}")],
+            has_parameters: false,
+            variables: vec![Variable { id: id.clone(), annotations: terms }],
+            fetched: vec![id],
+            draft: None,
+        }
+    }
+}
+
+/// Marks a credential that is not in the file. The report has its statements, for the operator to complete.
+pub(super) struct Draft {
+    pub(super) reason: String,
+    pub(super) issuer: Option<Issuer>,
 }
 
 #[derive(Default)]
@@ -75,7 +131,18 @@ pub(super) struct Document {
     pub(super) mounts: BTreeMap<String, bool>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) services: Vec<Service>,
+    pub(super) issuers: Vec<Issuer>,
+    pub(super) credentials: Vec<Credential>,
     pub(super) roles: Vec<Role>,
+}
+
+pub(super) fn annotations<const N: usize>(pairs: [(&str, &str); N]) -> Annotations {
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
+/// A policy would resolve the value of such an annotation as a relative path.
+pub(super) fn has_parent_segment(value: &str) -> bool {
+    value.split('/').any(|segment| segment == "..")
 }
 
 /// Whether a policy reads this ID as it is written. Otherwise it would fail to load, or name something else.

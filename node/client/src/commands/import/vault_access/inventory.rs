@@ -1,4 +1,4 @@
-//! What was read from Vault. It contains no secret values.
+//! What was read from Vault. It contains no secret values, except that the URL of a database can include a password.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,10 @@ use super::rules::Rule;
 #[derive(Default)]
 pub(super) struct Inventory {
     pub(super) mounts: Vec<Mount>,
-    /// The types of the other secrets engines, by path.
+    /// The types of the secrets engines other than KV, by path.
     pub(super) engines: BTreeMap<String, String>,
+    /// The database and AWS engines by path, or why they are unknown.
+    pub(super) issuing: BTreeMap<String, Result<IssuingMount, String>>,
     /// The rules of each policy, or why they are unknown.
     pub(super) policies: BTreeMap<String, Result<Vec<Rule>, String>>,
     pub(super) methods: Vec<Method>,
@@ -39,12 +41,34 @@ impl Mount {
     }
 }
 
+/// The settings of a mount, including those that it inherits from the server. A TTL is 0 if it is unknown.
+#[derive(Default)]
+pub(super) struct Tuning {
+    pub(super) default_ttl: u64,
+    pub(super) max_ttl: u64,
+    pub(super) token_type: String,
+}
+
+/// A database or AWS secrets engine.
+#[derive(Default)]
+pub(super) struct IssuingMount {
+    pub(super) path: String,
+    pub(super) is_aws: bool,
+    pub(super) tuning: Tuning,
+    /// The configuration of an AWS engine.
+    pub(super) root: Value,
+    pub(super) connections: BTreeMap<String, Value>,
+    pub(super) roles: BTreeMap<String, Value>,
+    pub(super) static_roles: BTreeMap<String, Value>,
+}
+
 /// An authentication method.
 #[derive(Default)]
 pub(super) struct Method {
     pub(super) path: String,
     pub(super) kind: String,
     pub(super) accessor: String,
+    pub(super) tuning: Tuning,
     pub(super) config: Value,
     /// Roles, or LDAP group mappings. An AppRole includes its `role_id`.
     pub(super) roles: BTreeMap<String, Value>,

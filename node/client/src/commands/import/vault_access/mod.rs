@@ -1,17 +1,23 @@
-//! `import --write-policy`: translates the ACL policies and roles of a Vault into a policy file. Whatever cannot be
-//! expressed exactly is reduced or left out, and reported. Nothing is sent to Conclave.
+//! `import --write-policy`: translates the ACL policies, login roles and credential roles of a Vault into a policy file.
+//! Whatever cannot be expressed exactly is reduced or left out, and reported. Nothing is sent to Conclave.
 //!
 //! The translation decides as Vault does for each existing secret. The server never evaluates Vault's policies, so it
 //! has one permission model.
 
+mod aws_roles;
 mod bounds;
+mod database_url;
+mod databases;
 mod decision;
 mod document;
+mod engines;
 mod former_roles;
 mod hcl;
 mod inventory;
+mod lifetimes;
 mod pattern;
 mod permits;
+mod principals;
 mod read;
 mod render;
 mod report;
@@ -20,6 +26,8 @@ mod revocations;
 mod roles;
 mod rules;
 mod services;
+mod sql;
+mod templates;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -88,22 +96,26 @@ pub(super) async fn write_policy(
     }
     let (mounts, groups, roles) =
         (document.mounts.len(), document.groups.len(), document.roles.len() - disabled.len());
+    let dynamic_secrets = document.credentials.len();
     let result = json!({
         "written": is_written,
         "mounts": mounts,
         "groups": groups,
         "roles": roles,
+        "dynamic_secrets": dynamic_secrets,
         "revocations": revocations,
         "disabled_hosts": disabled,
         "general": report::GENERAL,
         "inexact": found.inexact,
+        "aws_issuers": found.aws_issuers,
+        "sql": found.sql,
         "commands": found.commands,
     });
     output.show(&result, || {
         let verb = if is_written { "Wrote" } else { "Did not write" };
         let summary = found.to_text(&disabled).then(format!(
             "{verb} {}. Mounts: {mounts}. Groups: {groups}. Roles: {roles}. Revocations: \
-             {revocations}. Inexact items: {inexact}.",
+             {revocations}. Inexact items: {inexact}. Dynamic secrets: {dynamic_secrets}.",
             file.display()
         ));
         if earlier.is_empty() || !is_written {

@@ -12,7 +12,7 @@ pub(super) enum Scope<'a> {
     Directories(&'a str),
 }
 
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Pattern {
     /// Without the final `*`. For a template, only the text before the first placeholder.
     pub(super) body: String,
@@ -84,4 +84,14 @@ impl Pattern {
         }
         parts.next().is_some() == continues
     }
+}
+
+/// Whether a value matches a pattern in which `*` stands for any text, as in Vault's settings.
+pub(super) fn matches_glob(pattern: &str, value: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == value };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let remainder = value.strip_prefix(start).and_then(|value| {
+        middle.split('*').try_fold(value, |value, part| Some(value.split_once(part)?.1))
+    });
+    remainder.is_some_and(|value| value.ends_with(end))
 }

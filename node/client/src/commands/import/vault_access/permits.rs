@@ -1,9 +1,9 @@
-//! Finds the folders on which a set of rules can have permits.
+//! Finds the folders and variables on which a set of rules can have permits.
 
 use std::collections::BTreeSet;
 
 use super::decision::{Access, Acl};
-use super::document::{Extent, Permits, Target, is_valid_id};
+use super::document::{Credential, Extent, Permits, Target, is_valid_id};
 use super::inventory::Mount;
 use super::pattern::Scope;
 use super::rules::Rule;
@@ -15,10 +15,32 @@ pub(super) struct Translation {
     pub(super) differences: BTreeSet<String>,
 }
 
+impl Translation {
+    fn add(&mut self, id: &str, extent: Extent, access: Access, rules: &[&Rule]) {
+        let permit = self.permits.entry(Target { path: id.to_owned(), extent }).or_default();
+        permit.access.insert(access);
+        permit.origins.extend(rules.iter().map(|rule| (rule.policy.clone(), rule.path.clone())));
+    }
+}
+
+/// What rules can give access to.
+#[derive(Clone, Copy)]
+pub(super) struct Resources<'a> {
+    pub(super) mounts: &'a [&'a Mount],
+    pub(super) credentials: &'a [Credential],
+}
+
 /// `possible` are the rules that only some callers have.
-pub(super) fn translate(mounts: &[&Mount], rules: &[&Rule], possible: &[&Rule]) -> Translation {
+pub(super) fn translate(
+    resources: Resources<'_>,
+    rules: &[Rule],
+    possible: &[Rule],
+) -> Translation {
     let mut result = Translation::default();
-    for &mount in mounts {
+    for credential in resources.credentials {
+        add_credential(credential, rules, possible, &mut result);
+    }
+    for &mount in resources.mounts {
         for access in Access::ALL {
             let at = |prefix: String, capabilities: &'static [&'static str]| {
                 Endpoint::new(mount, prefix, (rules, possible), access, capabilities)
@@ -38,6 +60,53 @@ pub(super) fn translate(mounts: &[&Mount], rules: &[&Rule], possible: &[&Rule]) 
     result
 }
 
+/// Each of a role's paths returns the same credentials, so access to one is enough.
+fn add_credential(
+    credential: &Credential,
+    rules: &[Rule],
+    possible: &[Rule],
+    result: &mut Translation,
+) {
+    // Constraints on parameters apply to a request that has some, as they do to a write.
+    let (access, methods): (Access, &[&'static [&'static str]]) = if credential.has_parameters {
+        (Access::Write, &[&["read"], &["update"]])
+    } else {
+        (Access::Read, &[&["read"]])
+    };
+    let (mut allowing, mut is_reduced) = (Vec::new(), false);
+    for path in &credential.paths {
+        let scope = Scope::Path(path);
+        for &capabilities in methods {
+            let (certain, possible) = split(rules, possible, |rule| rule.pattern.touches(scope));
+            let acl = Acl { certain, possible, access, capabilities, is_versioned: false };
+            allowing.extend(acl.allows(scope));
+            is_reduced |= acl.allows_with_exceptions(scope).is_some();
+        }
+    }
+    if !allowing.is_empty() {
+        for id in &credential.fetched {
+            result.add(id, Extent::Variable, Access::Read, &allowing);
+        }
+    } else if is_reduced {
+        result.differences.insert(format!(
+            "access to {} is left out, because another rule could restrict it for some callers",
+            credential.source
+        ));
+    }
+}
+
+/// Of the rules that apply, those that every caller has, and the others, which include all templates.
+fn split<'a>(
+    rules: &'a [Rule],
+    possible: &'a [Rule],
+    applies: impl Fn(&Rule) -> bool,
+) -> (Vec<&'a Rule>, Vec<&'a Rule>) {
+    let (mut uncertain, certain): (Vec<&Rule>, Vec<&Rule>) =
+        rules.iter().filter(|rule| applies(rule)).partition(|rule| rule.pattern.is_template);
+    uncertain.extend(possible.iter().filter(|rule| applies(rule)));
+    (certain, uncertain)
+}
+
 /// Whether `wide` gives everything that `narrow` does.
 pub(super) fn includes(wide: &[&Permits], narrow: &Permits) -> bool {
     narrow.iter().all(|(target, permit)| {
@@ -51,6 +120,9 @@ pub(super) fn gives(all: &[&Permits], path: &str, extent: Extent, access: Access
         let target = Target { path: path.to_owned(), extent };
         all.iter().any(|one| one.get(&target).is_some_and(|found| found.access.contains(&access)))
     };
+    if extent == Extent::Variable {
+        return on(path, extent);
+    }
     let mut parents = path.match_indices('/').map(|(end, _)| &path[..end]);
     on(path, extent)
         || on(path, Extent::Whole)
@@ -79,17 +151,15 @@ impl<'a> Endpoint<'a> {
     fn new(
         mount: &Mount,
         prefix: String,
-        (rules, possible): (&[&'a Rule], &[&'a Rule]),
+        (rules, possible): (&'a [Rule], &'a [Rule]),
         access: Access,
         capabilities: &'static [&'static str],
     ) -> Self {
-        let applies = |rule: &&Rule| {
+        let applies = |rule: &Rule| {
             rule.pattern.touches(Scope::Directories(&prefix))
                 || rule.pattern.touches(Scope::Path(prefix.trim_end_matches('/')))
         };
-        let (mut uncertain, certain): (Vec<&Rule>, Vec<&Rule>) =
-            rules.iter().copied().filter(applies).partition(|rule| rule.pattern.is_template);
-        uncertain.extend(possible.iter().copied().filter(applies));
+        let (certain, uncertain) = split(rules, possible, applies);
         let named = certain.iter().map(|rule| named_path(rule, &prefix)).collect();
         let is_versioned = mount.is_versioned;
         let acl = Acl { certain, possible: uncertain, access, capabilities, is_versioned };
@@ -186,10 +256,10 @@ impl<'a> Walk<'a> {
         let is_complete = below.is_some();
         match (own, below) {
             (Some(own), Some(below)) => {
-                self.add(&id, Extent::Whole, &[own, below].concat(), result);
+                result.add(&id, Extent::Whole, self.access, &[own, below].concat());
             }
-            (Some(own), None) => self.add(&id, Extent::Own, &own, result),
-            (None, Some(below)) => self.add(&id, Extent::Below, &below, result),
+            (Some(own), None) => result.add(&id, Extent::Own, self.access, &own),
+            (None, Some(below)) => result.add(&id, Extent::Below, self.access, &below),
             (None, None) => {}
         }
         if is_complete {
@@ -221,11 +291,5 @@ impl<'a> Walk<'a> {
             .filter_map(|path| path.strip_prefix(directory)?.split('/').next())
             .filter(|name| !name.is_empty())
             .collect()
-    }
-
-    fn add(&self, id: &str, extent: Extent, rules: &[&Rule], result: &mut Translation) {
-        let permit = result.permits.entry(Target { path: id.to_owned(), extent }).or_default();
-        permit.access.insert(self.access);
-        permit.origins.extend(rules.iter().map(|rule| (rule.policy.clone(), rule.path.clone())));
     }
 }

@@ -8,7 +8,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::inventory::{Identity, Inventory, Method, Mount, policy_names, text, texts};
+use super::inventory::{
+    Identity, Inventory, IssuingMount, Method, Mount, Tuning, number, policy_names, text, texts,
+};
 use super::rules;
 use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use crate::commands::import::send::IN_FLIGHT;
@@ -31,9 +33,19 @@ impl Vault<'_> {
             let kind = text(&engine, "type");
             if matches!(kind, "kv" | "generic") {
                 inventory.mounts.push(self.mount(path, engine["options"]["version"] == "2").await?);
-            } else {
-                inventory.engines.insert(path, kind.to_owned());
+                continue;
             }
+            if matches!(kind, "database" | "aws") {
+                let found = match Box::pin(self.issuing_mount(&path, &engine)).await {
+                    Err(failure) if failure.exit == Exit::Forbidden => Err(format!(
+                        "the token cannot list and read {path}/config/*, {path}/roles/* and \
+                         {path}/static-roles/*"
+                    )),
+                    found => Ok(found?),
+                };
+                inventory.issuing.insert(path.clone(), found);
+            }
+            inventory.engines.insert(path, kind.to_owned());
         }
         for name in self.list("sys/policies/acl/", None).await? {
             let found = match self.get::<Value>(&format!("sys/policies/acl/{name}"), "").await {
@@ -45,7 +57,7 @@ impl Vault<'_> {
             };
             inventory.policies.insert(name, found);
         }
-        // From here on every refusal is an error, which also detects a token that has expired meanwhile.
+        // From here on a refusal to read a role or an identity is an error, which also detects a token that has expired meanwhile.
         for (path, method) in self.table("sys/auth").await? {
             inventory.methods.push(self.method(path, &method).await?);
         }
@@ -60,15 +72,49 @@ impl Vault<'_> {
         Ok(mount)
     }
 
+    /// Never reads a path that issues or returns credentials.
+    async fn issuing_mount(&self, path: &str, entry: &Value) -> Result<IssuingMount, Failure> {
+        let mut mount = IssuingMount {
+            path: path.to_owned(),
+            is_aws: entry["type"] == "aws",
+            tuning: self.tuning(path, entry).await?,
+            roles: self.objects(&format!("{path}/roles/")).await?,
+            static_roles: self.objects(&format!("{path}/static-roles/")).await?,
+            ..IssuingMount::default()
+        };
+        if mount.is_aws {
+            mount.root = self.object(&format!("{path}/config/root")).await?;
+        } else {
+            mount.connections = self.objects(&format!("{path}/config/")).await?;
+        }
+        Ok(mount)
+    }
+
+    /// The entry in the table of mounts lacks the server's defaults. Unlike `sys/auth/PATH/tune`, this endpoint does
+    /// not require `sudo`.
+    async fn tuning(&self, path: &str, entry: &Value) -> Result<Tuning, Failure> {
+        let tuned = match self.get::<Value>(&format!("sys/mounts/{path}/tune"), "").await {
+            Err(failure) if failure.exit == Exit::Forbidden => None,
+            found => found?,
+        };
+        let settings = tuned.as_ref().unwrap_or(&entry["config"]);
+        Ok(Tuning {
+            default_ttl: number(settings, "default_lease_ttl"),
+            max_ttl: number(settings, "max_lease_ttl"),
+            token_type: text(settings, "token_type").to_owned(),
+        })
+    }
+
     async fn method(&self, path: String, entry: &Value) -> Result<Method, Failure> {
         let base = format!("auth/{path}");
         let (kind, accessor) = (text(entry, "type"), text(entry, "accessor").to_owned());
         let mut method = Method { path, kind: kind.to_owned(), accessor, ..Method::default() };
         let directory = match kind {
-            "approle" | "kubernetes" | "jwt" | "oidc" => "role",
+            "approle" | "kubernetes" | "jwt" | "oidc" | "aws" => "role",
             "ldap" => "groups",
             _ => return Ok(method),
         };
+        method.tuning = self.tuning(&base, entry).await?;
         method.roles = self.objects(&format!("{base}/{directory}/")).await?;
         if kind == "approle" {
             for (name, role) in &mut method.roles {
@@ -77,6 +123,8 @@ impl Vault<'_> {
                     fields.insert("role_id".to_owned(), found["role_id"].clone());
                 }
             }
+        } else if kind == "aws" {
+            method.config = self.object(&format!("{base}/config/client")).await?;
         } else {
             method.config = self.object(&format!("{base}/config")).await?;
         }

@@ -1,11 +1,14 @@
 //! Writes the policy file. Every name from Vault is quoted, or escaped in a comment.
 
 use conclave_common::text::Text;
+use conclave_domain::model::annotation;
+use conclave_domain::model::issuer::ISSUERS_POLICY;
+use conclave_domain::rules::lease::ISSUER_VARIABLES;
 use conclave_domain::state::KV_ANNOTATION;
 use serde_json::json;
 
 use super::decision::Access;
-use super::document::{Document, Group, Role, Service};
+use super::document::{Credential, Document, Extent, Group, Issuer, Role, Service};
 
 pub(super) fn render(document: &Document) -> String {
     let mut lines = vec![
@@ -23,6 +26,12 @@ pub(super) fn render(document: &Document) -> String {
             format!("  annotations: {{{KV_ANNOTATION}: \"{version}\", kv/deletion: vault}}"),
         ]);
     }
+    for issuer in &document.issuers {
+        add_issuer(issuer, &mut lines);
+    }
+    for credential in &document.credentials {
+        add_credential(credential, &mut lines);
+    }
     for (id, group) in &document.groups {
         add_group(id, group, &mut lines);
     }
@@ -35,6 +44,32 @@ pub(super) fn render(document: &Document) -> String {
     if lines.iter().all(|line| line.starts_with('#')) {
         lines.push("[]".to_owned());
     }
+    escaped(lines)
+}
+
+/// The statements for a credential that the file does not have. `groups` may fetch it.
+pub(super) fn credential_draft(credential: &Credential, groups: &[&str]) -> String {
+    let mut lines = Vec::new();
+    if let Some(issuer) = credential.draft.as_ref().and_then(|draft| draft.issuer.as_ref()) {
+        add_issuer(issuer, &mut lines);
+    }
+    add_credential(credential, &mut lines);
+    for group in groups {
+        let role = format!("!group {}", json!(group));
+        lines.extend(credential.fetched.iter().map(|id| {
+            permit_line(&role, Access::Read.privilege(), &format!("!variable {}", json!(id)))
+        }));
+    }
+    escaped(lines)
+}
+
+/// The statements for a host that the file does not have.
+pub(super) fn role_draft(role: &Role, own_group: Option<&(String, Group)>) -> String {
+    let mut lines = Vec::new();
+    if let Some((id, group)) = own_group {
+        add_group(id, group, &mut lines);
+    }
+    add_role(role, &mut lines);
     escaped(lines)
 }
 
@@ -51,10 +86,41 @@ fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
         for (policy, path) in &permit.origins {
             lines.push(format!("# {policy}: path {}", json!(path)));
         }
-        let resource = format!("!folder {}", json!(target.folder()));
+        let tag = if target.extent == Extent::Variable { "!variable" } else { "!folder" };
+        let resource = format!("{tag} {}", json!(target.id()));
         let updates = permit.access.contains(&Access::Update);
         let needed = permit.access.iter().filter(|one| !(updates && one.is_part_of_update()));
         lines.extend(needed.map(|one| permit_line(&role, one.privilege(), &resource)));
+    }
+}
+
+/// `issuer/allow-stored-code` is omitted: that decision is the operator's, and an update must not undo it.
+fn add_issuer(issuer: &Issuer, lines: &mut Vec<String>) {
+    lines.extend([
+        String::new(),
+        "- !policy".to_owned(),
+        format!("  id: {}", json!(format!("{ISSUERS_POLICY}/{}", issuer.name))),
+        "  annotations:".to_owned(),
+        format!("    {}: {}", annotation::ISSUER_TYPE, issuer.engine.as_str()),
+        format!("    {}: {}", annotation::ISSUER_ROLES, json!(issuer.roles.join(" "))),
+        "  body:".to_owned(),
+    ]);
+    lines.extend(ISSUER_VARIABLES.map(|name| format!("  - !variable {name}")));
+}
+
+fn add_credential(credential: &Credential, lines: &mut Vec<String>) {
+    lines.extend([String::new(), format!("# {}", credential.source)]);
+    for variable in &credential.variables {
+        lines.extend(["- !variable".to_owned(), format!("  id: {}", json!(variable.id))]);
+        if !variable.annotations.is_empty() {
+            lines.push("  annotations:".to_owned());
+        }
+        for (name, value) in &variable.annotations {
+            // The TTL of AWS credentials must not be quoted.
+            let number = value.parse::<u64>().ok().filter(|_| name == annotation::DYNAMIC_TTL);
+            let value = number.map_or_else(|| json!(value), |number| json!(number));
+            lines.push(format!("    {name}: {value}"));
+        }
     }
 }
 

@@ -1,46 +1,84 @@
 //! What the operator must review and do after the policy file is written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::text::Text;
 use serde::Serialize;
+use serde_json::Value;
 
 /// The differences that apply to every import, and that `--strict` therefore accepts.
-pub(super) const GENERAL: [&str; 6] = [
+pub(super) const GENERAL: [&str; 8] = [
     "Conclave's own API shows a role the names of the variables on which it has any privilege, \
      even where Vault did not allow listing.",
     "A role that can read a secret can also use its subkeys endpoint.",
     "A folder permit also covers secrets that exist only in Conclave.",
-    "Token lifetimes, limits of individual secret IDs, and the default policy's rules for Vault's \
-     own endpoints are not imported.",
+    "Limits of individual secret IDs, and the default policy's rules for Vault's own endpoints, are \
+     not imported.",
+    "Every role can look up, renew and revoke its own leases, but not those of other roles.",
     "Login MFA and Sentinel policies are neither read nor enforced.",
-    "Database users and certificates need their own permits; only KV access is imported.",
+    "Conclave names, renews and drops database users in its own way. The users of one role share \
+     the objects that they create.",
+    "Certificates need their own CAs and permits.",
 ];
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
     pub(super) subject: String,
     pub(super) message: String,
+    /// Statements that the operator can complete and load instead of what was left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) policy: Option<String>,
 }
 
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) inexact: BTreeSet<Difference>,
+    /// The bodies of the requests that create the AWS issuers, without their keys. The file cannot be loaded earlier.
+    pub(super) aws_issuers: Vec<Value>,
+    /// The statements that create the database roles of each issuer.
+    pub(super) sql: BTreeMap<String, Vec<String>>,
     /// Shell commands to run after the file is loaded.
     pub(super) commands: Vec<String>,
 }
 
 impl Report {
     pub(super) fn add(&mut self, subject: &str, message: impl Into<String>) {
-        self.inexact.insert(Difference { subject: subject.to_owned(), message: message.into() });
+        let (subject, message) = (subject.to_owned(), message.into());
+        self.inexact.insert(Difference { subject, message, policy: None });
+    }
+
+    pub(super) fn add_draft(&mut self, subject: &str, reason: &str, policy: String) {
+        let (subject, message) = (subject.to_owned(), format!("left out, because {reason}"));
+        self.inexact.insert(Difference { subject, message, policy: Some(policy) });
     }
 
     pub(super) fn to_text(&self, disabled_hosts: &[String]) -> Text {
-        let inexact = self.inexact.iter().map(|one| format!("{}: {}", one.subject, one.message));
-        section("Differences in every import:", &GENERAL.map(str::to_owned))
-            .then(section("Not translated exactly:", &inexact.collect::<Vec<_>>()))
+        let mut inexact = Vec::new();
+        for one in &self.inexact {
+            inexact.push(format!("{}: {}", one.subject, one.message));
+            if let Some(policy) = &one.policy {
+                inexact.push("  A policy to start from:".to_owned());
+                let lines = policy.lines().filter(|line| !line.is_empty());
+                inexact.extend(lines.map(|line| format!("    {line}")));
+            }
+        }
+        let aws_issuers: Vec<String> = self.aws_issuers.iter().map(ToString::to_string).collect();
+        let mut text = section("Differences in every import:", &GENERAL.map(str::to_owned))
+            .then(section("Not translated exactly:", &inexact))
             .then(section("Hosts of former AppRoles, which the file disables:", disabled_hosts))
-            .then(section("After you load the file, run:", &self.commands))
+            .then(section(
+                "Before you load the file, create these AWS issuers, each with the access key of an \
+                 IAM user (see credentials/aws.md):",
+                &aws_issuers,
+            ));
+        for (issuer, statements) in &self.sql {
+            let heading = format!(
+                "In the database of the issuer {issuer}, create the login conclave (see \
+                 migrate/vault.md), and then review and run:"
+            );
+            text = text.then(section(&heading, statements));
+        }
+        text.then(section("After you load the file, run:", &self.commands))
     }
 }
 

@@ -1,10 +1,8 @@
 //! Explains for each rule what permits cannot express.
 
-use std::collections::BTreeMap;
-
 use super::decision::Access;
 use super::document::{Extent, Permits};
-use super::inventory::Mount;
+use super::inventory::{Inventory, Mount};
 use super::pattern::Scope;
 use super::permits::{gives, named_path};
 use super::rules::Rule;
@@ -23,35 +21,101 @@ const SHARED: [(&str, &str, &[Access]); 10] = [
     ("config", "update", &[Access::Manage, Access::Create]),
 ];
 
+/// The endpoints of a database or AWS engine that return credentials.
+const CREDENTIAL_ENDPOINTS: [&str; 3] = ["creds/", "sts/", "static-creds/"];
+const TEMPLATE: &str = "a template is left out unless a role determines its value, and so is any access \
+                        that it could restrict; grant that access to each role";
+const DENY: &str = "Conclave has no deny rules; the denied paths are left out of the permits of the \
+                    roles that have this policy, and a later grant can expose them";
+
 /// `granted` are the permits of the rule's policy.
 pub(super) fn differences(
     rule: &Rule,
     granted: &Permits,
     mounts: &[&Mount],
-    engines: &BTreeMap<String, String>,
+    inventory: &Inventory,
 ) -> Vec<String> {
     let touches = |directory: &str| rule.pattern.touches(Scope::Below(directory));
     let is_inside = |name: &str| {
         let directory = format!("{name}/");
         touches(&directory) || rule.pattern.body.starts_with(&directory)
     };
-    let mut found = Vec::new();
-    for (path, kind) in engines.iter().filter(|(path, _)| is_inside(path)) {
-        let remedy = match kind.as_str() {
-            "database" => {
-                "declare dynamic secrets and permit them (see credentials/dynamic-secrets.md)"
-            }
-            "pki" => "declare a CA and permit its profiles (see certificates/vault.md)",
-            _ => continue,
-        };
-        found.push(format!("access to the {kind} engine {path} is left out; {remedy}"));
+    if let Some(found) = lease_differences(rule).filter(|_| !is_built_in(rule) || rule.has("deny"))
+    {
+        return found;
+    }
+    let (mut found, mut is_covered) = (Vec::new(), is_built_in(rule));
+    for (path, kind) in inventory.engines.iter().filter(|(path, _)| is_inside(path)) {
+        if inventory.issuing.contains_key(path) {
+            found.extend(credential_differences(rule, path));
+            is_covered = true;
+        } else if kind == "pki" {
+            found.push(format!(
+                "access to the pki engine {path} is left out; declare a CA and permit its profiles \
+                 (see certificates/vault.md)"
+            ));
+        }
     }
     if mounts.iter().any(|mount| is_inside(&mount.name) || rule.pattern.body == mount.name) {
         found.extend(key_value_differences(rule, granted, mounts));
-    } else if found.is_empty() && !is_built_in(rule) {
-        found.push("left out, because it is outside the imported KV mounts".to_owned());
+    } else if found.is_empty() && !is_covered {
+        found.push("left out, because it is outside the imported mounts".to_owned());
     }
     found
+}
+
+/// A mount or role that is left out has its own item in the report.
+fn credential_differences(rule: &Rule, mount: &str) -> Vec<String> {
+    let pattern = &rule.pattern;
+    if let Some(text) = inexpressible(rule) {
+        return vec![text];
+    }
+    let mut found = Vec::from_iter(unenforced_conditions(rule));
+    let inside = pattern.body.strip_prefix(mount).and_then(|rest| rest.strip_prefix('/'));
+    if !inside.is_some_and(|rest| CREDENTIAL_ENDPOINTS.iter().any(|one| rest.starts_with(one))) {
+        found.push(format!("of the engine {mount}, only access to credentials is imported"));
+    } else if pattern.is_prefix || pattern.has_plus() {
+        found.push("the wildcard is expanded over the roles that exist today".to_owned());
+    }
+    found
+}
+
+/// Every role can manage its own leases. Only with `sudo` does Vault list them or revoke them by prefix.
+fn lease_differences(rule: &Rule) -> Option<Vec<String>> {
+    let is_below = |endpoint: &str| {
+        let rest = rule.pattern.body.strip_prefix(endpoint);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    if !["sys/leases", "sys/renew", "sys/revoke", "sys/revoke-prefix"].into_iter().any(is_below) {
+        return None;
+    }
+    let needs_no_sudo = ["sys/leases/renew", "sys/leases/revoke", "sys/renew", "sys/revoke"]
+        .into_iter()
+        .any(is_below);
+    let text = if rule.has("deny") || !rule.conditions.is_empty() {
+        "the restriction is not enforced, because every role can manage its own leases"
+    } else if rule.has("sudo") && !needs_no_sudo {
+        "listing and revoking the leases of other roles is left out; permit update on their dynamic \
+         variables"
+    } else {
+        return Some(Vec::new());
+    };
+    Some(vec![text.to_owned()])
+}
+
+fn inexpressible(rule: &Rule) -> Option<String> {
+    let text =
+        if rule.pattern.is_template { Some(TEMPLATE) } else { rule.has("deny").then_some(DENY) };
+    text.map(str::to_owned)
+}
+
+fn unenforced_conditions(rule: &Rule) -> Option<String> {
+    (!rule.conditions.is_empty()).then(|| {
+        format!(
+            "{} cannot be enforced, so the access that it restricts is left out",
+            rule.conditions.join(", ")
+        )
+    })
 }
 
 /// The [`SHARED`] requests that the rule allows and the permits do not.
@@ -86,15 +150,8 @@ fn is_built_in(rule: &Rule) -> bool {
 
 fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> Vec<String> {
     let pattern = &rule.pattern;
-    if pattern.is_template {
-        let text = "templates are left out, and so is any access that this one could restrict; \
-                    grant each role its own folder";
-        return vec![text.to_owned()];
-    }
-    if rule.has("deny") {
-        let text = "Conclave has no deny rules; the denied paths are left out of the permits of \
-                    the roles that have this policy, and a later grant can expose them";
-        return vec![text.to_owned()];
+    if let Some(text) = inexpressible(rule) {
+        return vec![text];
     }
     let mut found = Vec::new();
     let is_partial = pattern.is_prefix && !pattern.body.is_empty() && !pattern.body.ends_with('/');
@@ -106,12 +163,7 @@ fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> V
     if is_partial || without_endpoint.unwrap_or(&pattern.body).split('/').any(|part| part == "+") {
         found.push("the wildcard is expanded over the paths that exist today".to_owned());
     }
-    if !rule.conditions.is_empty() {
-        found.push(format!(
-            "{} cannot be enforced, so the access that it restricts is left out",
-            rule.conditions.join(", ")
-        ));
-    }
+    found.extend(unenforced_conditions(rule));
     if rule.has("scan") {
         found.push("scan is left out; list each directory instead".to_owned());
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::model::issuer::DYNAMIC_PREFIX;
 use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Member, Privileges, access_edits};
 use serde_json::json;
@@ -52,10 +53,14 @@ fn revocations_of(text: &str) -> Result<BTreeSet<String>, String> {
             && matches!(role.kind(), ResourceKind::Group | ResourceKind::Host)
             && GENERATED.iter().any(|start| role.identifier().starts_with(start))
     };
+    let is_permitted = |id: &Id| {
+        matches!(id.kind(), ResourceKind::Folder | ResourceKind::Webservice)
+            || (id.kind() == ResourceKind::Variable && id.identifier().starts_with(DYNAMIC_PREFIX))
+    };
     let statements = edits.iter().filter_map(|edit| match edit {
-        Edit::Permit(one) | Edit::Deny(one) => (is_generated(&one.role)
-            && matches!(one.resource.kind(), ResourceKind::Folder | ResourceKind::Webservice))
-        .then(|| deny(one)),
+        Edit::Permit(one) | Edit::Deny(one) => {
+            (is_generated(&one.role) && is_permitted(&one.resource)).then(|| deny(one))
+        }
         Edit::Grant(one) | Edit::Revoke(one) => {
             (is_generated(&one.role) && is_generated(&one.member)).then(|| revoke(one))
         }

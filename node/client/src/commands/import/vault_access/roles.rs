@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use conclave_domain::model::annotation;
 use conclave_domain::model::secret_id::{AUTH_PATH_ANNOTATION, ROLE_ID_ANNOTATION};
-use conclave_domain::rules::lease::{NO_PERIOD, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX};
 use serde_json::{Value, json};
 
-use super::document::{Document, Role, is_valid_id};
+use super::document::{Document, Role, has_parent_segment, is_valid_id};
 use super::inventory::{Identity, Inventory, Method, number, policy_names, text};
+use super::lifetimes::{self, TokenLifetime};
 use super::report::Report;
-use super::{bounds, services};
+use super::{bounds, principals, services, templates};
 use crate::terminal::output::shell_word;
 
 const USE_LIMIT: &str = "token_num_uses cannot be enforced";
@@ -34,6 +34,11 @@ pub(super) fn translate(inventory: &Inventory, document: &mut Document, report: 
         let service = authenticator.as_ref().map(|id| format!("conjur/{id}"));
         let login = Login { method, service, identities: &inventory.identities };
         let roles = if method.kind == "ldap" { login.groups(report) } else { login.hosts(report) };
+        if let Some(message) = lifetimes::assumption(&method.tuning, &subject)
+            && !roles.is_empty()
+        {
+            report.add(&subject, message);
+        }
         if let Some(id) = authenticator.filter(|_| !roles.is_empty()) {
             document.services.push(services::translate(method, &id, report));
         }
@@ -51,7 +56,7 @@ fn refusal(method: &Method, all: &[Method]) -> Option<String> {
         Some(format!("another path also maps to {id}"))
     } else if !is_valid_id(&id) {
         Some(format!("{id} is not a valid ID"))
-    } else if method.config.is_null() {
+    } else if method.config.is_null() && method.kind != "aws" {
         Some("it is not configured".to_owned())
     } else {
         (number(&method.config, "token_num_uses") > 0).then(|| USE_LIMIT.to_owned())
@@ -77,8 +82,12 @@ impl Login<'_> {
         let mut hosts = Vec::new();
         for (name, settings) in &self.method.roles {
             let source = format!("auth/{}/role/{name}", self.method.path);
-            match self.host(name, settings, &source) {
+            let mut differences = Vec::new();
+            match self.host(name, settings, &source, &mut differences) {
                 Ok(host) => {
+                    for message in differences {
+                        report.add(&source, message);
+                    }
                     report_host(&host, settings, report);
                     hosts.push(host);
                 }
@@ -88,7 +97,13 @@ impl Login<'_> {
         hosts
     }
 
-    fn host(&self, name: &str, settings: &Value, source: &str) -> Result<Role, String> {
+    fn host(
+        &self,
+        name: &str,
+        settings: &Value,
+        source: &str,
+        differences: &mut Vec<String>,
+    ) -> Result<Role, String> {
         let mut host = Role {
             source: source.to_owned(),
             id: match &self.service {
@@ -104,23 +119,40 @@ impl Login<'_> {
             return Err(format!("{} is not a valid ID", host.id));
         }
         if number(settings, "token_num_uses") > 0 {
-            return Err(USE_LIMIT.to_owned());
+            host.draft = Some(USE_LIMIT.to_owned());
         }
-        let role_id = settings["role_id"].as_str();
+        // The policy that such a name selects could contain a `deny`.
+        if settings["token_policies_template_claims"] == true
+            && host.policies.iter().any(|policy| policy.contains("{{"))
+        {
+            return Err("the names of its policies depend on claims".to_owned());
+        }
+        // A role of the aws method has this field too.
+        let role_id = settings["role_id"].as_str().filter(|_| self.service.is_none());
         for identity in self.identities(role_id) {
             if identity.is_disabled && role_id.is_some() {
                 return Err(format!("{} is disabled", identity.label));
             }
             host.possible_policies.extend(identity.policies.iter().cloned());
         }
+        let service = services::name(self.method);
+        let prefix = format!("{}{service}", annotation::JWT_MATCH_PREFIX);
         let claims = match self.method.kind.as_str() {
             "approle" => bounds::Claims::new(),
+            "aws" => {
+                let found = principals::translate(settings)?;
+                let patterns = json!(found.patterns).to_string();
+                host.annotations.insert(format!("authn-iam/{service}/principals"), patterns);
+                host.draft = host.draft.or(found.widening);
+                differences.extend(found.differences);
+                bounds::Claims::new()
+            }
             "kubernetes" => bounds::kubernetes_claims(settings)?,
-            _ => bounds::jwt_claims(settings)?,
+            _ => bounds::jwt_claims(settings, differences)?,
         };
+        host.template_values = templates::values(self.method, name, settings, &claims);
         // An update keeps the annotations that a file omits, so those that can allow more are always written.
-        let prefix = format!("{}{}", annotation::JWT_MATCH_PREFIX, services::name(self.method));
-        if self.service.is_some() {
+        if !claims.is_empty() {
             host.annotations.insert(format!("{prefix}/aud"), "none".to_owned());
         }
         for (claim, values) in claims {
@@ -132,22 +164,24 @@ impl Login<'_> {
         if self.service.is_none() {
             host.annotations.insert(AUTH_PATH_ANNOTATION.to_owned(), self.method.path.clone());
         }
-        // A policy would resolve such a value as a relative path.
         if let Some((name, _)) =
-            host.annotations.iter().find(|(_, value)| value.split('/').any(|part| part == ".."))
+            host.annotations.iter().find(|(_, value)| has_parent_segment(value))
         {
             return Err(format!("the value of {name} contains the path segment .."));
         }
-        let period = number(settings, "token_period").min(u64::from(PERIOD_SECONDS_MAX));
-        let is_periodic = period > 0 && number(settings, "token_explicit_max_ttl") == 0;
-        let period = if is_periodic { period.to_string() } else { NO_PERIOD.to_owned() };
-        host.annotations.insert(PERIOD_ANNOTATION.to_owned(), period);
+        let lifetime = TokenLifetime::of(settings, &self.method.tuning);
+        host.annotations.extend(lifetime.annotations());
+        differences.extend(lifetime.reduction());
         Ok(host)
     }
 
     /// The group of all users, and one for each mapping. A user can have any combination of the mappings.
     fn groups(&self, report: &mut Report) -> Vec<Role> {
-        let Method { path, config, roles, users, .. } = self.method;
+        let Method { path, config, tuning, roles, users, .. } = self.method;
+        let lifetime = json!(TokenLifetime::of(config, tuning).annotations());
+        let message =
+            format!("to keep the lifetime of its tokens, annotate each user with {lifetime}");
+        report.add(&format!("auth/{path}"), message);
         let service = self.service.as_deref().unwrap_or_default();
         let mut possible: BTreeSet<String> =
             roles.values().chain(users.values()).flat_map(policy_names).collect();
@@ -191,9 +225,6 @@ impl Login<'_> {
 }
 
 fn report_host(host: &Role, settings: &Value, report: &mut Report) {
-    if number(settings, "token_period") > 0 && number(settings, "token_explicit_max_ttl") > 0 {
-        report.add(&host.source, "its tokens are not periodic, because they have a maximum TTL");
-    }
     if !text(settings, "bound_service_account_namespace_selector").is_empty() {
         report
             .add(&host.source, "the namespace selector is left out; only listed namespaces match");
@@ -216,6 +247,9 @@ fn report_host(host: &Role, settings: &Value, report: &mut Report) {
         let message = "secret_id_num_uses cannot be enforced; a secret ID that you register for \
                        this host can be used any number of times";
         report.add(&host.source, message);
+        return;
+    }
+    if host.draft.is_some() {
         return;
     }
     let ttl = match number(settings, "secret_id_ttl") {

@@ -14,6 +14,7 @@ pub(super) enum Limit {
     Everything,
 }
 
+#[derive(Clone)]
 pub(super) struct Rule {
     pub(super) policy: String,
     /// As written.

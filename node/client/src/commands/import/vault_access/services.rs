@@ -7,6 +7,7 @@ use super::inventory::{Method, text, texts};
 use super::report::Report;
 use crate::terminal::output::shell_word;
 
+const SERVER_ID_ANNOTATION: &str = "authn-iam/server-id";
 const DEFAULT_GROUP_FILTER: &str =
     "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))";
 
@@ -15,6 +16,7 @@ pub(super) fn authenticator(method: &Method) -> Option<String> {
     let kind = match method.kind.as_str() {
         "kubernetes" | "jwt" | "oidc" => "authn-jwt",
         "ldap" => "authn-ldap",
+        "aws" => "authn-iam",
         _ => return None,
     };
     Some(format!("{kind}/{}", name(method)))
@@ -30,6 +32,7 @@ pub(super) fn translate(method: &Method, authenticator: &str, report: &mut Repor
     match method.kind.as_str() {
         "kubernetes" => builder.kubernetes(),
         "ldap" => builder.ldap(),
+        "aws" => builder.aws(),
         _ => builder.jwt(),
     }
     let Builder { service, report, .. } = builder;
@@ -78,14 +81,33 @@ impl<'a> Builder<'a> {
         }
         if self.field("jwks_url").is_empty() {
             self.set("", "public-keys", "-f JWKS_FILE");
-            self.note("convert its keys to a JSON Web Key Set for public-keys; tokens need a kid");
+            self.note("convert its keys to a JSON Web Key Set for public-keys, with any kid");
         } else {
             self.copy("jwks-uri", "jwks_url");
             self.copy_certificate("ca-cert", "jwks_ca_pem");
         }
-        if self.field("bound_issuer").is_empty() {
+        if !self.field("bound_issuer").is_empty() {
+            return;
+        }
+        if let Some(issuer) = self.issuer_of_all_roles() {
+            self.set("", "issuer", &format!("-v {}", shell_word(issuer)));
+        } else {
             self.set("", "issuer", "-v ISSUER");
             self.note("it has no bound_issuer, but Conclave requires the variable issuer");
+        }
+    }
+
+    fn issuer_of_all_roles(&self) -> Option<&'a str> {
+        let mut issuers =
+            self.method.roles.values().map(|role| role["bound_claims"]["iss"].as_str());
+        let first = issuers.next()?.filter(|issuer| !issuer.contains('*'))?;
+        issuers.all(|other| other == Some(first)).then_some(first)
+    }
+
+    fn aws(&mut self) {
+        self.annotate(SERVER_ID_ANNOTATION, self.field("iam_server_id_header_value"));
+        if !self.field("sts_endpoint").is_empty() {
+            self.note("sts_endpoint is not imported; if it is a private endpoint, set api.sts_uri");
         }
     }
 

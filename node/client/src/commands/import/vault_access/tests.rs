@@ -14,7 +14,7 @@ use conclave_domain::types::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
 use serde_json::{Value, json};
 
-use super::inventory::{Identity, Inventory, Method, Mount};
+use super::inventory::{Identity, Inventory, IssuingMount, Method, Mount, Tuning};
 use super::render::render;
 use super::report::Report;
 use super::translate::translate;
@@ -100,6 +100,16 @@ impl Imported {
     fn reports(&self, subject: &str) -> bool {
         self.report.inexact.iter().any(|one| one.subject == subject)
     }
+
+    fn annotation(&self, record: &str, name: &str) -> Option<&str> {
+        self.state.annotation(&id(record), name).map(|found| found.value.as_str())
+    }
+
+    /// The policy to start from that the report has for an item.
+    fn draft(&self, subject: &str) -> String {
+        let items = self.report.inexact.iter().filter(|one| one.subject == subject);
+        items.filter_map(|one| one.policy.as_deref()).collect()
+    }
 }
 
 /// Secrets with the key `k` in the version 2 mount `secret`.
@@ -119,11 +129,16 @@ fn vault(secrets: &[&str], policies: &[(&str, &str)], methods: Vec<Method>) -> I
     }
 }
 
+fn tuning() -> Tuning {
+    Tuning { default_ttl: 2_764_800, max_ttl: 2_764_800, ..Tuning::default() }
+}
+
 fn method(path: &str, kind: &str, roles: Value) -> Method {
     Method {
         path: path.to_owned(),
         kind: kind.to_owned(),
         accessor: path.to_owned(),
+        tuning: tuning(),
         config: json!({}),
         roles: serde_json::from_value(roles).unwrap(),
         ..Method::default()
@@ -702,4 +717,317 @@ fn a_later_file_replaces_the_login_settings_that_vault_no_longer_has() {
     }
     let networks = imported.state.credential(&id(app)).unwrap().restricted_to.clone();
     assert_eq!(networks, ["10.1.0.0/16".parse::<ipnet::IpNet>().unwrap()]);
+}
+
+#[test]
+fn bounds_on_issuer_and_audience_are_imported() {
+    let role = |audiences: &[&str], claims: Value| {
+        let mut role =
+            json!({"role_type": "jwt", "bound_claims_type": "glob", "user_claim": "iss"});
+        role["bound_audiences"] = json!(audiences);
+        role["bound_claims"] = claims;
+        role["bound_claims"]["iss"] = json!("ci");
+        role
+    };
+    let roles = json!({
+        "same": role(&["a"], json!({"aud": "a"})),
+        "subset": role(&["a", "b"], json!({"aud": "b"})),
+        "glob": role(&["ab", "cb"], json!({"aud": "a*"})),
+        "disjoint": role(&["a"], json!({"aud": "b"})),
+        "unlisted": role(&[], json!({"aud": "a"})),
+    });
+    let imported = Imported::new(&vault(&[], &[], vec![method("ci", "jwt", roles)]));
+    for (name, audience, is_exact) in [
+        ("same", Some(r#"["a"]"#), true),
+        ("subset", Some(r#"["b"]"#), true),
+        ("glob", Some(r#"["ab"]"#), false),
+        ("disjoint", None, false),
+        ("unlisted", None, false),
+    ] {
+        let host = format!("host:conjur/authn-jwt/ci/roles/{name}");
+        assert_eq!(imported.annotation(&host, "authn-jwt-match/ci/aud"), audience, "{name}");
+        let issuer = imported.annotation(&host, "authn-jwt-match/ci/iss");
+        assert_eq!(issuer, audience.and(Some(r#"["ci"]"#)), "{name}");
+        assert_eq!(imported.reports(&format!("auth/ci/role/{name}")), !is_exact, "{name}");
+    }
+    assert!(imported.report.commands.iter().any(|one| one.ends_with("/issuer -v ci")));
+}
+
+#[test]
+fn unknown_default_lifetimes_are_reported() {
+    let mut apps = method("approle", "approle", json!({"app": {"token_ttl": 86_400}}));
+    apps.tuning = Tuning::default();
+    let imported = Imported::new(&vault(&[], &[], vec![apps]));
+    assert_eq!(imported.annotation("host:vault/approle/app", "vault/token-max-ttl"), Some("3600"));
+    assert!(imported.reports("auth/approle"));
+}
+
+#[test]
+fn a_role_with_a_use_limit_is_only_a_draft() {
+    let roles = json!({"once": {"token_policies": ["all"], "token_num_uses": 1, "role_id": "1"}});
+    let inventory = vault(&["a"], &[READ_ALL], vec![method("approle", "approle", roles)]);
+    let (mut imported, host) = (Imported::new(&inventory), "host:vault/approle/once");
+    assert!(imported.state.resource(&id(host)).is_none() && imported.report.commands.is_empty());
+    imported.load(&imported.draft("auth/approle/role/once"));
+    assert!(imported.allows(host, "execute", "secret/a/k"));
+}
+
+/// A rule for the folder that a field of an alias names.
+fn template(accessor: &str, field: &str, capability: &str) -> String {
+    let placeholder = format!("{{{{ identity.entity.aliases.{accessor}.{field} }}}}");
+    format!(r#"path "secret/data/{placeholder}/*" {{ capabilities = ["{capability}"] }}"#)
+}
+
+#[test]
+fn templates_are_substituted_only_if_the_role_determines_them() {
+    let app = || json!({"role_id": "shop"});
+    let pods = |namespaces: &[&str]| json!({"bound_service_account_names": ["shop"], "bound_service_account_namespaces": namespaces});
+    let job = |value: Value| json!({"role_type": "jwt", "user_claim": "team", "bound_claims": {"team": value}, "claim_mappings": {"/team": "t", "other": "o"}});
+    let namespace = "metadata.service_account_namespace";
+    for (kind, mut role, accessor, field, is_known) in [
+        ("approle", app(), "m", "metadata.role_name", true),
+        ("approle", app(), "m", "name", true),
+        ("approle", app(), "other", "name", false),
+        ("approle", app(), "m", "metadata.team", false),
+        ("kubernetes", pods(&["shop"]), "m", namespace, true),
+        ("kubernetes", pods(&["a", "b"]), "m", "metadata.service_account_name", true),
+        ("kubernetes", pods(&["shop", "bank"]), "m", namespace, false),
+        ("kubernetes", pods(&["sho*"]), "m", namespace, false),
+        ("jwt", job(json!("shop")), "m", "name", true),
+        ("jwt", job(json!(["shop"])), "m", "metadata.t", true),
+        ("jwt", job(json!("bank")), "m", "metadata.role", true),
+        ("jwt", job(json!("shop")), "m", "metadata.o", false),
+        ("jwt", job(json!("+")), "m", "name", false),
+        ("jwt", job(json!("shop/a")), "m", "name", false),
+    ] {
+        role["token_policies"] = json!(["p"]);
+        let host = match kind {
+            "approle" => "host:vault/m/shop",
+            _ => "host:conjur/authn-jwt/m/roles/shop",
+        };
+        let import = |text: &str| {
+            let methods = vec![method("m", kind, json!({"shop": role}))];
+            Imported::new(&vault(&["shop/a/b", "bank/a"], &[("p", text)], methods))
+        };
+        let reads = |imported: &Imported, role: &str| {
+            ["secret/shop/a/b/k", "secret/bank/a/k"]
+                .map(|key| imported.allows(role, "execute", key))
+        };
+        let imported = import(&template(accessor, field, "read"));
+        assert_eq!(reads(&imported, host), [is_known, false], "{kind} {field}");
+        assert_eq!(reads(&imported, "group:vault/policies/p"), [false; 2]);
+        assert_eq!(imported.reports("policy p"), !is_known, "{kind} {field}");
+        assert!(!imported.reports("auth/m/role/shop"));
+
+        let imported = import(&format!("{}\n{}", READ_ALL.1, template(accessor, field, "deny")));
+        assert_eq!(reads(&imported, host), [false, is_known], "{kind} {field}");
+        assert!(imported.reports("policy p"));
+    }
+}
+
+#[test]
+fn rules_for_own_leases_are_exact() {
+    for (path, capabilities, is_exact) in [
+        ("sys/leases/renew", r#""update""#, true),
+        ("sys/leases/revoke/database/creds/a/*", r#""update", "sudo""#, true),
+        ("sys/leases/*", r#""create", "update""#, true),
+        ("sys/renew/*", r#""update""#, true),
+        ("sys/leases/revoke-prefix/*", r#""update", "sudo""#, false),
+        ("sys/leases/*", r#""list", "sudo""#, false),
+        ("sys/leases/renew", r#""deny""#, false),
+        ("sys/*", r#""update""#, false),
+    ] {
+        let text = format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#);
+        let (_, report) = translate(&vault(&[], &[("p", text.as_str())], vec![]));
+        assert_eq!(report.inexact.is_empty(), is_exact, "{capabilities} on {path}");
+    }
+}
+
+#[test]
+fn iam_roles_admit_no_other_principals_than_in_vault() {
+    let arn = |resource: &str| format!("arn:aws:iam::123456789012:{resource}");
+    for (resource, extra, is_imported, is_exact) in [
+        ("role/web", json!({}), true, true),
+        ("role/*", json!({"resolve_aws_unique_ids": true}), true, true),
+        ("user/ci/*", json!({}), true, true),
+        ("role/team/web", json!({"resolve_aws_unique_ids": true}), true, false),
+        ("role/team/web", json!({}), false, false),
+        ("role/team/*", json!({}), false, false),
+        ("role/web-*", json!({}), false, false),
+        ("role/web", json!({"auth_type": "ec2"}), false, false),
+        ("role/web", json!({"inferred_entity_type": "ec2_instance"}), false, false),
+        ("role/web", json!({"bound_vpc_id": ["vpc-1"]}), false, false),
+    ] {
+        let mut role =
+            json!({"auth_type": "iam", "role_id": "1", "bound_iam_principal_arn": [arn(resource)]});
+        role.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
+        let mut aws = method("aws/eu", "aws", json!({"web": role}));
+        aws.config = Value::Null;
+        let imported = Imported::new(&vault(&[], &[], vec![aws]));
+        let host = "host:conjur/authn-iam/aws-eu/roles/web";
+        let expected = is_imported.then(|| json!([arn(resource)]).to_string());
+        let found = imported.annotation(host, "authn-iam/aws-eu/principals");
+        assert_eq!(found, expected.as_deref(), "{resource} {extra}");
+        assert_eq!(imported.annotation(host, "vault/role-id"), None);
+        let service = id("webservice:conjur/authn-iam/aws-eu");
+        assert_eq!(is_allowed(&imported.state, &id(host), "authenticate", &service), is_imported);
+        assert_eq!(imported.report.inexact.is_empty(), is_exact, "{resource} {extra}");
+    }
+}
+
+fn add_engine(inventory: &mut Inventory, mount: IssuingMount) {
+    let kind = if mount.is_aws { "aws" } else { "database" };
+    inventory.engines.insert(mount.path.clone(), kind.to_owned());
+    inventory.issuing.insert(mount.path.clone(), Ok(mount));
+}
+
+/// The AppRole `app` has the policy `p`. The connection `shop` has the roles `rw`, `ro`, `custom` and `barred`, and the
+/// static role `fixed`.
+fn vault_with_database(policy: &str, grant: &str) -> Inventory {
+    let role = |rest: &str| {
+        let create = r#"CREATE USER "{{name}}" PASSWORD '{{password}}'"#;
+        json!({"db_name": "shop", "default_ttl": 600, "creation_statements": [create, rest]})
+    };
+    let granting = role(&format!(r#"GRANT {grant} ON orders TO "{{{{name}}}}""#));
+    let roles = json!({"rw": granting, "ro": granting, "barred": granting, "custom": role("CALL set_up()")});
+    let connection = json!({
+        "plugin_name": "postgresql-database-plugin",
+        "allowed_roles": ["r*", "custom", "fixed"],
+        "connection_details": {"connection_url": "postgres://u:hunter2@db/shop?sslmode=verify-full"},
+    });
+    let apps = method("approle", "approle", json!({"app": {"token_policies": ["p"]}}));
+    let mut inventory = vault(&[], &[("p", policy)], vec![apps]);
+    let mount = IssuingMount {
+        path: "db".to_owned(),
+        tuning: Tuning { max_ttl: 7200, ..tuning() },
+        connections: [("shop".to_owned(), connection)].into(),
+        roles: serde_json::from_value(roles).unwrap(),
+        static_roles: [("fixed".to_owned(), json!({"db_name": "shop", "rotation_period": 86_400}))]
+            .into(),
+        ..IssuingMount::default()
+    };
+    add_engine(&mut inventory, mount);
+    inventory
+}
+
+const APP: &str = "host:vault/approle/app";
+const READ_RW: &str = r#"path "db/creds/rw" { capabilities = ["read"] }"#;
+
+#[test]
+fn database_roles_become_dynamic_variables_with_the_permits_of_their_rules() {
+    let all = r#"path "db/creds/*" { capabilities = ["read"] }"#;
+    let denied = format!("{all}\n{}", READ_RW.replace("read", "deny"));
+    let wrapped = READ_RW.replace(" }", ", min_wrapping_ttl = 1 }");
+    for (policy, expected, is_exact) in [
+        (READ_RW, [true, false], true),
+        (all, [true, true], false),
+        (denied.as_str(), [false, true], false),
+        (wrapped.as_str(), [false, false], false),
+        (r#"path "db/creds/rw" { capabilities = ["update"] }"#, [false, false], true),
+        (r#"path "db/roles/rw" { capabilities = ["read"] }"#, [false, false], false),
+    ] {
+        let imported = Imported::new(&vault_with_database(policy, "SELECT"));
+        let found = ["data/dynamic/db/rw", "data/dynamic/db/ro"]
+            .map(|variable| imported.allows(APP, "execute", variable));
+        assert_eq!(found, expected, "{policy}");
+        assert_eq!(imported.reports("policy p"), !is_exact, "{policy}");
+    }
+    let imported = Imported::new(&vault_with_database(READ_RW, "SELECT"));
+    let term = |name: &str| imported.annotation("variable:data/dynamic/db/rw", name).unwrap();
+    let terms = ["dynamic/issuer", "dynamic/ttl", "dynamic/max-ttl"].map(term);
+    assert_eq!(terms, ["db-shop", "600", "7200"]);
+    let grant = format!("GRANT SELECT ON orders TO {};", term("dynamic/role"));
+    assert!(imported.report.sql["db-shop"].contains(&grant));
+    assert!(!imported.reports("db/roles/rw") && !imported.reports("db/config/shop"));
+    assert!(imported.reports("db/roles/barred") && !imported.text.contains("barred"));
+    assert!(!format!("{}{}", imported.text, imported.report.to_text(&[])).contains("hunter2"));
+}
+
+#[test]
+fn drafts_of_database_roles_can_be_loaded_after_the_file() {
+    let policy = r#"path "db/*" { capabilities = ["read"] }"#;
+    let mut imported = Imported::new(&vault_with_database(policy, "SELECT"));
+    for (source, variable) in [
+        ("db/roles/custom", "data/dynamic/db/custom"),
+        ("db/static-roles/fixed", "db/fixed/password"),
+    ] {
+        assert!(!imported.text.contains(variable));
+        imported.load(&imported.draft(source));
+        assert!(imported.allows(APP, "execute", variable), "{source}");
+    }
+    assert!(!imported.allows(APP, "execute", "db/fixed/url"));
+}
+
+#[test]
+fn a_later_file_withdraws_database_access_and_privileges() {
+    let mut imported = Imported::new(&vault_with_database(READ_RW, "ALL"));
+    let earlier_role =
+        imported.annotation("variable:data/dynamic/db/rw", "dynamic/role").unwrap().to_owned();
+    let later = vault_with_database(&READ_RW.replace("rw", "ro"), "SELECT");
+    let (file, count) = revocations::append(render(&translate(&later).0), &imported.text).unwrap();
+    imported.load(&file);
+    assert!(count == 1 && !imported.allows(APP, "execute", "data/dynamic/db/rw"), "{file}");
+    let roles = imported.annotation("policy:conjur/issuers/db-shop", "issuer/roles").unwrap();
+    assert!(!roles.contains(&earlier_role), "{roles}");
+}
+
+#[test]
+fn a_key_value_mount_never_covers_dynamic_variables() {
+    let mut inventory = vault_with_database(r#"path "data/*" { policy = "read" }"#, "SELECT");
+    inventory.mounts.push(Mount { name: "data".into(), ..Mount::default() });
+    let imported = Imported::new(&inventory);
+    assert!(imported.reports("mount db") && !imported.text.contains("data/dynamic"));
+}
+
+#[test]
+fn aws_roles_are_imported_only_with_all_of_their_restrictions() {
+    let assumed = |field: &str, value: Value| {
+        let mut role = json!({"credential_type": "assumed_role", "role_arns": ["arn:a"]});
+        role[field] = value;
+        role
+    };
+    let roles = json!({
+        "plain": assumed("policy_arns", Value::Null),
+        "short": assumed("max_sts_ttl", json!(900)),
+        "federated": {"credential_type": "federation_token", "policy_document": "{\"a\":1}"},
+        "managed": assumed("policy_arns", json!(["arn:p"])),
+        "tagged": assumed("session_tags", json!({"a": "b"})),
+        "several": assumed("role_arns", json!(["arn:a", "arn:b"])),
+        "user": {"credential_type": "iam_user"},
+    });
+    let policy = r#"path "aws/sts/plain" { capabilities = ["update"] }
+                    path "aws/creds/managed" { capabilities = ["read"] }
+                    path "aws/creds/short" {
+                      capabilities = ["read"]
+                      denied_parameters = { "ttl" = [] }
+                    }"#;
+    let mut inventory = vault(&[], &[("p", policy)], vec![]);
+    let mount = IssuingMount {
+        path: "aws".to_owned(),
+        is_aws: true,
+        tuning: tuning(),
+        root: json!({"region": "eu-west-1"}),
+        roles: serde_json::from_value(roles).unwrap(),
+        ..IssuingMount::default()
+    };
+    add_engine(&mut inventory, mount);
+    let (document, report) = translate(&inventory);
+    let terms = document.credentials.iter().map(|one| {
+        one.variables[0].annotations.values().map(String::as_str).collect::<Vec<_>>().join(" ")
+    });
+    let expected = [
+        r#"{"a":1} aws federation-token eu-west-1 3600"#,
+        "aws assume-role eu-west-1 arn:a 3600",
+        "aws assume-role eu-west-1 arn:a 900",
+    ];
+    assert_eq!(terms.collect::<Vec<_>>(), expected);
+    assert!(render(&document).contains("dynamic/ttl: 900\n"));
+    let permits = &document.groups["vault/policies/p"].permits;
+    assert!(permits.keys().map(|target| target.path.as_str()).eq(["data/dynamic/aws/plain"]));
+    let drafts = report.inexact.iter().filter_map(|one| {
+        Some((one.subject.strip_prefix("aws/roles/")?, one.policy.as_ref()?.contains("!permit")))
+    });
+    let expected = [("managed", true), ("several", false), ("tagged", false), ("user", false)];
+    assert_eq!(drafts.collect::<Vec<_>>(), expected);
+    assert_eq!(report.aws_issuers[0]["id"], "aws");
 }

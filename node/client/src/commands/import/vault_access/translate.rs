@@ -1,59 +1,121 @@
 //! Builds the policy file: the mounts, a group for each ACL policy, and the groups of each role.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::rules::kv::RESERVED_MOUNTS;
 
-use super::document::{Document, Group, Permits, Role, is_valid_id};
+use super::document::{Credential, Document, Extent, Group, Permits, Role, Target, is_valid_id};
 use super::inventory::{Inventory, Mount};
+use super::permits::Resources;
 use super::report::Report;
 use super::rules::Rule;
-use super::{permits, review, roles};
+use super::templates::Values;
+use super::{engines, permits, render, review, roles, templates};
+
+type Groups = BTreeMap<String, Group>;
 
 pub(super) fn translate(inventory: &Inventory) -> (Document, Report) {
     let (mut document, mut report) = (Document::default(), Report::default());
     let mounts = usable_mounts(inventory, &mut report);
     document.mounts = mounts.iter().map(|mount| (mount.name.clone(), mount.is_versioned)).collect();
+    engines::translate(inventory, &mut document, &mut report);
+    roles::translate(inventory, &mut document, &mut report);
+    let resources = Resources { mounts: &mounts, credentials: &document.credentials };
+    let mut groups = policy_groups(inventory, resources, &document.roles, &mut report);
+    for mut role in std::mem::take(&mut document.roles) {
+        let mut own = join_groups(&mut role, inventory, resources, &groups, &mut report);
+        if let Some(reason) = &role.draft {
+            if let Some((_, group)) = &mut own {
+                for credential in resources.credentials.iter().filter(|one| one.draft.is_some()) {
+                    remove_permits(credential, group);
+                }
+            }
+            report.add_draft(&role.source, reason, render::role_draft(&role, own.as_ref()));
+        } else {
+            groups.extend(own);
+            document.roles.push(role);
+        }
+    }
+    document.credentials.retain(|credential| {
+        let Some(draft) = &credential.draft else { return true };
+        let permitted: Vec<&str> = groups
+            .iter_mut()
+            .filter_map(|(id, group)| remove_permits(credential, group).then_some(id.as_str()))
+            .collect();
+        let policy = render::credential_draft(credential, &permitted);
+        report.add_draft(&credential.source, &draft.reason, policy);
+        false
+    });
+    document.groups = groups;
+    (document, report)
+}
+
+/// Returns whether the group had any.
+fn remove_permits(credential: &Credential, group: &mut Group) -> bool {
+    let count = group.permits.len();
+    for id in &credential.fetched {
+        group.permits.remove(&Target { path: id.clone(), extent: Extent::Variable });
+    }
+    group.permits.len() < count
+}
+
+fn policy_groups(
+    inventory: &Inventory,
+    resources: Resources<'_>,
+    roles: &[Role],
+    report: &mut Report,
+) -> Groups {
+    let mut groups = Groups::new();
     for (name, found) in inventory.policies.iter().filter(|(name, _)| *name != "root") {
         let subject = format!("policy {name}");
-        let rules: Vec<&Rule> = match found {
-            Ok(rules) => rules.iter().collect(),
+        let rules = match found {
+            Ok(rules) => rules,
             Err(reason) => {
                 report.add(&subject, format!("left out, and its roles get no access: {reason}"));
                 continue;
             }
         };
-        let translation = permits::translate(&mounts, &rules, &[]);
-        for rule in &rules {
-            for message in
-                review::differences(rule, &translation.permits, &mounts, &inventory.engines)
-            {
-                report.add(&subject, format!("path \"{}\": {message}", rule.path));
+        let translation = permits::translate(resources, rules, &[]);
+        let mut review = |rules: &[Rule], translation: &permits::Translation| {
+            for rule in rules {
+                for message in
+                    review::differences(rule, &translation.permits, resources.mounts, inventory)
+                {
+                    report.add(&subject, format!("path \"{}\": {message}", rule.path));
+                }
             }
+            for message in &translation.differences {
+                report.add(&subject, message);
+            }
+        };
+        // A policy with templates is as exact as it is for the roles that have it.
+        let holders = roles.iter().filter(|role| role.policies.contains(name));
+        let (resolving, others): (Vec<&Role>, Vec<&Role>) =
+            holders.partition(|role| resolves_any(rules, &role.template_values));
+        if resolving.is_empty() || !others.is_empty() {
+            review(rules, &translation);
         }
-        for message in translation.differences {
-            report.add(&subject, message);
+        for role in resolving {
+            let rules = substituted(rules, &role.template_values);
+            review(&rules, &permits::translate(resources, &rules, &[]));
         }
         if is_valid_id(&group_of(name)) {
             let group = Group { comment: format!("ACL {subject}"), permits: translation.permits };
-            document.groups.insert(group_of(name), group);
+            groups.insert(group_of(name), group);
         } else {
             report.add(&subject, "it has no group, because its name is not a valid ID");
         }
     }
-    roles::translate(inventory, &mut document, &mut report);
-    let mut roles = std::mem::take(&mut document.roles);
-    for role in &mut roles {
-        match memberships(role, inventory, &mounts, &mut document, &mut report) {
-            Ok(groups) => role.member_of = groups,
-            Err(policy) => report.add(
-                &role.source,
-                format!("it gets no access, because the policy {policy} could not be translated"),
-            ),
-        }
-    }
-    document.roles = roles;
-    (document, report)
+    groups
+}
+
+fn substituted(rules: &[Rule], values: &Values) -> Vec<Rule> {
+    rules.iter().map(|rule| templates::substitute(rule, values)).collect()
+}
+
+fn resolves_any(rules: &[Rule], values: &Values) -> bool {
+    let mut all = rules.iter().filter(|rule| rule.pattern.is_template);
+    all.any(|rule| templates::substitute(rule, values).pattern != rule.pattern)
 }
 
 fn group_of(policy: &str) -> String {
@@ -85,50 +147,68 @@ fn usable_mounts<'a>(inventory: &'a Inventory, report: &mut Report) -> Vec<&'a M
     usable
 }
 
-/// The groups of the role's policies if their union is what Vault allows, otherwise a new group. The error is the name
-/// of a policy whose rules are unknown.
-fn memberships(
-    role: &Role,
+/// Makes the role a member of its policies' groups if their union is what Vault allows. Otherwise, it joins a new group,
+/// which is returned with its ID.
+fn join_groups(
+    role: &mut Role,
     inventory: &Inventory,
-    mounts: &[&Mount],
-    document: &mut Document,
+    resources: Resources<'_>,
+    groups: &Groups,
     report: &mut Report,
-) -> Result<Vec<String>, String> {
-    let rules = rules_of(&role.policies, inventory)?;
-    let possible = rules_of(&(&role.possible_policies - &role.policies), inventory)?;
-    let merged = permits::translate(mounts, &rules, &possible);
+) -> Option<(String, Group)> {
+    let possible = rules_of(&(&role.possible_policies - &role.policies), inventory);
+    let (rules, possible) = match (rules_of(&role.policies, inventory), possible) {
+        (Ok(rules), Ok(possible)) => (rules, possible),
+        (Err(policy), _) | (_, Err(policy)) => {
+            let message =
+                format!("it gets no access, because the policy {policy} could not be translated");
+            report.add(&role.source, message);
+            return None;
+        }
+    };
+    let values = &role.template_values;
+    let merged = permits::translate(
+        resources,
+        &substituted(&rules, values),
+        &substituted(&possible, values),
+    );
     let (ids, shared): (Vec<String>, Vec<&Permits>) = role
         .policies
         .iter()
         .map(|name| group_of(name))
-        .filter_map(|id| document.groups.get(&id).map(|group| (id, &group.permits)))
+        .filter_map(|id| groups.get(&id).map(|group| (id, &group.permits)))
         .unzip();
-    if permits::includes(&shared, &merged.permits)
-        && shared.iter().all(|one| permits::includes(&[&merged.permits], one))
-    {
-        return Ok(ids);
+    let keeps_all = shared.iter().all(|one| permits::includes(&[&merged.permits], one));
+    let is_union = keeps_all && permits::includes(&shared, &merged.permits);
+    let has_templates = resolves_any(&rules, values);
+    if !is_union || has_templates {
+        for message in merged.differences {
+            report.add(&role.source, message);
+        }
+    }
+    if is_union {
+        role.member_of = ids;
+        return None;
     }
     let id = format!("vault/{}", role.source);
-    let names = role.policies.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    let reason = "the groups of its policies would give different access than Vault's merged rules";
-    report.add(&role.source, format!("it has its own group {id}, because {reason}"));
-    for message in merged.differences {
-        report.add(&role.source, message);
+    // A group that only adds the role's own paths is the exact translation of a template.
+    if !(keeps_all && has_templates) {
+        let reason =
+            "the groups of its policies would give different access than Vault's merged rules";
+        report.add(&role.source, format!("it has its own group {id}, because {reason}"));
     }
+    let names = role.policies.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let comment = format!("The merged policies of {}: {names}", role.source);
-    document.groups.insert(id.clone(), Group { comment, permits: merged.permits });
-    Ok(vec![id])
+    role.member_of = vec![id.clone()];
+    Some((id, Group { comment, permits: merged.permits }))
 }
 
-/// As in Vault, a policy that does not exist has no effect.
-fn rules_of<'a>(
-    names: &BTreeSet<String>,
-    inventory: &'a Inventory,
-) -> Result<Vec<&'a Rule>, String> {
+/// As in Vault, a policy that does not exist has no effect. The error is the name of one whose rules are unknown.
+fn rules_of(names: &BTreeSet<String>, inventory: &Inventory) -> Result<Vec<Rule>, String> {
     let mut all = Vec::new();
     for name in names {
         match inventory.policies.get(name) {
-            Some(Ok(rules)) if name != "root" => all.extend(rules),
+            Some(Ok(rules)) if name != "root" => all.extend_from_slice(rules),
             Some(_) => return Err(name.clone()),
             None => {}
         }
