@@ -30,7 +30,8 @@ ACCESS = """
 path "secret/data/shop/*" { capabilities = ["read"] }
 path "database/creds/shop-rw" { capabilities = ["read"] }
 """
-CREATE_USER = """CREATE USER "{{name}}" PASSWORD '{{password}}' IN ROLE shop_ro"""
+CREATE_USER = """CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';
+GRANT shop_rw TO "{{name}}";"""
 REVIEWER_TOKEN = "token-of-the-reviewer"
 UID = "5b0c1c0e-6f55-4a5e-9d0b-0c7d3f6e2a11"
 
@@ -99,7 +100,9 @@ def run_applications(database, url, ca_file):
     for client in (shop, web):
         assert client.read("secret/data/shop/db")["data"]["data"] == SECRET
         assert raises(refusals, client.adapter.get, "/v1/secret/data/billing")
+        assert raises(refusals, client.secrets.database.generate_credentials, "shop-other")
         lease = client.secrets.database.generate_credentials("shop-rw")
+        assert 1790 <= lease["lease_duration"] <= 1800, lease["lease_duration"]
         with database.connect(**lease["data"]) as connection:
             assert connection.sql("SELECT id FROM orders") == [(1,)]
         assert client.sys.renew_lease(lease["lease_id"])["lease_duration"] > 0
@@ -111,9 +114,13 @@ def configure_openbao(root, database, api_server):
     until("the mount is ready", lambda: run(BAO, "kv", "put", "secret/billing", "key=value", env=environment))
     root.write("secret/data/shop/db", data=SECRET)
     root.sys.enable_secrets_engine("database")
-    root.write("database/config/shop", plugin_name="postgresql-database-plugin", allowed_roles="shop-rw",
-               connection_url=f"postgresql://issuer:{databases.ISSUER_PASSWORD}@{database.url}")
-    root.write("database/roles/shop-rw", db_name="shop", creation_statements=CREATE_USER, default_ttl="1h",
+    root.write("database/config/shop", plugin_name="postgresql-database-plugin", allowed_roles="shop-*",
+               connection_url="postgresql://{{username}}:{{password}}@" + database.url, username="issuer",
+               password=databases.ISSUER_PASSWORD)
+    # From here on, only OpenBao knows the password of its login.
+    root.write("database/rotate-root/shop")
+    root.write("database/roles/shop-other", db_name="shop", creation_statements=f"{CREATE_USER} SELECT 1;")
+    root.write("database/roles/shop-rw", db_name="shop", creation_statements=CREATE_USER, default_ttl="30m",
                revocation_statements='DROP USER "{{name}}"')
     root.sys.create_or_update_policy("shop", ACCESS)
     root.sys.enable_auth_method("approle")
@@ -159,7 +166,7 @@ class Page:
             if language in ("yaml", "hcl"):
                 Path(re.findall(r"`(\w+\.(?:yml|hcl))`", text)[-1]).write_text(block)
             elif language == "sql":
-                self.database.sql("DROP OWNED BY shop_rw", "DROP ROLE shop_rw", block)
+                self.database.sql(block)
             else:
                 for commands in [block, block.replace("--check", "")] if "--check" in block else [block]:
                     output.append(run("bash", "-eo", "pipefail", "-c", programs + commands, env=self.environment))
@@ -167,11 +174,15 @@ class Page:
 
 
 def check_reported_commands(output, page):
-    """The page says that its commands are those of the report."""
+    """The page says that its commands and SQL statements are those of the report."""
+    statements = re.findall(r"^  ((?:CREATE|GRANT) .*;)$", output, re.MULTILINE)
+    assert len(statements) == 3 and all(statement in page.unread for statement in statements), output
+    assert "data/dynamic/database/shop-other" in output, output
     commands = re.findall(r"^  (.*conclave .*)$", output.split("After you load the file, run:")[1], re.MULTILINE)
-    assert len(commands) == 5, output
+    assert len(commands) == 9, output
     for command in commands:
         filled = command.replace("REVIEWER_TOKEN_FILE", "reviewer.token").replace("SECRET_IDS_FILE", "shop.secret-ids")
+        filled = filled.replace("DATABASE_PASSWORD_FILE", "password.txt").replace("DATABASE_CA_FILE", "db-ca.pem")
         assert filled in " ".join(page.unread.split()), filled
 
 
@@ -192,7 +203,7 @@ with openbao() as source, databases.server("postgresql-15", tls=True) as postgre
     assert moved.read("secret/data/shop/db")["data"]["data"] == {"api_token": "changed"}
     assert moved.adapter.get("/v1/secret/data/shop/db?version=1")["data"]["data"] == SECRET
 
-    run(CONCLAVE, "lease", "sweep", "shop")
+    run(CONCLAVE, "lease", "sweep", "database-shop")
     assert postgresql.accepts(**old_login)
     page.follow()
     assert not postgresql.accepts(**old_login)

@@ -6,11 +6,12 @@ import json
 import os
 import random
 import ssl
+import time
 from typing import Any
 from urllib.parse import urlsplit
 
 from openbao import ROOT_CERTIFICATE, openbao
-from tools import CONCLAVE, SCRATCH, inside_dev_cluster, refusal, run, until
+from tools import CONCLAVE, SCRATCH, inside_dev_cluster, refusal, run, toolbox, until
 
 FILE = SCRATCH / "vault-access.yml"
 CAPABILITIES = [["read"], ["read"], ["read", "update"], ["create", "read", "update"], ["update"], ["list"], ["deny"],
@@ -30,6 +31,10 @@ TYPICAL = {
     "everything": {"secret/*": ["create", "read", "update", "patch", "delete", "list"]},
 }
 FUTURE = [prefix + path for prefix in ("secret/data/", "team/old/") for path in ("new", "a/new", "a/new/b", "b/new")]
+LIFETIMES: dict[str, dict[str, Any]] = {
+    "plain": {}, "capped": {"token_explicit_max_ttl": "5m"}, "renewed": {"token_ttl": "10m", "token_max_ttl": "90m"},
+    "periodic": {"token_period": "20m"}, "batch": {"token_type": "batch", "token_ttl": "10m"},
+}
 DATA = {"data": {"k": "v"}}
 # Requests that have a privilege of their own, and those that `destroy` and `manage` allow.
 SINGLE = ["GET data", "GET metadata", "PATCH data", "POST data", "DELETE data"]
@@ -104,6 +109,83 @@ def fill_other_methods(bao: Server) -> None:
     bao.vault("POST", "identity/entity", {"name": "alice", "policies": ["p3"]})
 
 
+def encode(value: bytes) -> str:
+    return base64.urlsafe_b64encode(value).decode().rstrip("=")
+
+
+def sign(claims: dict[str, Any]) -> str:
+    """A JWT without a key ID."""
+    parts = [{"alg": "RS256"}, {"iss": "ci", "aud": "vault", "sub": "job", "exp": int(time.time()) + 200} | claims]
+    text = ".".join(encode(json.dumps(part).encode()) for part in parts)
+    signature = run("openssl", "dgst", "-sha256", "-hex", "-sign", "ci.key", input=text).split()[-1]
+    return f"{text}.{encode(bytes.fromhex(signature))}"
+
+
+def fill_ci(bao: Server) -> None:
+    run("openssl", "genrsa", "-out", "ci.key", "2048")
+    bao.vault("POST", "sys/auth/ci", {"type": "jwt", "config": {"max_lease_ttl": "2h"}})
+    bao.vault("POST", "auth/ci/config", {"jwt_validation_pubkeys": [run("openssl", "rsa", "-in", "ci.key", "-pubout")]})
+    accessor = bao.vault("GET", "sys/auth")["data"]["ci/"]["accessor"]
+    rules = {"secret/data/{{identity.entity.aliases." + accessor + ".metadata.team}}/*": {"capabilities": ["read"]},
+             "sys/leases/renew": {"capabilities": ["update"]}}
+    bao.vault("PUT", "sys/policies/acl/team", {"policy": json.dumps({"path": rules})})
+    role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["vault"], "token_policies": ["team"],
+            "bound_claims": {"iss": "ci", "aud": "vault", "team": "a"}, "claim_mappings": {"team": "team"}}
+    for name, settings in LIFETIMES.items():
+        bao.vault("POST", f"auth/ci/role/{name}", role | settings)
+
+
+def use_ci(server: Server, role: str) -> tuple[list[int], list[bool]]:
+    """Returns the TTLs after a login and a long renewal in minutes, and which folders the token can read."""
+    for claims in ({"team": "b"}, {"team": "a", "iss": "other"}, {"team": "a", "aud": "other"}):
+        assert server.send("POST", "/v1/auth/ci/login", {}, {"role": role, "jwt": sign(claims)})[0] == 400, claims
+    status, login = server.send("POST", "/v1/auth/ci/login", {}, {"role": role, "jwt": sign({"team": "a"})})
+    assert status == 200, login
+    token = {"X-Vault-Token": login["auth"]["client_token"]}
+    # OpenBao refuses to renew a batch token.
+    renewed = server.send("POST", "/v1/auth/token/renew-self", token, {"increment": "9h"})[1].get("auth")
+    minutes = [round(auth["lease_duration"] / 60) for auth in (login["auth"], renewed or login["auth"])]
+    return minutes, [server.send("GET", f"/v1/secret/data/{team}/new", token)[0] == 200 for team in "ab"]
+
+
+def compare_ci(bao: Server) -> None:
+    modulus = bytes.fromhex(run("openssl", "rsa", "-in", "ci.key", "-noout", "-modulus").split("=")[1])
+    keys = {"type": "jwks", "value": {"keys": [{"kty": "RSA", "kid": "any", "n": encode(modulus), "e": "AQAB"}]}}
+    for name, value in (("public-keys", json.dumps(keys)), ("issuer", "ci")):
+        run(CONCLAVE, "secret", "set", f"conjur/authn-jwt/ci/{name}", "-f", "-", input=value)
+    run(CONCLAVE, "authenticator", "enable", "-i", "authn-jwt/ci")
+    conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"])
+    for role in LIFETIMES:
+        there, here = use_ci(bao, role), use_ci(conclave, role)
+        assert here == there and here[1] == [True, False], (role, here, there)
+
+
+def import_aws(url: str) -> None:
+    """OpenBao has no AWS plugins. With these settings, Vault does not contact AWS."""
+    vault, arn = Server(url, str(ROOT_CERTIFICATE)), "arn:aws:iam::123456789012:role/deploy"
+    vault.vault("POST", "sys/mounts/aws", {"type": "aws"})
+    vault.vault("POST", "aws/roles/deploy", {"credential_type": "assumed_role", "role_arns": [arn]})
+    vault.vault("PUT", "sys/policies/acl/deploy", {"policy": 'path "aws/sts/deploy" { capabilities = ["update"] }'})
+    vault.vault("POST", "sys/auth/aws", {"type": "aws"})
+    vault.vault("POST", "auth/aws/role/ci", {"auth_type": "iam", "resolve_aws_unique_ids": False,
+                                             "bound_iam_principal_arn": [arn], "token_policies": ["deploy"]})
+    report = json.loads(run(CONCLAVE, "migrate", "--json", f"--from-vault={url}", "--write-policy=aws.yml", "--strict",
+                            f"--source-cert-file={ROOT_CERTIFICATE}", input="root"))
+    (issuer,) = report["aws_issuers"]
+    issuer["data"] = {"access_key_id": "AKIAIOSFODNN7EXAMPLE", "secret_access_key": "a" * 40}
+    conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"])
+    account = os.environ["CONJUR_ACCOUNT"]
+    name, value = run(CONCLAVE, "authn", "authenticate", "--header").split(": ", 1)
+    headers = {name: value, "Content-Type": "application/json"}
+    assert conclave.send("POST", f"/issuers/{account}", headers, issuer)[0] == 201
+    run(CONCLAVE, "policy", "load", "-b", "root", "-f", "aws.yml")
+    variable = f"/resources/{account}/variable/data/dynamic/aws/deploy"
+    host = f"{account}:host:conjur/authn-iam/aws/roles/ci"
+    assert conclave.send("GET", f"{variable}?check=true&privilege=execute&role={host}", headers)[0] == 204
+    terms = {one["name"]: one["value"] for one in conclave.send("GET", variable, headers)[1]["annotations"]}
+    assert (terms["dynamic/role-arn"], terms["dynamic/ttl"]) == (arn, "3600"), terms
+
+
 def import_all(url: str) -> dict[str, Any]:
     """Returns the roles that the policy file created."""
     source = [CONCLAVE, "import", "--output=json", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
@@ -121,7 +203,7 @@ def import_all(url: str) -> dict[str, Any]:
     assert FILE.read_text() == text
     subjects = {item["subject"] for item in report["inexact"]}
     assert {"policy wrapped", "identity entity alice"} <= subjects and "policy default" not in subjects, report
-    assert not subjects & {f"policy {name}" for name in TYPICAL}, report
+    assert not subjects & {f"policy {name}" for name in (*TYPICAL, "team")}, report
     assert "conclave authenticator enable -i authn-jwt/kubernetes" in report["commands"], report
     for part in ("conjur/authn-jwt/kubernetes/roles/web", "shop-*", "vault/token-period", "vault/role-id"):
         assert part in text, (part, text)
@@ -204,4 +286,11 @@ with openbao() as address:
     server = Server(address, str(ROOT_CERTIFICATE))
     existing, names = fill(server, random.Random(1))
     fill_other_methods(server)
+    fill_ci(server)
     compare(server, existing, names, import_all(address))
+    compare_ci(server)
+ROOT_CERTIFICATE.unlink()
+with openbao(toolbox.program("vault")) as address:
+    until("Vault has a certificate", ROOT_CERTIFICATE.exists)
+    until("Vault is ready", lambda: Server(address, str(ROOT_CERTIFICATE)).vault("GET", "sys/mounts/secret/tune"))
+    import_aws(address)

@@ -17,12 +17,12 @@ def address_of(pid: int) -> str | None:
 
 
 @contextlib.contextmanager
-def openbao() -> Iterator[str]:
-    """Yields the URL of the server."""
+def openbao(program: str = BAO) -> Iterator[str]:
+    """Yields the URL of the server. The program can also be Vault."""
     require("ss")
     # Without the port for clusters, it listens on one port only.
     config = SCRATCH / "bao.hcl"
     config.write_text("disable_clustering = true\n")
-    with background("bao", BAO, "server", "-dev-tls", f"-dev-tls-cert-dir={SCRATCH}", "-dev-root-token-id=root",
+    with background("bao", program, "server", "-dev-tls", f"-dev-tls-cert-dir={SCRATCH}", "-dev-root-token-id=root",
                     "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0", f"-config={config}") as process:
         yield until("OpenBao listens", lambda: address_of(process.pid))
