@@ -30,8 +30,8 @@ impl DatabaseUrl {
             Engine::MySql => mysql(url, !text(details, "tls_ca").is_empty())?,
         };
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/[]%".contains(c);
-        (!address.starts_with(['/', ':', '%']) && address.chars().all(is_plain))
-            .then_some(Self { address, tls })
+        let is_complete = !address.starts_with(['/', ':', '%']) && !address.ends_with('/');
+        (is_complete && address.chars().all(is_plain)).then_some(Self { address, tls })
     }
 
     /// The value of the variable `url`.

@@ -75,7 +75,7 @@ fn tokens(engine: Engine, statement: &str) -> Option<Vec<&str>> {
         };
         let (token, following) = rest.split_at(length);
         // A doubled quote continues the text, and so does a quote after a prefix such as E.
-        let is_joined = length > 1 && following.starts_with(['"', '\'', '`']);
+        let is_joined = (length > 1 || is_word(first)) && following.starts_with(['"', '\'', '`']);
         if is_joined || token.contains(|c: char| c.is_control() || c == '\\') {
             return None;
         }

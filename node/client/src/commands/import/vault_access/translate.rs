@@ -62,7 +62,7 @@ fn remove_permits(credential: &Credential, group: &mut Group) -> bool {
 fn policy_groups(
     inventory: &Inventory,
     resources: Resources<'_>,
-    roles: &[Role],
+    logins: &[Role],
     report: &mut Report,
 ) -> Groups {
     let mut groups = Groups::new();
@@ -89,7 +89,7 @@ fn policy_groups(
             }
         };
         // A policy with templates is as exact as it is for the roles that have it.
-        let holders = roles.iter().filter(|role| role.policies.contains(name));
+        let holders = logins.iter().filter(|role| role.policies.contains(name));
         let (resolving, others): (Vec<&Role>, Vec<&Role>) =
             holders.partition(|role| resolves_any(rules, &role.template_values));
         if resolving.is_empty() || !others.is_empty() {
