@@ -97,6 +97,8 @@ fn vault() -> Vec<Operation> {
         ),
         in_mount(issue("vault.sts_post", "Generate AWS credentials"))
             .accepts(Json("Parameters"), "Fields: `ttl`"),
+        in_mount(issue("vault.credentials_post", "Generate AWS credentials"))
+            .accepts(Json("Parameters"), "Fields: `ttl`"),
         in_mount(read("vault.static_credentials", "Get a username and its rotated password")),
         read("vault.lease", "Look up a lease").accepts(Json("Parameters"), "Fields: `lease_id`"),
         read("vault.lease_mounts", "List the mounts that have leases"),

@@ -220,6 +220,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::read::crl),
     route!(GET "/v1/:issuer/creds/:name", Token Read, "fetch" "fetch", "vault.credentials"
         => routes::vault::credentials::issue),
+    route!(POST "/v1/:issuer/creds/:name", Token ExternalEffect, "fetch" "fetch", "vault.credentials_post"
+        => routes::vault::credentials::issue),
     route!(GET "/v1/:issuer/sts/:name", Token ExternalEffect, "fetch" "fetch", "vault.sts"
         => routes::vault::credentials::issue),
     route!(POST "/v1/:issuer/sts/:name", Token ExternalEffect, "fetch" "fetch", "vault.sts_post"

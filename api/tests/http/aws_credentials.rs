@@ -136,7 +136,7 @@ async fn vault_clients_can_shorten_the_ttl_but_not_extend_it() {
     let headers = [("x-vault-token", token.as_str())];
     for (method, path, body, ttl, is_capped) in [
         (Method::PUT, "sts/long", "null", 1800, false),
-        (Method::PUT, "sts/long", r#"{"ttl":"15m"}"#, 900, false),
+        (Method::PUT, "creds/long", r#"{"ttl":"15m"}"#, 900, false),
         (Method::GET, "creds/long?ttl=1000", "", 1000, false),
         (Method::PUT, "sts/long", r#"{"ttl":"1h"}"#, 1800, true),
     ] {

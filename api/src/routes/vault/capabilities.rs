@@ -178,12 +178,12 @@ impl Inquiry<'_> {
             return vec![("read", reads)];
         }
         let is_sts = action == "sts";
-        let issues = variable::of_role(self.account(), mount, name).is_some_and(|id| {
-            self.may("execute", &id)
-                && variable::is_dynamic(self.settings, self.state, &id)
-                && !(is_sts && variable::has_database_issuer(self.state, &id))
+        let usable = variable::of_role(self.account(), mount, name).filter(|id| {
+            self.may("execute", id) && variable::is_dynamic(self.settings, self.state, id)
         });
-        vec![("read", issues), ("update", issues && is_sts)]
+        let is_aws =
+            usable.as_ref().is_some_and(|id| !variable::has_database_issuer(self.state, id));
+        vec![("read", is_aws || usable.is_some() && !is_sts), ("update", is_aws)]
     }
 
     fn of_ca(&self, name: &str, rest: &str) -> Result<Findings, Exhausted> {

@@ -37,6 +37,7 @@ pub(crate) async fn issue(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         ));
     }
     let (services, is_sts) = (call.services.clone(), call.route.name.starts_with("vault.sts"));
+    let is_post_to_creds = call.route.name == "vault.credentials_post";
     let is_database = call.with_view(|view, caller| {
         let is_database = variable::has_database_issuer(view.state, &id);
         let exists = rbac::is_visible(view.state, caller.as_subject(), &id)
@@ -44,6 +45,11 @@ pub(crate) async fn issue(call: &mut RequestContext) -> Result<ApiResponse, ApiE
             && !(is_sts && is_database);
         exists.then_some(is_database).ok_or(unknown)
     })?;
+    if is_database && is_post_to_creds {
+        return Err(ApiError::MethodNotAllowed(
+            "database credentials cannot be written; read this path instead".to_owned(),
+        ));
+    }
     // A database user has no such field, so there it stays unread and is refused.
     let ttl = if is_database { None } else { requested_ttl(call, &fields)? };
     let issued = match ttl {

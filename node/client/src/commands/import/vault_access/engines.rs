@@ -26,9 +26,6 @@ pub(super) fn translate(inventory: &Inventory, document: &mut Document, report: 
         let usable = match (found, covering) {
             (Err(reason), _) => Err(reason.clone()),
             (_, Some(name)) => Err(format!("the KV mount {name} overlaps {DYNAMIC_PREFIX}")),
-            _ if path.contains('/') => {
-                Err("credentials are served only at mounts without a slash; move it".to_owned())
-            }
             (Ok(mount), None) => Ok(mount),
         };
         let mount = match usable {

@@ -1,16 +1,15 @@
 //! Calculates the lifetimes that Vault gives to tokens and leases.
 
-use conclave_domain::model::annotation::value::{NONE, PERIOD_SECONDS_MAX};
+use conclave_domain::model::annotation::value::{NONE, PERIOD_SECONDS_MAX, TOKEN_TTL_SECONDS_MAX};
+use conclave_domain::model::annotation::{
+    VAULT_TOKEN_MAX_TTL, VAULT_TOKEN_PERIOD, VAULT_TOKEN_TTL,
+};
 use serde_json::Value;
 
 use super::document::Annotations;
 use super::inventory::{Tuning, number, text};
 
-const TTL_ANNOTATION: &str = "vault/token-ttl";
-const MAX_TTL_ANNOTATION: &str = "vault/token-max-ttl";
-const PERIOD_ANNOTATION: &str = "vault/token-period";
-/// The greatest value of the first two.
-const SECONDS_MAX: u64 = 315_360_000;
+const SECONDS_MAX: u64 = TOKEN_TTL_SECONDS_MAX as u64;
 /// Replaces a default that cannot be read. It is Conclave's own default, and far below Vault's 32 days.
 const ASSUMED_SECONDS: u64 = 3600;
 
@@ -69,7 +68,7 @@ impl TokenLifetime {
         let ttl = self.ttl.min(self.ttl_max());
         let (max, period) =
             (self.max.map(|max| max.min(SECONDS_MAX)), self.is_periodic.then_some(ttl));
-        [(TTL_ANNOTATION, Some(ttl)), (MAX_TTL_ANNOTATION, max), (PERIOD_ANNOTATION, period)]
+        [(VAULT_TOKEN_TTL, Some(ttl)), (VAULT_TOKEN_MAX_TTL, max), (VAULT_TOKEN_PERIOD, period)]
             .map(|(name, seconds)| {
                 (name.to_owned(), seconds.map_or_else(|| NONE.to_owned(), |one| one.to_string()))
             })
@@ -109,7 +108,7 @@ mod tests {
     fn written(role: &Value, default_ttl: u64, max_ttl: u64, token_type: &str) -> String {
         let tuning = Tuning { default_ttl, max_ttl, token_type: token_type.to_owned() };
         let found = TokenLifetime::of(role, &tuning).annotations();
-        [TTL_ANNOTATION, MAX_TTL_ANNOTATION, PERIOD_ANNOTATION]
+        [VAULT_TOKEN_TTL, VAULT_TOKEN_MAX_TTL, VAULT_TOKEN_PERIOD]
             .map(|name| found[name].as_str())
             .join(" ")
     }

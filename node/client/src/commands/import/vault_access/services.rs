@@ -7,7 +7,6 @@ use super::inventory::{Method, text, texts};
 use super::report::Report;
 use crate::terminal::output::shell_word;
 
-const SERVER_ID_ANNOTATION: &str = "authn-iam/server-id";
 const DEFAULT_GROUP_FILTER: &str =
     "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))";
 
@@ -105,7 +104,7 @@ impl<'a> Builder<'a> {
     }
 
     fn aws(&mut self) {
-        self.annotate(SERVER_ID_ANNOTATION, self.field("iam_server_id_header_value"));
+        self.annotate(annotation::IAM_SERVER_ID, self.field("iam_server_id_header_value"));
         if !self.field("sts_endpoint").is_empty() {
             self.note("sts_endpoint is not imported; if it is a private endpoint, set api.sts_uri");
         }
