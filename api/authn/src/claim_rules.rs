@@ -11,6 +11,10 @@ use serde_json::Value;
 use crate::attempt::Denied;
 use crate::jwt_verification::Claims;
 
+/// The names that Conjur accepts, as its errors state them. All of them pass [`ClaimPath::check_spelling`].
+const CONJUR_CLAIM_NAME: &str =
+    r"(?-mix:^[a-zA-Z|$|_][a-zA-Z|$|_|\-|0-9|.]*(\/[a-zA-Z|$|_][a-zA-Z|$|_|\-|0-9|.]*)*$)";
+
 /// The name of a claim, or a path of names to one inside another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClaimPath(String);
@@ -30,6 +34,21 @@ impl ClaimPath {
     /// As [`ClaimPath::parse`], but refuses claims that do not identify the client.
     fn parse_identity_claim(text: &str) -> Option<Self> {
         Self::parse(text).filter(|name| !NON_IDENTITY_CLAIMS.contains(&name.0.as_str()))
+    }
+
+    /// Finds the mistakes that Conjur's status finds, such as `a//b`. Logins do not check this, because a provider
+    /// can use any name. For the same reason, URLs and names such as `cognito:username` pass.
+    pub(crate) fn check_spelling(&self) -> Result<(), String> {
+        let name = &self.0;
+        let is_url = name.starts_with("https://") || name.starts_with("http://");
+        let is_unusual = |c: char| c.is_ascii_punctuation() && !"$|_-.:".contains(c);
+        if is_url || name.split('/').all(|part| !part.is_empty() && !part.contains(is_unusual)) {
+            return Ok(());
+        }
+        Err(format!(
+            "claim name '{name}' does not match regular expression: '{CONJUR_CLAIM_NAME}'; check it \
+             for empty path segments and stray punctuation"
+        ))
     }
 
     /// Finds the claim. One whose own name has slashes wins over a path.
@@ -159,7 +178,10 @@ impl ClaimRules {
             let alias = ClaimPath::parse_identity_claim(alias.trim()).ok_or_else(invalid)?;
             let claim = ClaimPath::parse_identity_claim(claim.trim()).ok_or_else(invalid)?;
             if alias.0.contains('/') {
-                return Err(invalid());
+                return Err(Denied::new(format!(
+                    "CONJ00108E Failed to parse claim aliases: the claim alias name '{}' contains '/'.",
+                    alias.0
+                )));
             }
             // Neither an alias nor a claim may occur twice, or it would be ambiguous.
             if !claims.insert(claim.clone()) || known.insert(alias.0, claim).is_some() {
@@ -169,6 +191,14 @@ impl ClaimRules {
             }
         }
         Ok(Self { enforced, patterns, aliases: known })
+    }
+
+    /// Applies [`ClaimPath::check_spelling`] to every claim.
+    pub(crate) fn check_spelling(&self) -> Result<(), Denied> {
+        let mut claims = self.enforced.iter().chain(&self.patterns).chain(self.aliases.values());
+        claims.try_for_each(ClaimPath::check_spelling).map_err(|problem| {
+            Denied::new(format!("CONJ00104E Failed to validate claim: {problem}"))
+        })
     }
 
     /// Whether there are claims that need annotations.

@@ -222,6 +222,13 @@ impl JwtConfig {
              for any audience";
             return Err(Denied::new(reason));
         }
+        // Only a claim is relative to the path.
+        let identity_path = match &identity {
+            IdentitySource::Path => None,
+            IdentitySource::Claim(_) | IdentitySource::SpiffeId(_) => {
+                variables.optional("identity-path")?
+            }
+        };
         let rules = ClaimRules::parse(
             variables.optional("enforced-claims")?,
             variables.optional("claim-patterns")?,
@@ -232,7 +239,7 @@ impl JwtConfig {
             issuer,
             audience,
             identity,
-            identity_path: variables.optional("identity-path")?.unwrap_or_default().to_owned(),
+            identity_path: identity_path.unwrap_or_default().to_owned(),
             claim_rules: rules,
             groups_claim: groups::groups_claim(&variables)?,
         })
@@ -395,9 +402,15 @@ impl JwtAuthenticator {
         webservice: &ResourceId,
     ) -> Result<(), StatusError> {
         let service = JwtConfig::read(call, webservice)?;
+        // A login with the host in its path ignores this variable, but Conjur's status does not.
+        Variables::read(call, webservice, &["identity-path"])?.optional("identity-path")?;
+        if let IdentitySource::Claim(claim) = &service.identity {
+            claim.check_spelling().map_err(|problem| invalid_identity_claim(&problem))?;
+        }
+        service.claim_rules.check_spelling()?;
         if let JwtKeys::Fetched(source) = &service.keys {
             let fetched = self.key_cache.check_source(webservice, source).await;
-            fetched.map_err(|reason| Denied::new(format!("CONJ00087E {reason}")))?;
+            fetched.map_err(|reason| unusable_source(source.kind, &source.uri, &reason))?;
         }
         if TokenReviewer::is_enabled(call, webservice)? {
             self.reviewer.check_access(call, webservice).await?;
@@ -464,7 +477,7 @@ fn identity_source(variables: &Variables) -> Result<IdentitySource, Denied> {
         (None, None) => Ok(IdentitySource::Path),
         (Some(text), None) => ClaimPath::parse(text.trim())
             .map(IdentitySource::Claim)
-            .ok_or_else(|| Denied::new("CONJ00117E token-app-property is not a valid claim name")),
+            .ok_or_else(|| invalid_identity_claim("it is not a valid claim name")),
         (None, Some(domain)) => Ok(IdentitySource::SpiffeId(domain.trim().to_owned())),
         (Some(_), Some(_)) => {
             Err(Denied::new("CONJ00117E Set either token-app-property or trust-domain, not both"))
@@ -472,34 +485,64 @@ fn identity_source(variables: &Variables) -> Result<IdentitySource, Denied> {
     }
 }
 
+fn invalid_identity_claim(problem: &str) -> Denied {
+    Denied::new(format!("CONJ00117E Failed to parse 'token-app-property' value. Error: {problem}"))
+}
+
+/// Why no keys come from a URL. The URL is not repeated if it may contain a password.
+fn unusable_source(kind: SourceKind, uri: &str, reason: &dyn std::fmt::Display) -> Denied {
+    let uri = if uri.contains('@') { "[REDACTED]" } else { uri };
+    Denied::new(if kind == SourceKind::OidcProvider {
+        format!(
+            "CONJ00011E Failed to discover Identity Provider (Provider URI: '{uri}'). Reason: {reason}"
+        )
+    } else {
+        format!("CONJ00087E Failed to fetch JWKS from '{uri}'. Reason: {reason}")
+    })
+}
+
+/// The name of the one variable that supplies the keys.
+fn key_source_name(variables: &Variables) -> Result<&'static str, Denied> {
+    let mut filled = KEY_SOURCES.into_iter().filter(|name| variables.non_empty(name).is_some());
+    let problem = match (filled.next(), filled.next()) {
+        (Some(name), None) => return Ok(name),
+        (Some(first), Some(second)) => {
+            format!("{first} and {second} cannot be defined simultaneously")
+        }
+        (None, _) => {
+            for name in KEY_SOURCES {
+                variables.optional(name)?;
+            }
+            "One of the following must be defined: jwks-uri, public-keys, or provider-uri; for \
+             SPIFFE, define bundle-uri"
+                .to_owned()
+        }
+    };
+    Err(Denied::new(format!("CONJ00122E Invalid signing key settings: {problem}")))
+}
+
 /// The one source of keys, and the issuer that follows from the URL of a key set.
 fn read_keys(variables: &Variables) -> Result<(JwtKeys, Option<String>), Denied> {
-    let mut filled = KEY_SOURCES.iter().filter(|name| variables.non_empty(name).is_some());
-    let (Some(name), None) = (filled.next(), filled.next()) else {
-        return Err(Denied::new(
-            "CONJ00122E Exactly one of jwks-uri, provider-uri, public-keys and bundle-uri must have a value",
-        ));
-    };
+    let name = key_source_name(variables)?;
     let value = variables.required(name)?.trim();
     let authorities = variables.optional("ca-cert")?;
-    if *name == "public-keys" {
+    if name == "public-keys" {
         if authorities.is_some() {
             return Err(Denied::new("CONJ00122E ca-cert cannot be used with public-keys"));
         }
         return Ok((JwtKeys::Static(parse_public_keys(value)?), None));
     }
-    let invalid = |name: &str, reason: &dyn std::fmt::Display| {
-        Denied::new(format!("CONJ00079E '{name}' cannot be used: {reason}"))
-    };
-    let target = Target::parse(value).map_err(|error| invalid(name, &error))?;
-    if let Some(pem) = authorities {
-        parse_ca_certs(pem).map_err(|error| invalid("ca-cert", &error))?;
-    }
-    let kind = match *name {
+    let kind = match name {
         "provider-uri" => SourceKind::OidcProvider,
         "bundle-uri" => SourceKind::TrustBundle,
         _ => SourceKind::Jwks,
     };
+    let target = Target::parse(value).map_err(|error| unusable_source(kind, value, &error))?;
+    if let Some(pem) = authorities {
+        parse_ca_certs(pem).map_err(|error| {
+            Denied::new(format!("CONJ00079E 'ca-cert' cannot be used: {error}"))
+        })?;
+    }
     let issuer = (kind == SourceKind::Jwks).then_some(target.host);
     let source =
         KeySource { uri: value.to_owned(), kind, authorities: authorities.map(str::to_owned) };
@@ -509,12 +552,23 @@ fn read_keys(variables: &Variables) -> Result<(JwtKeys, Option<String>), Denied>
 /// The keys in `public-keys`.
 fn parse_public_keys(text: &str) -> Result<KeySet, Denied> {
     let invalid =
-        |reason: &str| Denied::new(format!("CONJ00123E public-keys cannot be used: {reason}"));
+        |reason: &str| Denied::new(format!("CONJ00120E Failed to parse 'public-keys': {reason}"));
     let document: Value =
         serde_json::from_str(text).map_err(|_| invalid("it is not valid JSON"))?;
-    if document.get("type").and_then(Value::as_str) != Some("jwks") {
-        return Err(invalid("its type is not 'jwks'"));
+    let kind = document.get("type").and_then(Value::as_str).unwrap_or_default();
+    let value = &document["value"];
+    let wrong_type =
+        format!("Type '{kind}' is not a valid public-keys type. Valid types are: jwks");
+    let checks = [
+        (kind.is_empty(), "Type can't be blank"),
+        (value.is_null(), "Value can't be blank"),
+        (kind != "jwks", wrong_type.as_str()),
+    ];
+    let problems: Vec<_> =
+        checks.into_iter().filter_map(|(fails, text)| fails.then_some(text)).collect();
+    match problems.as_slice() {
+        [] => KeySet::from_value(value).map_err(invalid),
+        [only] => Err(invalid(only)),
+        [first @ .., last] => Err(invalid(&format!("{}, and {last}", first.join(", ")))),
     }
-    let value = document.get("value").ok_or_else(|| invalid("the 'value' field is missing"))?;
-    KeySet::from_value(value).map_err(invalid)
 }

@@ -114,9 +114,9 @@ async fn create_local_token(
         services.settings().host_token_seconds
     };
     let expires_at = request.exp.unwrap_or(now + i64::from(usual));
-    if !(now + 1..=now + LIFE_MAX).contains(&expires_at) {
+    if !(0..=now + LIFE_MAX).contains(&expires_at) {
         return Err(LocalTokenError::InvalidRequest(format!(
-            "exp must be within {LIFE_MAX} seconds from now"
+            "exp must be a Unix time at most {LIFE_MAX} seconds from now"
         )));
     }
     if let Some(outage) = services.proposer.outage() {

@@ -64,9 +64,10 @@ impl Variables {
         match self.values.get(name) {
             None => Ok(None),
             Some(Some(value)) if !value.trim().is_empty() => Ok(Some(value)),
-            Some(_) => {
-                Err(Denied::new(format!("CONJ00037E Variable '{}/{name}' has no value", self.base)))
-            }
+            Some(_) => Err(Denied::new(format!(
+                "CONJ00037E Missing value for resource: {}/{name}",
+                self.base
+            ))),
         }
     }
 

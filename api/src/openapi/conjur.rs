@@ -457,7 +457,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 Words,
                 "If true, return the body of the policy, which can be loaded into the same branch",
             )
-            .query("depth", Number, "The maximum depth of nested policies, up to 64")
+            .query("depth", Number, "Omit records more than this many path segments below the policy, up to 64")
             .query(
                 "limit",
                 Number,
@@ -706,6 +706,8 @@ pub(super) fn operations() -> Vec<Operation> {
             .errors([403, 404]),
         operation("roles.memberships", "List direct memberships")
             .query("memberships", Flag, "Return the roles granted directly to this role")
+            .query("search", Words, "Search for text in role IDs")
+            .query("kind", Texts, "Filter by role kind")
             .query("count", Flag, COUNT)
             .responds(200, json::<Vec<MembershipDocument>>(), "The memberships")
             .responds(200, json::<Count>(), "The number of items, with `count`")

@@ -40,7 +40,7 @@ impl Protocol for ConjurV2 {
         if says_nothing {
             *response.body_mut() = Body::empty();
         } else {
-            headers.insert(CONTENT_TYPE, routes::v2::media_type(call));
+            headers.insert(CONTENT_TYPE, routes::v2::MEDIA_TYPE);
             let document = Error2 { code: status.as_str().to_owned(), message };
             *response.body_mut() = Body::from(json::to_vec(&document));
         }

@@ -43,6 +43,7 @@ const SCENARIOS: &[&str] = &[
     "credentials",
     "policies",
     "effective_policy",
+    "branches_and_members",
     "accounts",
     "public_keys",
     "roles",

@@ -75,7 +75,8 @@ impl RenderedNode {
     }
 }
 
-/// Renders an existing policy: the statements of the root policy, or a single `!policy`.
+/// Renders an existing policy: the statements of the root policy, or a single `!policy`. The members and permits of the
+/// `!policy` itself are statements of its parent, and are left out.
 ///
 /// # Errors
 /// [`RenderLimitExceeded`] if it exceeds `bounds`.
@@ -84,7 +85,33 @@ pub fn render_policy(
     policy: &ResourceId,
     bounds: RenderLimits,
 ) -> Result<Vec<RenderedNode>, RenderLimitExceeded> {
-    let renderer = Renderer::new(state, policy, BodyExtras::default());
+    render_with(state, policy, RenderOptions::default(), bounds)
+}
+
+/// What a client can choose about a rendered policy.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RenderOptions {
+    /// Leaves out the records that are more than this many path segments below the policy.
+    pub levels: Option<usize>,
+    /// Orders the statements in a `!policy` as Conjur's JSON does, instead of by type.
+    pub has_json_order: bool,
+}
+
+/// As [`render_policy`], with options.
+///
+/// # Errors
+/// [`RenderLimitExceeded`] if the rendered part exceeds `bounds`.
+pub fn render_with(
+    state: &State,
+    policy: &ResourceId,
+    options: RenderOptions,
+    bounds: RenderLimits,
+) -> Result<Vec<RenderedNode>, RenderLimitExceeded> {
+    let mut renderer = Renderer::new(state, policy, BodyExtras::default());
+    renderer.has_json_order = options.has_json_order;
+    if let Some(levels) = options.levels {
+        renderer.keep_levels(levels);
+    }
     renderer.check_limits(bounds)?;
     Ok(match renderer.rendered_policy {
         None => renderer.body(None),
@@ -156,6 +183,7 @@ struct Renderer<'a> {
     /// account, or the rendered policy.
     hidden: Vec<ResourceId>,
     extras: BodyExtras,
+    has_json_order: bool,
 }
 
 /// The rendered kinds, in output order.
@@ -169,6 +197,15 @@ const KINDS: [(ResourceKind, &str); 8] = [
     (ResourceKind::HostFactory, "host-factory"),
     (ResourceKind::Group, "group"),
 ];
+
+/// The place of a statement in Conjur's JSON.
+type JsonRank = (bool, bool, Id);
+
+/// Records are in the order of their IDs, but host factories precede hosts, and users come last.
+fn json_rank(id: &Id) -> JsonRank {
+    let is_early = matches!(id.kind(), ResourceKind::Group | ResourceKind::HostFactory);
+    (id.kind() == ResourceKind::User, !is_early, id.clone())
+}
 
 fn tag(kind: ResourceKind) -> Option<&'static str> {
     if kind == ResourceKind::Folder {
@@ -205,6 +242,7 @@ impl<'a> Renderer<'a> {
             folders: BTreeMap::new(),
             hidden: if top.is_some() { vec![policy.clone()] } else { vec![root, admin] },
             extras,
+            has_json_order: false,
         };
         for (kind, _) in KINDS {
             renderer.collect(kind);
@@ -216,6 +254,18 @@ impl<'a> Renderer<'a> {
             }
         }
         renderer
+    }
+
+    /// Counts as Conjur does: the root policy is at the level of its children, and a user at that of its policy.
+    fn keep_levels(&mut self, levels: usize) {
+        let level = |path: &str| path.matches('/').count();
+        let deepest = self.rendered_policy.map_or(0, level) + levels;
+        for (body, ids) in self.bodies.iter_mut().chain(&mut self.folders) {
+            ids.retain(|id| {
+                let is_user = id.kind() == ResourceKind::User;
+                level(if is_user { body.unwrap_or_default() } else { id.identifier() }) <= deepest
+            });
+        }
     }
 
     /// Adds the records of a kind to their bodies.
@@ -351,16 +401,21 @@ impl<'a> Renderer<'a> {
     /// The statements of a body.
     fn body(&self, parent: Option<&'a str>) -> Vec<RenderedNode> {
         let records = self.bodies.get(&parent).map_or(&[][..], Vec::as_slice);
-        let mut nodes: Vec<RenderedNode> = records.iter().map(|id| self.record(id)).collect();
-        let silent = self.hidden.iter().filter(|_| parent == self.rendered_policy);
+        let mut nodes: Vec<_> = records.iter().map(|id| (json_rank(id), self.record(id))).collect();
+        let has_hidden =
+            parent == self.rendered_policy && (parent.is_none() || self.extras.is_editable);
+        let silent = self.hidden.iter().filter(|_| has_hidden);
         let mut about: Vec<&ResourceId> = silent.chain(records.iter().copied()).collect();
         about.extend(self.folders.get(&parent).into_iter().flatten().copied());
         about.sort_unstable();
         nodes.extend(about.iter().filter_map(|id| self.grant(id)));
         for id in about {
-            self.permits(id, parent, &mut nodes);
+            nodes.extend(self.permits(id, parent).into_iter().map(|node| (json_rank(id), node)));
         }
-        nodes
+        if self.has_json_order && parent.is_some() {
+            nodes.sort_by(|a, b| a.0.cmp(&b.0));
+        }
+        nodes.into_iter().map(|(_, node)| node).collect()
     }
 
     fn record(&self, id: &ResourceId) -> RenderedNode {
@@ -456,21 +511,21 @@ impl<'a> Renderer<'a> {
     }
 
     /// The `!grant` for a role's members, except its owner and host factories that list it as a
-    /// layer.
-    fn grant(&self, role: &RoleId) -> Option<RenderedNode> {
+    /// layer. It has the rank of its first member.
+    fn grant(&self, role: &RoleId) -> Option<(JsonRank, RenderedNode)> {
         if !role.kind().is_role() {
             return None;
         }
-        let members: Vec<RenderedNode> = self
-            .state
-            .members(role)
+        let mut members = self.state.members(role);
+        members.retain(|(key, row)| {
+            let by_layers = key.member.kind() == ResourceKind::HostFactory
+                && !row.admin_option
+                && self.layers(&key.member).iter().any(|(layer, _)| layer == role);
+            !key.ownership && !by_layers
+        });
+        let rank = members.iter().map(|(key, _)| json_rank(&key.member)).min()?;
+        let members: Vec<RenderedNode> = members
             .into_iter()
-            .filter(|(key, row)| {
-                let by_layers = key.member.kind() == ResourceKind::HostFactory
-                    && !row.admin_option
-                    && self.layers(&key.member).iter().any(|(layer, _)| layer == role);
-                !key.ownership && !by_layers
-            })
             .map(|(key, row)| {
                 let member = self.absolute_reference(&key.member);
                 if !row.admin_option {
@@ -481,23 +536,16 @@ impl<'a> Renderer<'a> {
                 RenderedNode::tagged("member", RenderedNode::Fields(fields))
             })
             .collect();
-        if members.is_empty() {
-            return None;
-        }
         let fields = vec![
             ("role".into(), self.local_reference(role)),
             ("members".into(), RenderedNode::List(members)),
         ];
-        Some(RenderedNode::tagged("grant", RenderedNode::Fields(fields)))
+        Some((rank, RenderedNode::tagged("grant", RenderedNode::Fields(fields))))
     }
 
     /// The `!permit` statements of a resource, one for each role.
-    fn permits(
-        &self,
-        resource: &ResourceId,
-        parent: Option<&'a str>,
-        nodes: &mut Vec<RenderedNode>,
-    ) {
+    fn permits(&self, resource: &ResourceId, parent: Option<&'a str>) -> Vec<RenderedNode> {
+        let mut nodes = Vec::new();
         let mut privileges: BTreeMap<RoleId, Vec<String>> = BTreeMap::new();
         for (key, _) in self.state.permissions(resource) {
             privileges.entry(key.role).or_default().push(key.privilege);
@@ -517,6 +565,7 @@ impl<'a> Renderer<'a> {
             ];
             nodes.push(RenderedNode::tagged("permit", RenderedNode::Fields(fields)));
         }
+        nodes
     }
 
     /// A reference to a record from its own body. The rendered policy needs no id there.

@@ -18,6 +18,11 @@ use super::{cidr, limits};
 /// The annotation with the lifetime of a value in seconds.
 pub(super) const TTL_ANNOTATION: &str = annotation::DYNAMIC_TTL;
 
+/// The kinds that `!resource` can declare. A role needs its own tag, and a public key belongs to the declaration of its
+/// user, because any branch could otherwise add a key for that user.
+const GENERIC_KINDS: [ResourceKind; 3] =
+    [ResourceKind::Configuration, ResourceKind::Variable, ResourceKind::Webservice];
+
 /// The type of a node, given by its tag or by the attribute that contains it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeType {
@@ -675,6 +680,17 @@ impl<'r, 't> StatementReader<'r, 't> {
                 let name = Reference { node, location, kind, id: draft.id, account: draft.account };
                 if form == NodeType::Role {
                     ParsedNode::Role(name)
+                } else if GENERIC_KINDS.contains(&kind) {
+                    ParsedNode::Statement(Statement::Record(Box::new(RecordStatement {
+                        name,
+                        owner: draft.owner,
+                        annotations: draft.annotations,
+                        ttl_is_number: draft.ttl_is_number,
+                        restricted_to: Vec::new(),
+                        public_keys: Vec::new(),
+                        layers: Vec::new(),
+                        body: Vec::new(),
+                    })))
                 } else {
                     ParsedNode::Resource(name)
                 }

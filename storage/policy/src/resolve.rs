@@ -45,11 +45,16 @@ pub(super) struct DesiredRecord {
 }
 
 impl DesiredRecord {
-    /// Whether it sets `restricted_to` of the built-in `admin`, the only role that owns itself.
+    /// Whether it sets `restricted_to` of the built-in `admin`, which owns itself.
     pub(super) fn restricts_admin(&self) -> bool {
         !self.restricted_to.is_empty()
             && self.owner == self.id
             && self.id == admin_role(self.id.account())
+    }
+
+    /// Whether it is meant to own itself, and not merely has the ID of its default owner.
+    fn owns_itself(&self) -> bool {
+        self.restricts_admin() || (self.owner == self.id && self.owner_location != self.location)
     }
 
     /// The value of an annotation.
@@ -319,7 +324,7 @@ impl Resolver<'_> {
                 *value = normalize_path(&format!("{path}/{value}"), location)?;
             }
         }
-        let layers = self.ids(&record.layers, scope, ReferenceScope::InsidePolicy)?;
+        let layers = self.layers(&record.layers, scope)?;
         self.count_all(layers.len(), location)?;
         for (layer, layer_location) in &layers {
             let key = self.membership_key(layer, &id, *layer_location)?;
@@ -365,6 +370,24 @@ impl Resolver<'_> {
             self.statements(record.body, &inner)?;
         }
         Ok(())
+    }
+
+    /// The layers of a host factory. As in Conjur, a path with `..` is looked up as it is written, and never found.
+    fn layers(
+        &mut self,
+        names: &[Reference],
+        scope: &Scope,
+    ) -> Result<Vec<(Id, SourceLocation)>, PolicyError> {
+        match self.ids(names, scope, ReferenceScope::InsidePolicy) {
+            Err(PolicyError::Resolve {
+                rejection: ResolveRejection::InvalidRelative(path),
+                location: Some(location),
+            }) => {
+                let id = self.new_id(ResourceKind::Layer, &path, location)?;
+                Err(PolicyError::NotFound { id, location: Some(location) })
+            }
+            layers => layers,
+        }
     }
 
     fn add_record(&mut self, record: DesiredRecord) -> Result<(), PolicyError> {
@@ -634,7 +657,10 @@ fn sort_by_dependency(desired: &mut DesiredState) -> Result<(), PolicyError> {
         while let Some((index, followed)) = path.last_mut() {
             let record = &records[*index];
             let reference = match *followed {
-                0 if record.restricts_admin() => None,
+                0 if record.owns_itself() => {
+                    *followed += 1;
+                    continue;
+                }
                 0 => Some(&record.owner),
                 n => record.layers.get(n - 1).map(|(layer, _)| layer),
             };

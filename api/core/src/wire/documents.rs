@@ -364,6 +364,11 @@ pub struct MembershipDocument {
 }
 
 impl MembershipDocument {
+    /// The role that is granted.
+    pub fn role(&self) -> &RoleId {
+        &self.role
+    }
+
     /// The member.
     pub fn member(&self) -> &RoleId {
         &self.member

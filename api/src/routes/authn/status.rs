@@ -109,23 +109,27 @@ fn check_authenticator(
         return wrong(StatusCode::NOT_FOUND, class, unsupported);
     }
     let account = call.account()?.clone();
-    let not_found = StatusError {
+    let not_found = |name: &str| StatusError {
         status: StatusCode::NOT_FOUND,
         class: "Authentication::Security::WebserviceNotFound",
         message: format!("CONJ00005E Webservice '{name}' not found"),
     };
     let Some(webservice) = webservice(&account, authenticator, service) else {
-        return Ok(Err(not_found));
+        return Ok(Err(not_found(&name)));
     };
     let status_name = format!("{}/status", webservice.identifier());
     let Ok(status) = Id::new(account, ResourceKind::Webservice, &status_name) else {
-        return Ok(Err(not_found));
+        return Ok(Err(not_found(&name)));
     };
     let is_default = authenticator == DEFAULT && service.is_none();
     let allows_disabled = call.query.is_true("allow_disabled");
     let found = call.with_view(|view, caller| {
         let state = view.state;
         let may = |privilege, id| rbac::is_allowed(state, caller.as_subject(), privilege, id);
+        let is_own = caller.role.account() == status.account();
+        if is_own && !is_default && !allows_disabled && state.resource(&status).is_none() {
+            return Ok(Err(not_found(&format!("{name}/status"))));
+        }
         // A role that may enable an authenticator may also test it first.
         if !(may("read", &status) || allows_disabled && may("update", &webservice)) {
             return Ok(Err(StatusError {
@@ -133,7 +137,7 @@ fn check_authenticator(
                 class: "Authentication::Security::RoleNotAuthorizedOnResource",
                 message: format!(
                     "CONJ00006E '{}' does not have 'read' privilege on {status}",
-                    caller.role
+                    caller.role.to_login()
                 ),
             }));
         }
@@ -142,7 +146,7 @@ fn check_authenticator(
             return Ok(Ok(()));
         }
         if state.resource(&webservice).is_none() {
-            return Ok(Err(not_found));
+            return Ok(Err(not_found(&name)));
         }
         if !allows_disabled && !logins.is_enabled(state, &webservice) {
             return Ok(Err(StatusError {

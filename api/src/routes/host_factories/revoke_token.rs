@@ -31,6 +31,9 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
         .check_write(|view, caller| {
             let known = view.state.host_factory_token(&digest);
             let known = known.filter(|known| known.expires_at > now).ok_or_else(missing)?;
+            if !rbac::is_visible(view.state, caller.as_subject(), &known.factory) {
+                return Err(missing());
+            }
             let may = rbac::is_allowed(view.state, caller.as_subject(), "update", &known.factory);
             if may {
                 Ok((caller.role.clone(), known.factory.clone()))

@@ -4,13 +4,12 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::access::rbac;
 use conclave_domain::model::event::Event;
 use conclave_domain::rules::lease::is_dynamic;
 use http::StatusCode;
 
 use super::{
-    FORBIDDEN, add_audit_event, aws_issuer, issuer_key_in_path, issuer_policy, not_found,
+    add_audit_event, aws_issuer, issuer_key_in_path, issuer_policy, not_found, require_update,
     variables_of_issuer,
 };
 use crate::routes::v2::{PlannedChange, plan_and_commit};
@@ -23,9 +22,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let own = issuer_policy(&key.account, Some(&key.issuer))?;
     plan_and_commit(call, &key.account.clone(), &[0; 32], |view, caller| {
         let state = view.state;
-        if !rbac::is_allowed(state, caller.as_subject(), "update", &base) {
-            return Err(FORBIDDEN);
-        }
+        require_update(state, caller.as_subject(), &base, &key)?;
         if aws_issuer(state, &key).is_none() {
             return Err(not_found(&key));
         }

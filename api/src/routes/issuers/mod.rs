@@ -17,6 +17,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_api_core::wire::time;
 use conclave_api_types::issuers;
+use conclave_domain::access::rbac::{self, Subject};
 use conclave_domain::model::issuer::ISSUERS_POLICY;
 use conclave_domain::model::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
@@ -94,6 +95,22 @@ fn bad_request(message: impl Into<String>) -> ApiError {
 
 /// 403 without a body.
 const FORBIDDEN: ApiError = ApiError::Empty(StatusCode::FORBIDDEN);
+
+/// Requires `update` on the base policy. A caller who cannot see that policy finds no issuer.
+fn require_update(
+    state: &State,
+    caller: Subject<'_>,
+    base: &ResourceId,
+    key: &IssuerKey,
+) -> Result<(), ApiError> {
+    if rbac::is_allowed(state, caller, "update", base) {
+        Ok(())
+    } else if rbac::is_visible(state, caller, base) {
+        Err(FORBIDDEN)
+    } else {
+        Err(not_found(key))
+    }
+}
 
 /// Adds the audit event.
 fn add_audit_event(

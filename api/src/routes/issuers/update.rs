@@ -3,13 +3,12 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::access::rbac;
 use conclave_domain::model::event::Event;
 
 use super::body::read_issuer_request;
 use super::{
-    FORBIDDEN, add_audit_event, aws_issuer, bad_request, document, issuer_key_in_path,
-    issuer_policy, not_found, seal_credentials,
+    add_audit_event, aws_issuer, bad_request, document, issuer_key_in_path, issuer_policy,
+    not_found, require_update, seal_credentials,
 };
 use crate::routes::v2::{PlannedChange, plan_and_commit};
 
@@ -17,11 +16,8 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let key = issuer_key_in_path(call)?;
     add_audit_event(call, "update", &key, "updated", "update");
     let base = issuer_policy(&key.account, None)?;
-    call.check_write(|view, caller| {
-        let may = rbac::is_allowed(view.state, caller.as_subject(), "update", &base);
-        if may { Ok(()) } else { Err(FORBIDDEN) }
-    })
-    .await?;
+    call.check_write(|view, caller| require_update(view.state, caller.as_subject(), &base, &key))
+        .await?;
     let (request, digest) = read_issuer_request(call, &["max_ttl", "data"]).await?;
     let cipher = call.services.cipher()?;
     let sealed = match request.data {
@@ -32,9 +28,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         }
     };
     plan_and_commit(call, &key.account.clone(), &digest, |view, caller| {
-        if !rbac::is_allowed(view.state, caller.as_subject(), "update", &base) {
-            return Err(FORBIDDEN);
-        }
+        require_update(view.state, caller.as_subject(), &base, &key)?;
         let before = aws_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
         let max_ttl = request.max_ttl.unwrap_or(before.max_ttl);
         if max_ttl < before.max_ttl {

@@ -7,7 +7,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_domain::access::rbac;
-use conclave_policy::effective::{RenderLimits, RenderedNode, render_policy, to_yaml};
+use conclave_policy::effective::{RenderLimits, RenderOptions, RenderedNode, render_with, to_yaml};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::ser::{Serialize, Serializer};
@@ -52,8 +52,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         if query.is_true("editable") {
             return editable::render(view, &*cipher?, caller.as_subject(), &target, bounds);
         }
-        render_policy(state, &target, bounds)
-            .map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
+        // Only a client that asks for a part of the policy gets one; the server's own limit is an error.
+        let levels = query.has("depth").then_some(bounds.depth);
+        let options = RenderOptions { levels, has_json_order: wants_json };
+        let nodes =
+            render_with(state, &target, options, RenderLimits { depth: most.depth, ..bounds });
+        nodes.map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
     });
     let nodes = nodes.await?;
     Ok(if wants_json {

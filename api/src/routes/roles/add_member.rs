@@ -21,9 +21,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (caller, present) = call
         .check_write(|view, caller| {
             authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            let policy = rbac::governing_policy(view.state, &role);
-            let policy = policy.ok_or_else(|| ApiError::not_found(&role))?;
-            if !rbac::is_allowed(view.state, caller.as_subject(), "create", &policy) {
+            if !rbac::may_change_members(view.state, caller.as_subject(), "create", &role) {
                 return Err(ApiError::FORBIDDEN);
             }
             if view.state.role(&member).is_none() {

@@ -6,9 +6,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::documents;
 use conclave_api_types::resources::Count;
-use conclave_domain::types::id::ResourceKind;
 
-use super::add_audit_event;
+use super::{add_audit_event, search_filter};
 
 /// The default limit if there is an offset.
 const LIMIT_WITH_OFFSET: usize = 10;
@@ -23,20 +22,16 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     };
     let (limit, offset) = (number("limit")?, number("offset")?);
     let limit = limit.or(offset.map(|_| LIMIT_WITH_OFFSET)).unwrap_or(usize::MAX);
-    let kinds: Vec<String> = call.query.values("kind").map(str::to_owned).collect();
-    let search = call.query.non_blank("search").map(str::to_lowercase);
+    let matches = search_filter(call);
     let mut rows = call.with_view(|view, caller| {
         authorize::require_visible(view.state, caller.as_subject(), &role)?;
         Ok(documents::members(view.state, &role))
     })?;
-    rows.retain(|row| {
-        let of_kind = |kind: &String| kind.parse::<ResourceKind>() == Ok(row.member().kind());
-        let found = |search: &String| row.member().identifier().to_lowercase().contains(search);
-        (kinds.is_empty() || kinds.iter().any(of_kind)) && search.as_ref().is_none_or(found)
-    });
-    let rows = rows.into_iter().skip(offset.unwrap_or(0)).take(limit);
+    rows.retain(|row| matches(row.member()));
+    // Unlike that of resources, Conjur's count of members ignores the page.
     if call.query.has("count") {
-        return Ok(ApiResponse::json(&Count { count: rows.count() }));
+        return Ok(ApiResponse::json(&Count { count: rows.len() }));
     }
+    let rows = rows.into_iter().skip(offset.unwrap_or(0)).take(limit);
     Ok(ApiResponse::json(&rows.collect::<Vec<_>>()))
 }

@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::types::id::{Id, RoleId};
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 
 use crate::routes::resources::list::{format_parameters, recorded_parameters};
 
@@ -54,6 +54,17 @@ pub(super) fn role_filter(call: &RequestContext, role: &RoleId) -> Option<HashSe
     let texts = call.query.values("filter");
     has_filter
         .then(|| texts.filter_map(|text| Id::parse(text, Some(role.account())).ok()).collect())
+}
+
+/// Whether a role in a list matches the parameters `kind` and `search`.
+pub(super) fn search_filter(call: &RequestContext) -> impl Fn(&RoleId) -> bool + use<> {
+    let kinds: Vec<_> =
+        call.query.values("kind").map(|kind| kind.parse::<ResourceKind>()).collect();
+    let search = call.query.non_blank("search").map(str::to_lowercase);
+    move |role| {
+        let found = |search: &String| role.identifier().to_lowercase().contains(search);
+        (kinds.is_empty() || kinds.contains(&Ok(role.kind()))) && search.as_ref().is_none_or(found)
+    }
 }
 
 /// The role in the parameter `member`.

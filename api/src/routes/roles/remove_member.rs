@@ -18,9 +18,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     let caller = call
         .check_write(|view, caller| {
             authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            let policy = rbac::governing_policy(view.state, &role);
-            let policy = policy.ok_or_else(|| ApiError::not_found(&role))?;
-            if !rbac::is_allowed(view.state, caller.as_subject(), "update", &policy) {
+            if !rbac::may_change_members(view.state, caller.as_subject(), "update", &role) {
                 return Err(ApiError::FORBIDDEN);
             }
             let key =

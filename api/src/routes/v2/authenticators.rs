@@ -31,8 +31,6 @@ use super::{
     start_audited, string_field, unexpected, unprocessable,
 };
 
-const EMPTY: &str = "Request body is empty";
-const MALFORMED: &str = "Request JSON is malformed";
 const NAME_BYTES_MAX: usize = 60;
 /// Kinds of roles that can own an authenticator.
 const OWNERS: &[ResourceKind] = &[ResourceKind::User, ResourceKind::Host, ResourceKind::Group];
@@ -117,11 +115,7 @@ pub(crate) async fn list(
             .collect();
         Ok((documents?, found.len()))
     })?;
-    Ok(secret_response(
-        call,
-        StatusCode::OK,
-        &AuthenticatorList { authenticators: documents, count },
-    ))
+    Ok(secret_response(StatusCode::OK, &AuthenticatorList { authenticators: documents, count }))
 }
 
 pub(crate) async fn show(
@@ -131,7 +125,7 @@ pub(crate) async fn show(
     start_audited(call, "authenticators", "get", "retrieved", "authenticator")?;
     let named = NamedAuthenticator::from_path(call)?;
     let document = visible_document(call, authenticators, &named)?;
-    Ok(secret_response(call, StatusCode::OK, &document))
+    Ok(secret_response(StatusCode::OK, &document))
 }
 
 pub(crate) async fn update(
@@ -140,7 +134,7 @@ pub(crate) async fn update(
 ) -> Result<ApiResponse, ApiError> {
     start_audited(call, "authenticators", "enable", "updated", "authenticator")?;
     let named = NamedAuthenticator::from_path(call)?;
-    let (object, digest) = read_json_object(call, EMPTY, MALFORMED).await?;
+    let (object, digest) = read_json_object(call, invalid_body).await?;
     let enabled = match object.get("enabled") {
         None => return Err(unprocessable("Missing required parameter: enabled")),
         Some(Value::Bool(enabled)) => *enabled,
@@ -158,7 +152,7 @@ pub(crate) async fn update(
     })
     .await?;
     let document = visible_document(call, authenticators, &named)?;
-    Ok(secret_response(call, StatusCode::OK, &document))
+    Ok(secret_response(StatusCode::OK, &document))
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -188,7 +182,7 @@ pub(crate) async fn create(
 ) -> Result<ApiResponse, ApiError> {
     start_audited(call, "authenticators", "create", "created", "authenticator")?;
     let account = call.account()?.clone();
-    let (mut object, digest) = read_json_object(call, EMPTY, MALFORMED).await?;
+    let (mut object, digest) = read_json_object(call, invalid_body).await?;
     let request = CreateAuthenticatorRequest::parse(&object, &account);
     object.values_mut().for_each(zeroize_strings);
     let request = request?;
@@ -222,7 +216,12 @@ pub(crate) async fn create(
     })
     .await?;
     let document = visible_document(call, authenticators, &request.named)?;
-    Ok(secret_response(call, StatusCode::CREATED, &document))
+    Ok(secret_response(StatusCode::CREATED, &document))
+}
+
+/// The body can contain secrets, so it is not quoted.
+fn invalid_body(rest: &[u8]) -> String {
+    if rest.is_empty() { "Request body is empty" } else { "Request JSON is malformed" }.to_owned()
 }
 
 fn parse_type(name: &str) -> Result<&'static AuthenticatorType, ApiError> {
@@ -454,7 +453,7 @@ impl CreateAuthenticatorRequest {
             (below(ResourceKind::Group, "operators")?, below(ResourceKind::Group, "apps")?);
         let status = below(ResourceKind::Webservice, "status")?;
         // The authenticator's owner is the owner of its webservice.
-        add(webservice, owner);
+        add(webservice, self.owner.as_ref().unwrap_or(policy));
         for resource in [&operators, &apps, &status] {
             add(resource, policy);
         }

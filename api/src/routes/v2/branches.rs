@@ -19,8 +19,8 @@ use serde_json::{Map, Value, json};
 
 use super::{
     PlannedChange, has_only_characters, is_role_visible, names, parse_owner, parse_page,
-    plan_and_commit, read_json_object, record_not_found, reject_unknown_names, require_fields,
-    response, start_audited, string_field, unprocessable,
+    plan_and_commit, read_fields, record_not_found, reject_unknown_names, require_fields, response,
+    start_audited, string_field, unprocessable,
 };
 
 const NAME_BYTES_MAX: usize = 60;
@@ -84,7 +84,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     check_identifier(&identifier)?;
     let policy = Id::new(account.clone(), ResourceKind::Policy, &identifier)
         .map_err(|_too_long| unprocessable(format!("Name Wrong name '{name}'")))?;
-    let owner = parse_owner(&object, &account, OWNERS)?;
+    let owner = branch_owner(&object, &account)?;
     let annotations = annotations(&object)?;
     describe_audit_event(call, &identifier, &object);
     plan_and_commit(call, &account, &digest, |view, caller| {
@@ -112,7 +112,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let created = call.with_view(|view, _| {
         document(view.state, &policy).ok_or_else(|| branch_not_found(&policy))
     })?;
-    Ok(response(call, StatusCode::CREATED, &created))
+    Ok(response(StatusCode::CREATED, &created))
 }
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -126,33 +126,34 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let policies = state.resources(Some(&account), Some(ResourceKind::Policy));
         let mut ids: Vec<&ResourceId> = policies
             .map(|(id, _)| id)
-            .filter(|id| !is_root(id) && rbac::is_visible(state, caller.as_subject(), id))
+            .filter(|id| !is_root(id) && has_parent(state, id))
+            .filter(|id| rbac::is_allowed(state, caller.as_subject(), "read", id))
             .collect();
         ids.sort_by_cached_key(|id| collation_key(id.identifier()));
         let found = ids.iter().skip(offset).take(limit);
         let branches: Vec<_> = found.filter_map(|id| document(state, id)).collect();
         Ok((branches, ids.len()))
     })?;
-    Ok(response(call, StatusCode::OK, &json!({"branches": branches, "count": count})))
+    Ok(response(StatusCode::OK, &json!({"branches": branches, "count": count})))
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     start_audited(call, "branch", "get", "retrieved", "branch")?;
     let policy = branch_in_path(call)?;
     let found = call.with_view(|view, caller| {
-        let visible = rbac::is_visible(view.state, caller.as_subject(), &policy);
-        let found = document(view.state, &policy).filter(|_| visible);
+        let may_read = rbac::is_allowed(view.state, caller.as_subject(), "read", &policy);
+        let found = document(view.state, &policy).filter(|_| may_read);
         found.ok_or_else(|| branch_not_found(&policy))
     })?;
-    Ok(response(call, StatusCode::OK, &found))
+    Ok(response(StatusCode::OK, &found))
 }
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     start_audited(call, "branch", "update", "updated", "branch")?;
-    let policy = branch_in_path(call)?;
+    let policy = changeable_branch(call)?;
     let account = policy.account().clone();
     let (object, digest) = read_body(call, &["owner", "annotations"]).await?;
-    let owner = parse_owner(&object, &account, OWNERS)?;
+    let owner = branch_owner(&object, &account)?;
     let annotations = annotations(&object)?;
     describe_audit_event(call, policy.identifier(), &object);
     plan_and_commit(call, &account, &digest, |view, caller| {
@@ -178,12 +179,12 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let updated = call.with_view(|view, _| {
         document(view.state, &policy).ok_or_else(|| branch_not_found(&policy))
     })?;
-    Ok(response(call, StatusCode::OK, &updated))
+    Ok(response(StatusCode::OK, &updated))
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     start_audited(call, "branch", "delete", "deleted", "branch")?;
-    let policy = branch_in_path(call)?;
+    let policy = changeable_branch(call)?;
     let account = policy.account().clone();
     let prefix = format!("{}/", policy.identifier());
     let deletion = plan_and_commit(call, &account, &[0; 32], |view, caller| {
@@ -204,28 +205,53 @@ async fn read_body(
     call: &mut RequestContext,
     known: &[&str],
 ) -> Result<(Map<String, Value>, [u8; 32]), ApiError> {
-    let (object, digest) =
-        read_json_object(call, "Empty request body", "Invalid JSON body: it must be an object")
-            .await?;
+    let (object, digest) = read_fields(call).await?;
     let query = call.query.clone();
     let sent = names(&object).chain(query.iter().map(|(name, _)| name));
     reject_unknown_names(sent, known, unexpected)?;
     Ok((object, digest))
 }
 
+/// The owner in a body. An SDK that serializes an unset owner sends empty strings, and gets Conjur's error for them.
+fn branch_owner(
+    object: &Map<String, Value>,
+    account: &AccountName,
+) -> Result<Option<RoleId>, ApiError> {
+    let is_empty = |field: &str| object.get("owner").is_some_and(|owner| owner[field] == "");
+    let kind = "Kind can't be blank, Kind '' is not a valid owner kind";
+    let id = "Id can't be blank, Id Wrong path '', and Id is too short (minimum is 1 character)";
+    match (is_empty("kind"), is_empty("id")) {
+        (true, true) => Err(unprocessable(format!("{kind}, {id}"))),
+        (true, false) => Err(unprocessable(kind)),
+        (false, true) => Err(unprocessable(id)),
+        (false, false) => parse_owner(object, account, OWNERS),
+    }
+}
+
 fn unexpected(names: &str) -> String {
     format!("Unexpected parameters: {names}")
 }
 
-/// The branch in the path; never the root.
+/// Whether a branch has a place in the tree that a client builds from the list.
+fn has_parent(state: &State, policy: &ResourceId) -> bool {
+    policy.identifier().rsplit_once('/').is_none_or(|(parent, _)| {
+        let parent = Id::new(policy.account().clone(), ResourceKind::Policy, parent);
+        parent.is_ok_and(|parent| state.resource(&parent).is_some())
+    })
+}
+
+/// The branch in the path, unless it is the root, which is part of its account.
+fn changeable_branch(call: &RequestContext) -> Result<ResourceId, ApiError> {
+    let policy = branch_in_path(call)?;
+    if is_root(&policy) { Err(branch_not_found(&policy)) } else { Ok(policy) }
+}
+
 fn branch_in_path(call: &RequestContext) -> Result<ResourceId, ApiError> {
     let account = call.account()?;
     let identifier = call.params.identifier.as_deref().unwrap_or_default();
     let identifier = identifier.strip_prefix('/').unwrap_or(identifier);
-    let none = || record_not_found("branch", account, identifier);
-    let policy =
-        Id::new(account.clone(), ResourceKind::Policy, identifier).map_err(|_bad| none())?;
-    if is_root(&policy) { Err(none()) } else { Ok(policy) }
+    Id::new(account.clone(), ResourceKind::Policy, identifier)
+        .map_err(|_bad| record_not_found("branch", account, identifier))
 }
 
 /// The policy of a parent path.

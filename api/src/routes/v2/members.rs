@@ -12,7 +12,7 @@ use http::StatusCode;
 
 use super::branches::branch_not_found;
 use super::{
-    PlannedChange, invalid_parameter, is_role_visible, names, plan_and_commit, read_json_object,
+    PlannedChange, invalid_parameter, is_role_visible, names, plan_and_commit, read_fields,
     record_not_found, reject_unknown_names, require_fields, response, start_audited, string_field,
     unexpected, unprocessable,
 };
@@ -25,8 +25,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let account = call.account()?.clone();
     let tail = call.params.identifier.clone().unwrap_or_default();
     let group = group(&account, tail.strip_suffix("/members").ok_or(ApiError::NOT_FOUND)?)?;
-    let (object, digest) =
-        read_json_object(call, "Request body is empty", "Request JSON is malformed").await?;
+    let (object, digest) = read_fields(call).await?;
     reject_unknown_names(names(&object), &["kind", "id"], unexpected)?;
     require_fields(&object, &["kind", "id"])?;
     let kind = string_field(&object, "kind")?.unwrap_or_default();
@@ -64,7 +63,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Ok(PlannedChange::new("create", &branch, vec![added]))
     })
     .await?;
-    Ok(response(call, StatusCode::CREATED, &Member { id: named.to_owned(), kind: kind.to_owned() }))
+    Ok(response(StatusCode::CREATED, &Member { id: named.to_owned(), kind: kind.to_owned() }))
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -35,6 +35,8 @@ use serde_json::{Map, Value};
 use crate::policy_load::attempts::attempts;
 use crate::policy_load::plan::check_group_depth;
 
+/// The media type of all documents. `Accept` is not echoed as in Conjur: it can be a list, or invalid.
+pub(crate) const MEDIA_TYPE: HeaderValue = HeaderValue::from_static(V2_MEDIA_TYPE);
 /// Largest limit, and largest offset, of a list.
 const PAGE_MAX: usize = 1000;
 /// Largest body.
@@ -71,26 +73,18 @@ pub(super) fn start_audited(
     }
 }
 
-/// A response in the requested media type.
-pub(super) fn response(
-    call: &RequestContext,
-    status: StatusCode,
-    document: &impl Serialize,
-) -> ApiResponse {
+/// A response with a document.
+pub(super) fn response(status: StatusCode, document: &impl Serialize) -> ApiResponse {
     let mut answer = ApiResponse::json(document).status(status);
-    answer.content_type = Some(media_type(call));
+    answer.content_type = Some(MEDIA_TYPE);
     answer
 }
 
 /// As [`response`], for a document with secrets: zeroized after sending.
-pub(super) fn secret_response(
-    call: &RequestContext,
-    status: StatusCode,
-    document: &impl Serialize,
-) -> ApiResponse {
+pub(super) fn secret_response(status: StatusCode, document: &impl Serialize) -> ApiResponse {
     let mut answer =
         ApiResponse::json_bytes(into_wiped_bytes(json::to_zeroizing_vec(document))).status(status);
-    answer.content_type = Some(media_type(call));
+    answer.content_type = Some(MEDIA_TYPE);
     answer
 }
 
@@ -99,12 +93,6 @@ fn accepts_v2(call: &RequestContext) -> bool {
     let named =
         |accept: &HeaderValue| accept.to_str().is_ok_and(|accept| accept.contains(V2_MEDIA_TYPE));
     call.headers.get_all(ACCEPT).iter().any(named)
-}
-
-/// The v2 media type if the client asked for it. `Accept` itself is not echoed: it can be a list,
-/// or invalid.
-pub(crate) fn media_type(call: &RequestContext) -> HeaderValue {
-    HeaderValue::from_static(if accepts_v2(call) { V2_MEDIA_TYPE } else { "application/json" })
 }
 
 /// 422 with a message.
@@ -124,21 +112,42 @@ pub(super) fn record_not_found(kind: &str, account: &AccountName, identifier: &s
     ApiError::V2(StatusCode::NOT_FOUND, record_missing(kind, account.as_str(), identifier))
 }
 
-/// The body as a JSON object, and its digest.
+/// The body as a JSON object, and its digest. `refusal` words the error for any other body, from the text at which
+/// parsing stopped.
 pub(super) async fn read_json_object(
     call: &mut RequestContext,
-    empty: &str,
-    malformed: &str,
+    refusal: fn(&[u8]) -> String,
 ) -> Result<(Map<String, Value>, [u8; 32]), ApiError> {
-    let bad = |text: &str| ApiError::V2(StatusCode::BAD_REQUEST, text.to_owned());
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    if body.iter().all(u8::is_ascii_whitespace) {
-        return Err(bad(empty));
+    let unparsed = match serde_json::from_slice(&body) {
+        Ok(Value::Object(object)) => return Ok((object, sha256(&body))),
+        Err(error) if !error.is_eof() => {
+            let lines = body.split_inclusive(|byte| *byte == b'\n');
+            let before: usize = lines.take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
+            (before + error.column()).saturating_sub(1)
+        }
+        Ok(_) | Err(_) => 0,
+    };
+    let rest = body.get(unparsed..).unwrap_or_default().trim_ascii();
+    Err(ApiError::V2(StatusCode::BAD_REQUEST, refusal(rest)))
+}
+
+/// Most characters of an invalid body that an error repeats.
+const UNPARSED_CHARS_MAX: usize = 64;
+
+/// The body of a route that accepts no secrets, so that an error can quote it. It must have a field.
+pub(super) async fn read_fields(
+    call: &mut RequestContext,
+) -> Result<(Map<String, Value>, [u8; 32]), ApiError> {
+    let refusal = |rest: &[u8]| {
+        let rest: String = String::from_utf8_lossy(rest).chars().take(UNPARSED_CHARS_MAX).collect();
+        format!("Invalid JSON body: unexpected token at '{rest}'")
+    };
+    let (object, digest) = read_json_object(call, refusal).await?;
+    if object.is_empty() {
+        return Err(ApiError::V2(StatusCode::BAD_REQUEST, "Empty request body".to_owned()));
     }
-    match serde_json::from_slice(&body) {
-        Ok(Value::Object(object)) => Ok((object, sha256(&body))),
-        Ok(_) | Err(_) => Err(bad(malformed)),
-    }
+    Ok((object, digest))
 }
 
 /// Most characters of unknown names that an error repeats.
@@ -197,15 +206,17 @@ pub(super) fn require_fields(object: &Map<String, Value>, needed: &[&str]) -> Re
 
 /// The offset and limit of a list.
 pub(super) fn parse_page(call: &RequestContext) -> Result<(usize, usize), ApiError> {
-    let number = |name: &str, default| match call.query.value(name) {
-        None => Ok(default),
-        Some(text) => {
-            text.trim().parse().ok().filter(|number| *number <= PAGE_MAX).ok_or_else(|| {
-                unprocessable(format!("The {name} parameter must be a number from 0 to {PAGE_MAX}"))
-            })
-        }
+    let number = |name: &str, label: &str, default| {
+        let Some(text) = call.query.value(name) else { return Ok(default) };
+        let problem = match text.trim().parse::<i64>().map(usize::try_from) {
+            Ok(Ok(number)) if number <= PAGE_MAX => return Ok(number),
+            Ok(Ok(_)) => format!("less than or equal to {PAGE_MAX}"),
+            Ok(Err(_)) => "greater than or equal to 0".to_owned(),
+            Err(_) => format!("a number from 0 to {PAGE_MAX}"),
+        };
+        Err(unprocessable(format!("{label} must be {problem}")))
     };
-    Ok((number("offset", 0)?, number("limit", PAGE_MAX)?))
+    Ok((number("offset", "Offset", 0)?, number("limit", "Limit", PAGE_MAX)?))
 }
 
 /// Whether a text has 1 to `most` characters, all of them letters, digits or in `also`.

@@ -159,16 +159,17 @@ async fn jwt_status_reports_configuration_errors() {
         ("provider", 200, "\"ok\""),
         ("given", 200, "\"ok\""),
         ("no-source", 500, "CONJ00122E"),
-        ("two-sources", 500, "CONJ00122E"),
-        ("plain-http", 500, "CONJ00079E"),
+        ("two-sources", 500, "jwks-uri and provider-uri cannot be defined simultaneously"),
+        ("plain-http", 500, "CONJ00087E Failed to fetch JWKS from 'http://localhost/keys'"),
+        ("userinfo", 500, "from '[REDACTED]'"),
         ("bad-ca", 500, "CONJ00079E"),
         ("other-ca", 500, "CONJ00087E"),
         ("given-no-issuer", 500, "CONJ00078E"),
-        ("given-broken", 500, "CONJ00123E"),
+        ("given-broken", 500, "CONJ00120E Failed to parse 'public-keys': Type can't be blank"),
         ("bad-identity", 500, "CONJ00117E"),
         ("bad-alias", 500, "CONJ00108E"),
         ("bad-enforced", 500, "CONJ00105E"),
-        ("none", 403, "CONJ00006E"),
+        ("none", 404, "CONJ00005E"),
     ] {
         let reply = fixture.server.authenticator_status(&format!("authn-jwt/{service}")).await;
         assert_eq!(reply.status.as_u16(), status, "{service}: {}", reply.text());
@@ -183,4 +184,36 @@ async fn jwt_status_reports_configuration_errors() {
     assert!(reply.text().contains("RequiredSecretMissing: CONJ00037E"), "{}", reply.text());
     let reply = fixture.try_token("ci", &first_key().token(&valid_claims())).await;
     fixture.server.assert_refused("no value", &reply, 401, "CONJ00037E");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reports_malformed_claim_names_that_logins_tolerate() {
+    let fixture = start_fixture().await;
+    for (service, variable, value, expected) in [
+        ("ci", "token-app-property", "a//b", "CONJ00117E"),
+        ("enforcing", "enforced-claims", "ns,ref/", "CONJ00104E"),
+        ("aliased", "claim-aliases", "where:n{s}", "CONJ00104E"),
+        ("aliased", "claim-aliases", "where:https://acme.example/team", "\"ok\""),
+        ("enforcing", "enforced-claims", "cognito:username", "\"ok\""),
+    ] {
+        fixture.set_variable(service, variable, value).await;
+        let reply = fixture.server.authenticator_status(&format!("authn-jwt/{service}")).await;
+        assert!(reply.text().contains(expected), "{value}: {}", reply.text());
+    }
+    let token = first_key().token(&claims_with(&json!({"a//b": "web"})));
+    fixture.assert_logs_in("ci", &token).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn identity_path_needs_a_value_only_if_a_claim_names_the_host() {
+    let fixture = start_fixture().await;
+    let unset = "- !variable conjur/authn-jwt/url/identity-path\n\
+                 - !variable conjur/authn-jwt/no-path/identity-path\n";
+    fixture.server.load_policy("demo", unset).await;
+    let token = first_key().token(&valid_claims());
+    let path = "/authn-jwt/url/demo/host%2Fapps%2Fweb/authenticate";
+    let reply = fixture.server.post_form(path, format!("jwt={token}")).await;
+    assert_eq!(reply.status, StatusCode::OK, "{}", fixture.server.last_record());
+    let reply = fixture.try_token("no-path", &token).await;
+    fixture.server.assert_refused("a claim names the host", &reply, 401, "CONJ00037E");
 }

@@ -248,7 +248,7 @@ async fn check_paths(fixture: &JwtFixture) {
         ("credentials in the address", "/authn-jwt/userinfo/demo/authenticate", "credentials"),
         ("no CA", "/authn-jwt/bad-ca/demo/authenticate", "ca-cert"),
         ("keys without an issuer", "/authn-jwt/given-no-issuer/demo/authenticate", "CONJ00078E"),
-        ("keys that are none", "/authn-jwt/given-broken/demo/authenticate", "CONJ00123E"),
+        ("keys that are none", "/authn-jwt/given-broken/demo/authenticate", "CONJ00120E"),
         ("a claim that cannot be", "/authn-jwt/bad-identity/demo/authenticate", "CONJ00117E"),
         ("an alias that cannot be", "/authn-jwt/bad-alias/demo/authenticate", "CONJ00108E"),
         (

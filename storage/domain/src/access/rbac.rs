@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use crate::model::feature_level::MEMBERS_BY_DECLARING_POLICY;
 use crate::model::records::{PermissionKey, Resource};
 pub use crate::model::subject::Subject;
 use crate::state::held_roles::RoleClosure;
@@ -432,6 +433,20 @@ pub fn governing_policy(state: &State, role: &RoleId) -> Option<ResourceId> {
         return Some(resource.owner.clone());
     }
     resource.policy.clone().or_else(|| Some(root_policy(role.account())))
+}
+
+/// Whether a subject can add (`create`) or remove (`update`) the members of a role through the API. It needs the
+/// privilege on the governing policy or, as in Conjur, on the declaring one, where a load could make the same change.
+pub fn may_change_members(
+    state: &State,
+    subject: Subject<'_>,
+    privilege: &str,
+    role: &RoleId,
+) -> bool {
+    let declaring = state.resource(role).and_then(|resource| resource.policy.as_ref());
+    let declaring = declaring.filter(|_| state.feature_level() >= MEMBERS_BY_DECLARING_POLICY);
+    let governing = governing_policy(state, role);
+    governing.iter().chain(declaring).any(|policy| is_allowed(state, subject, privilege, policy))
 }
 
 /// The owner that a record has if its declaration names none.

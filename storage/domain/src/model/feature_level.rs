@@ -159,6 +159,9 @@ pub const AUDIT_COLLECTOR: u32 = 28;
 /// A denial can have a reason, and a group can have a webhook for its requests.
 pub const NOTIFICATIONS: u32 = 28;
 
+/// The privileges on the policy that has declared a role also allow changing its members through the API.
+pub const MEMBERS_BY_DECLARING_POLICY: u32 = 28;
+
 /// Members move audit segments into files, which snapshots and the state hash do not include.
 pub const SEALED_SEGMENTS: u32 = 28;
 

@@ -135,8 +135,8 @@ pub enum ComparisonStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ComparisonStage {
     Undeclared,
-    KnownRecords,
     KnownGrants,
+    KnownRecords,
     KnownPermits,
     Records,
     Grants,
@@ -147,9 +147,10 @@ enum ComparisonStage {
 impl ComparisonStage {
     const fn next(self) -> Option<Self> {
         Some(match self {
-            Self::Undeclared => Self::KnownRecords,
-            Self::KnownRecords => Self::KnownGrants,
-            Self::KnownGrants => Self::KnownPermits,
+            // Conjur reports a missing role in a grant before a missing owner.
+            Self::Undeclared => Self::KnownGrants,
+            Self::KnownGrants => Self::KnownRecords,
+            Self::KnownRecords => Self::KnownPermits,
             Self::KnownPermits => Self::Records,
             Self::Records => Self::Grants,
             Self::Grants => Self::Permits,

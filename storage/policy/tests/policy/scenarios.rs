@@ -11,7 +11,7 @@
 //! - `> as ROLE`: sets the role that loads the following policies;
 //! - `> issuer NAME MAX_TTL`: creates an issuer;
 //! - `> value VARIABLE TEXT`: sets a secret;
-//! - `> effective POLICY [depth N|limit N]`, `----`, and the effective policy;
+//! - `> effective POLICY [depth N|limit N|levels N|json-order]`, `----`, and the effective policy;
 //! - `> rows`, `----`, and the rows of the state.
 //!
 //! Escapes in texts: `\t` is a tab, `\e` is nothing (to end a line with spaces), `\-` at the start
@@ -26,7 +26,7 @@ use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::records::Sealed;
 use conclave_domain::types::id::Id;
 use conclave_policy::PolicyRules;
-use conclave_policy::effective::{RenderLimits, render_policy, to_yaml};
+use conclave_policy::effective::{RenderLimits, RenderOptions, render_with, to_yaml};
 
 use super::fixture::{PolicyFixture, event_line, fingerprint, id, parse_mode};
 
@@ -128,16 +128,18 @@ fn run_scenarios(file: &str) -> String {
     out
 }
 
-/// The effective policy as YAML, with an optional limit `depth N` or `limit N`.
+/// The effective policy as YAML, with an optional limit or option.
 fn render_effective_policy(fixture: &PolicyFixture, policy: &Id, args: &[&str]) -> Vec<String> {
-    let mut bounds = RenderLimits::default();
+    let (mut bounds, mut options) = (RenderLimits::default(), RenderOptions::default());
     match args {
         [] => {}
         ["depth", depth] => bounds.depth = depth.parse().unwrap(),
         ["limit", rows] => bounds.rows = rows.parse().unwrap(),
+        ["levels", levels] => options.levels = Some(levels.parse().unwrap()),
+        ["json-order"] => options.has_json_order = true,
         other => panic!("unknown limit: {other:?}"),
     }
-    match render_policy(&fixture.state, policy, bounds) {
+    match render_with(&fixture.state, policy, options, bounds) {
         Ok(nodes) => to_yaml(&nodes).lines().map(str::to_owned).collect(),
         Err(exceeded) => vec![format!("refused: {exceeded}")],
     }

@@ -139,8 +139,14 @@ async fn show_status(
         Some(_) => String::new(),
     })?;
     let Some(error) = error else { return Ok(()) };
-    let exit = answer.to_failure().exit;
-    let message = match answer.status {
+    // Nobody has the privilege on a status webservice that is not declared, and scripts rely on that exit code.
+    let is_undeclared = error.contains("CONJ00005E") && error.contains("/status' not found");
+    let (status, exit) = if is_undeclared {
+        (StatusCode::FORBIDDEN, Exit::Forbidden)
+    } else {
+        (answer.status, answer.to_failure().exit)
+    };
+    let message = match status {
         StatusCode::FORBIDDEN if allows_disabled => format!(
             "testing {id} requires the update privilege on webservice conjur/{id}; \
              check that policy declares the webservice and grants you the privilege"

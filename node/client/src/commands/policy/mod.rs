@@ -148,7 +148,7 @@ pub struct PolicyShowArgs {
     /// Write the policy to this file instead of standard output.
     #[arg(short, long)]
     file: Option<PathBuf>,
-    /// Maximum depth of nested policies.
+    /// Omit records that are more than this many levels below the branch. Do not use such output to replace a policy.
     #[arg(short, long)]
     depth: Option<u32>,
     /// Maximum number of resources, annotations and permissions.

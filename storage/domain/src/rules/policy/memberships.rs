@@ -1,6 +1,6 @@
 //! Decides the role memberships that are changed outside any policy.
 
-use crate::access::rbac::{governing_policy, is_allowed, is_visible};
+use crate::access::rbac::{governing_policy, is_visible, may_change_members};
 use crate::model::command::Actor;
 use crate::model::event::Event;
 use crate::model::outcome::{Outcome, Rejection};
@@ -30,7 +30,7 @@ impl DecisionContext<'_> {
         single_event(Event::MembershipRemoved { key })
     }
 
-    /// Checks that the actor sees the role and has the privilege on the policy that governs it.
+    /// Checks that the actor sees the role and may change its members.
     fn authorize_membership_change(&self, privilege: &str, role: &RoleId) -> Result<(), Rejection> {
         if self.state.role(role).is_none() {
             return Err(not_found(role));
@@ -40,7 +40,7 @@ impl DecisionContext<'_> {
             return Err(not_found(role));
         }
         let policy = governing_policy(self.state, role).ok_or_else(|| not_found(role))?;
-        let may = is_allowed(self.state, self.subject(actor), privilege, &policy);
+        let may = may_change_members(self.state, self.subject(actor), privilege, role);
         if may { Ok(()) } else { Err(forbidden(actor, privilege, &policy)) }
     }
 }
