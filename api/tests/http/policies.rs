@@ -4,6 +4,7 @@
 use conclave_api_core::ports::Secret;
 use conclave_api_core::settings::{Settings, SettingsError, UserPasswords};
 use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::feature_level::MEMBERS_BY_DECLARING_POLICY;
 use conclave_domain::model::journal::JournalCommand;
 use conclave_domain::types::time::LogIndex;
 use conclave_policy::PolicyRules;
@@ -266,4 +267,24 @@ async fn impact_omits_hidden_roles_and_removals_that_had_no_effect() {
     );
     let redacted = impact("lead", "- !group new").await;
     assert_eq!((&redacted["removed_access"], &redacted["unlisted"]), (&json!([]), &json!(1)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn declaring_policy_allows_changing_members_only_from_its_feature_level() {
+    let policy = "- !user clerk\n- !policy {id: team, body: [!group crew]}\n\
+                  - !permit {role: !user clerk, privilege: create, resource: !policy root}\n\
+                  - !permit {role: !user clerk, privilege: read, resource: !group team/crew}\n";
+    let uri = "/roles/demo/group/team/crew?members&member=user:clerk";
+    for (level, status) in
+        [(MEMBERS_BY_DECLARING_POLICY - 1, 403), (MEMBERS_BY_DECLARING_POLICY, 204)]
+    {
+        let server = TestServer::at_level(level, |_| ());
+        server.load_policy("demo", policy).await;
+        let reply = server.send_as("demo/clerk", &Method::POST, uri, "").await;
+        assert_eq!(reply.status, status, "level {level}: {}", reply.text());
+        // The route allows nothing that a load does not.
+        let grant = "- !grant {role: !group team/crew, member: !user clerk}";
+        let reply = server.send_as("demo/clerk", &Method::POST, ROOT, grant).await;
+        assert_eq!(reply.status, StatusCode::CREATED, "level {level}: {}", reply.text());
+    }
 }
