@@ -58,8 +58,7 @@ pub(super) fn role_filter(call: &RequestContext, role: &RoleId) -> Option<HashSe
 
 /// Whether a role in a list matches the parameters `kind` and `search`.
 pub(super) fn search_filter(call: &RequestContext) -> impl Fn(&RoleId) -> bool + use<> {
-    let kinds: Vec<_> =
-        call.query.values("kind").map(|kind| kind.parse::<ResourceKind>()).collect();
+    let kinds: Vec<_> = call.query.values("kind").map(str::parse::<ResourceKind>).collect();
     let search = call.query.non_blank("search").map(str::to_lowercase);
     move |role| {
         let found = |search: &String| role.identifier().to_lowercase().contains(search);
