@@ -1,4 +1,4 @@
-"""Two applications move from OpenBao to Conclave with the examples of `node/docs/migrate/vault.md`, and keep
+"""Two applications move from OpenBao to Conclave with the guides that `node/docs/migrate/vault.md` lists, and keep
 their credentials. A stand-in for Kubernetes reviews the service account tokens for both servers."""
 
 import base64
@@ -25,6 +25,7 @@ from tools import CONCLAVE, NODE, SCRATCH, run, until
 import databases
 
 URL = os.environ["CONJUR_APPLIANCE_URL"]
+GUIDES = ["vault", "vault-secrets", "vault-policies", "vault-logins", "vault-credentials", "vault-switch"]
 SECRET = {"api_token": "example", "pool_size": 5, "prefix": ""}
 ACCESS = """
 path "secret/data/shop/*" { capabilities = ["read"] }
@@ -149,7 +150,7 @@ class Page:
     def __init__(self, source, api_server, database):
         self.database = database
         self.environment = {"VAULT_ADDR": source, "VAULT_CACERT": str(ROOT_CERTIFICATE), "VAULT_TOKEN": "root"}
-        self.unread = (NODE / "docs/migrate/vault.md").read_text()
+        self.unread = "".join((NODE / f"docs/migrate/{guide}.md").read_text() for guide in GUIDES)
         for example, actual in [("https://vault.example.com:8200", source), ("https://secrets.example.com", URL),
                                 ("https://kubernetes.example.com:6443", api_server),
                                 ("db.example.com:5432/shop", database.url)]:

@@ -18,7 +18,7 @@ def operator(operation, value="", code=0, **arguments):
         "contexts": [{"name": "test", "context": {"cluster": "test"}}],
         "clusters": [{"name": "test", "cluster": {"server": URL}}],
     }))
-    request = {"store": yaml.safe_load(example("External Secrets Operator", "yaml")), "operation": operation,
+    request = {"store": yaml.safe_load(example("Create a SecretStore", "yaml")), "operation": operation,
                "secret": {"api-key": deploy.key, "ca.pem": machine.read("ca.pem"), "value": value}, **arguments}
     output = machine.run(installed("go/external-secrets/external-secrets"), stdin=json.dumps(request), code=code)
     return output if code else json.loads(output)

@@ -1,5 +1,5 @@
-"""Follows `node/docs/migrate/vault-kubernetes.md` with a replay of the Vault Secrets Operator 1.4.1. Neither the
-operator nor Kubernetes runs; see `operator_replay.py`. `vault_token_extension.py` runs these cases."""
+"""Follows `node/docs/migrate/vault-kubernetes.md` and the next guide with a replay of Vault Secrets Operator 1.4.1.
+Neither the operator nor Kubernetes runs; see `operator_replay.py`. `vault_token_extension.py` runs these cases."""
 
 import functools
 import json
@@ -21,14 +21,15 @@ from operator_replay import DynamicSecret, PkiSecret, Refused, Session, StaticSe
 from server import ACCOUNT, URL, call, certificates, sans, verify
 
 # The other clients of the cluster use the variable `shop-rw`, with other TTLs.
-PAGE = (HERE / "../../docs/migrate/vault-kubernetes.md").read_text().replace("shop-rw", "operator")
+GUIDES = ["vault-kubernetes", "vault-kubernetes-secrets"]
+PAGES = "".join((HERE / f"../../docs/migrate/{name}.md").read_text() for name in GUIDES).replace("shop-rw", "operator")
 LEASE_TTL_S = 300
 # For this long, a renewal is not capped by the maximum TTL.
 RENEWABLE_S = 8
 
 
 def examples(language):
-    blocks = re.findall(rf"```{language}\n(.*?) *```", PAGE, re.DOTALL)
+    blocks = re.findall(rf"```{language}\n(.*?) *```", PAGES, re.DOTALL)
     return [textwrap.dedent(block).replace("https://secrets.example.com", URL) for block in blocks]
 
 

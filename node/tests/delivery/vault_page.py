@@ -1,5 +1,5 @@
-"""Runs Vault's clients with the configurations in `node/docs/migrate/vault-clients.md`, inside `conclave dev --run`.
-Importing this module loads the policy of that page."""
+"""Runs Vault's clients with the configurations of the guides in `node/docs/migrate`, inside `conclave dev --run`.
+Importing this module loads the policy of `vault-clients.md`."""
 
 import contextlib
 import os
@@ -18,13 +18,14 @@ from around import CERT, until
 from server import URL, Client
 from toolbox import TOOLS, installed, program
 
-PAGE = (HERE / "../../docs/migrate/vault-clients.md").read_text()
+GUIDES = ["vault-clients", "vault-agent", "vault-libraries", "vault-automation", "vault-external-secrets"]
+PAGES = "".join((HERE / f"../../docs/migrate/{guide}.md").read_text() for guide in GUIDES)
 DEADLINE_S = 180
 
 
 def example(heading, language, index=0, url=URL):
-    """A code block of a section of the page."""
-    section = PAGE.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """A code block of a section of the guides."""
+    section = PAGES.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     block = re.findall(rf"```{language}\n(.*?) *```", section, re.DOTALL)[index]
     return textwrap.dedent(block).replace("https://secrets.example.com", url)
 

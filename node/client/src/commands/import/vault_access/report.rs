@@ -74,7 +74,7 @@ impl Report {
         for (issuer, statements) in &self.sql {
             let heading = format!(
                 "In the database of the issuer {issuer}, create the login conclave (see \
-                 migrate/vault.md), and then review and run:"
+                 migrate/vault-credentials.md), and then review and run:"
             );
             text = text.then(section(&heading, statements));
         }

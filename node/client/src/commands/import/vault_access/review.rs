@@ -184,7 +184,7 @@ fn key_value_differences(rule: &Rule, granted: &Permits, mounts: &[&Mount]) -> V
         if !lost.is_empty() {
             found.push(format!(
                 "not imported for all paths, because the privilege for it would allow more than \
-                 this policy does: {} (see migrate/vault-policies.md)",
+                 this policy does: {} (see migrate/vault-policies-reference.md)",
                 lost.join(", ")
             ));
         }
