@@ -312,6 +312,43 @@ async fn maximum_limits_the_first_ttl_a_period_and_a_token_with_a_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn maximum_also_limits_an_access_token() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.annotate("vault/token-max-ttl: 60").await, 201);
+    let header = fixture.0.auth_header("demo/host/web").await;
+    for (seconds, status) in [(59, 200), (1, 401)] {
+        fixture.0.clock.advance(Duration::from_secs(seconds));
+        let reply =
+            fixture.0.send(&Method::GET, "/whoami", &[("authorization", &header)], "").await;
+        assert_eq!(reply.status, status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lifetime_that_an_enrolled_host_has_chosen_applies_only_if_its_factory_allows_it() {
+    let fixture = Fixture::new().await;
+    let factory = |allowed: &str| {
+        format!(
+            "- !layer l\n- !host-factory {{id: hf, layers: !layer l, annotations: {{host-factory/allowed-annotations: {allowed}}}}}"
+        )
+    };
+    assert_eq!(fixture.update_policy(factory("other")).await, 201);
+    let host = json!({"host_factory": "hf", "annotations": {"vault/token-ttl": "9000"}, "restricted_to": []});
+    let created = fixture.0.send_as(
+        "demo/admin",
+        &Method::POST,
+        "/enrolled-hosts/demo/host/vm",
+        host.to_string(),
+    );
+    let login = json!({"role_id": "host/vm", "secret_id": created.await.json()["api_key"]});
+    for (allowed, ttl) in [("other", 600), ("vault/token-ttl", 9000)] {
+        assert_eq!(fixture.update_policy(factory(allowed)).await, 201);
+        let token = client_token(&fixture.post("", "approle/login", login.clone()).await);
+        assert_eq!(fixture.ttl(&token).await, Some(ttl));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn default_maximum_applies_to_hosts_but_not_to_users() {
     let fixture = Fixture::new().await;
     assert_eq!(fixture.renew_by("100d", &fixture.log_in().await).await, (32 * 86_400, true));

@@ -116,7 +116,7 @@ def vault_and_hvac_log_in_with_their_own_signatures():
   id: conjur/authn-iam/aws
   body:
   - !webservice {{annotations: {{authn-iam/server-id: secrets.example.com}}}}
-  - !host {{id: roles/web, annotations: {{authn-iam/aws/principals: '["{ROLE}/web"]'}}}}
+  - !host {{id: roles/web, annotations: {{authn-iam-match/aws/principals: '["{ROLE}/web"]'}}}}
   - !permit {{role: !host roles/web, privilege: authenticate, resource: !webservice }}
 """)
     assert admin.call("PATCH", "/authn-iam/aws/dev", "enabled=true").status == 204

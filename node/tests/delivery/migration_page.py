@@ -204,7 +204,7 @@ with openbao() as source, databases.server("postgresql-15", tls=True) as postgre
     assert moved.read("secret/data/shop/db")["data"]["data"] == {"api_token": "changed"}
     assert moved.adapter.get("/v1/secret/data/shop/db?version=1")["data"]["data"] == SECRET
 
-    run(CONCLAVE, "lease", "sweep", "database-shop")
+    run(CONCLAVE, "lease", "sweep", "vault-database-shop")
     assert postgresql.accepts(**old_login)
     page.follow()
     assert not postgresql.accepts(**old_login)

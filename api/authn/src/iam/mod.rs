@@ -14,6 +14,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::Clouds;
 use conclave_domain::model::annotation::value::aws_principals;
 use conclave_domain::model::annotation::{IAM_PRINCIPALS, IAM_SERVER_ID};
+use conclave_domain::rules::host_factory::permitted_annotation;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::client::{OutboundClient, OutboundError, Target};
 use futures::future::BoxFuture;
@@ -111,7 +112,7 @@ impl IamAuthenticator {
         } else {
             let login = attempt.login.as_deref().unwrap_or_default();
             let host = host_from_login(attempt.account()?, login)?;
-            Some((allowed_principals(call, attempt, &host)?, host))
+            Some((allowed_principals(call, attempt, &host, post)?, host))
         };
         let principal =
             self.identify(call, &webservice, post).await.map_err(|denied| match &named {
@@ -124,7 +125,7 @@ impl IamAuthenticator {
             let host =
                 principal.as_ref().and_then(|one| host_of_vault_role(&webservice, one.name()));
             let host = host.ok_or_else(|| Denied::new(NO_ROLE))?;
-            (allowed_principals(call, attempt, &host)?, host)
+            (allowed_principals(call, attempt, &host, post)?, host)
         };
         let reason = match (principal, allowed) {
             (Some(one), Allowed::Listed(patterns))
@@ -199,12 +200,19 @@ fn allowed_principals(
     call: &mut RequestContext,
     attempt: &Attempt,
     host: &RoleId,
+    post: Option<SignedPost>,
 ) -> Result<Allowed, Denied> {
     let name = IAM_PRINCIPALS.replace("SERVICE", attempt.service.as_deref().unwrap_or_default());
     if let Some(text) = annotation(call, host, &name)? {
         return aws_principals(&text).map(Allowed::Listed).ok_or_else(|| {
             Denied::new(format!("CONJ00063E '{name}' is not a JSON array of ARNs")).for_role(host)
         });
+    }
+    // Another Vault could replay the logins that it receives, so a host accepts such requests only by choice.
+    if post.is_some() {
+        let reason =
+            format!("CONJ00063E A login through Vault's API requires the annotation '{name}'");
+        return Err(Denied::new(reason).for_role(host));
     }
     let mut parts = host.identifier().rsplit('/');
     match (parts.next(), parts.next()) {
@@ -221,7 +229,7 @@ fn annotation(
     name: &str,
 ) -> Result<Option<String>, ApiError> {
     call.with_unauthenticated_view(|view| {
-        Ok(view.state.annotation(id, name).map(|found| found.value.clone()))
+        Ok(permitted_annotation(view.state, id, name).map(str::to_owned))
     })
 }
 

@@ -13,6 +13,8 @@ use conclave_api_types::mfa;
 use conclave_authn::{
     AcceptsSessionKeys, Attempt, Denied, Registry, SessionKeyLogin, UNKNOWN_ROLE,
 };
+use conclave_domain::model::annotation::VAULT_TOKEN_MAX_TTL;
+use conclave_domain::model::annotation::value::parse_token_ttl;
 use conclave_domain::types::id::{ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
@@ -142,9 +144,13 @@ async fn issue_token(
     } else {
         call.services.settings().host_token_seconds
     };
-    let life = call.token_lifetime_seconds.unwrap_or(usual);
+    // A limit that was imported from Vault must not be avoidable by logging in here.
+    let limit =
+        state.annotation(role, VAULT_TOKEN_MAX_TTL).and_then(|one| parse_token_ttl(&one.value));
+    let life = call.token_lifetime_seconds.unwrap_or(usual).min(limit.unwrap_or(u32::MAX));
     let session_key = call.extensions.get::<SessionKeyLogin>();
     if call.token_lifetime_seconds.is_some()
+        || life != usual
         || !call.token_groups.is_empty()
         || session_key.is_some()
         || call.has_second_factor

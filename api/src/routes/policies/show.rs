@@ -60,6 +60,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         nodes.map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
     });
     let nodes = nodes.await?;
+    if query.has("depth") && !query.is_true("editable") {
+        call.warn("any records below the requested depth are omitted; do not replace a policy with this output");
+    }
     Ok(if wants_json {
         ApiResponse::json(&nodes.iter().map(PolicyJson).collect::<Vec<_>>())
     } else {

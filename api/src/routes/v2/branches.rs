@@ -127,7 +127,7 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let mut ids: Vec<&ResourceId> = policies
             .map(|(id, _)| id)
             .filter(|id| !is_root(id) && has_parent(state, id))
-            .filter(|id| rbac::is_allowed(state, caller.as_subject(), "read", id))
+            .filter(|id| may_read(state, caller.as_subject(), id))
             .collect();
         ids.sort_by_cached_key(|id| collation_key(id.identifier()));
         let found = ids.iter().skip(offset).take(limit);
@@ -141,8 +141,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     start_audited(call, "branch", "get", "retrieved", "branch")?;
     let policy = branch_in_path(call)?;
     let found = call.with_view(|view, caller| {
-        let may_read = rbac::is_allowed(view.state, caller.as_subject(), "read", &policy);
-        let found = document(view.state, &policy).filter(|_| may_read);
+        let found = document(view.state, &policy)
+            .filter(|_| may_read(view.state, caller.as_subject(), &policy));
         found.ok_or_else(|| branch_not_found(&policy))
     })?;
     Ok(response(StatusCode::OK, &found))
@@ -230,6 +230,13 @@ fn branch_owner(
 
 fn unexpected(names: &str) -> String {
     format!("Unexpected parameters: {names}")
+}
+
+/// Conjur requires `read`. A client that can change a branch must not take it for deleted, so that is enough too.
+fn may_read(state: &State, caller: rbac::Subject<'_>, policy: &ResourceId) -> bool {
+    ["read", "create", "update"]
+        .iter()
+        .any(|privilege| rbac::is_allowed(state, caller, privilege, policy))
 }
 
 /// Whether a branch has a place in the tree that a client builds from the list.

@@ -5,6 +5,7 @@ use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation::value::{NONE, parse_token_ttl};
 use conclave_domain::model::annotation::{VAULT_TOKEN_MAX_TTL, VAULT_TOKEN_TTL};
 use conclave_domain::model::feature_level::VAULT_SEMANTICS;
+use conclave_domain::rules::host_factory::permitted_annotation;
 use conclave_domain::rules::lease::token_period;
 use conclave_domain::rules::vault_upgrade::{RENEWAL_NEEDS_LEASE, is_preserved};
 use conclave_domain::state::State;
@@ -36,7 +37,7 @@ impl Lifetime {
     /// Only a new login can confirm the groups from an identity provider, so a token with such groups always has a
     /// maximum.
     pub(super) fn of(state: &State, settings: &Settings, holder: Subject<'_>) -> Self {
-        let text = |name| state.annotation(holder.role, name).map(|found| found.value.as_str());
+        let text = |name| permitted_annotation(state, holder.role, name);
         let seconds = |name| text(name).and_then(parse_token_ttl).map(i64::from);
         let may_be_endless = holder.groups.is_empty();
         let period = token_period(state, holder.role).filter(|_| may_be_endless).map(i64::from);

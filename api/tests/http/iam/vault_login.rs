@@ -15,10 +15,10 @@ const WEB: &str = "demo:host:conjur/authn-iam/aws/roles/web";
 const ROLES: &str = r#"
 - !host
   id: conjur/authn-iam/aws/roles/web
-  annotations: {authn-iam/aws/principals: '["arn:aws:iam::123456789012:role/shop/web"]'}
+  annotations: {authn-iam-match/aws/principals: '["arn:aws:iam::123456789012:role/shop/web"]'}
 - !host
   id: conjur/authn-iam/aws/roles/ci
-  annotations: {authn-iam/aws/principals: '["arn:aws:iam::123456789012:user/*"]'}
+  annotations: {authn-iam-match/aws/principals: '["arn:aws:iam::123456789012:user/*"]'}
 - !permit
   roles: [!host conjur/authn-iam/aws/roles/web, !host conjur/authn-iam/aws/roles/ci]
   privilege: authenticate
@@ -60,7 +60,6 @@ async fn only_the_principals_of_a_role_log_in() {
     for (keys, role, host) in [
         (&WEB_ROLE, "Web", WEB),
         (&WEB_ROLE, "", WEB),
-        (&WEB_ROLE, "apps/123456789012/web", "demo:host:apps/123456789012/web"),
         (&IAM_USER, "ci", "demo:host:conjur/authn-iam/aws/roles/ci"),
     ] {
         fixture.server.assert_logged_in(
@@ -74,7 +73,7 @@ async fn only_the_principals_of_a_role_log_in() {
         (&FOREIGN_ROLE, "web"),
         (&FOREIGN_ROLE, ""),
         (&IAM_USER, ""),
-        (&IAM_USER, "apps/123456789012/web"),
+        (&WEB_ROLE, "apps/123456789012/web"),
         (&WEB_ROLE, "ci"),
         (&UNKNOWN_CREDENTIALS, "web"),
     ] {

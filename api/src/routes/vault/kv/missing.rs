@@ -1,6 +1,7 @@
 //! Decides whether a request that has found nothing may say so.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::access::rbac::is_allowed;
@@ -21,7 +22,7 @@ pub(super) enum Request {
 }
 
 /// Turns status 404 into 403, unless the caller's privileges cover the path and no value there is hidden from it.
-pub(super) fn or_forbidden(
+pub(super) async fn or_forbidden(
     call: &mut RequestContext,
     target: &Target,
     request: Request,
@@ -32,11 +33,19 @@ pub(super) fn or_forbidden(
         return outcome;
     }
     let path = target.path().unwrap_or(&target.mount);
-    let is_missing = may_report_missing(call, |state, caller| {
-        let seen = SeenPath { state, caller, path };
-        is_covered(seen, request) && !hides_value(seen, target, request)
-    });
-    if is_missing? { outcome } else { Err(ApiError::FORBIDDEN) }
+    let decide = |call: &mut RequestContext| {
+        may_report_missing(call, |state, caller| {
+            let seen = SeenPath { state, caller, path };
+            is_covered(seen, request) && !hides_value(seen, target, request)
+        })
+    };
+    let is_missing = if target.is_small(call)? {
+        decide(call)?
+    } else {
+        let _turn = call.scan_turn().await?;
+        off_runtime(|| decide(call))?
+    };
+    if is_missing { outcome } else { Err(ApiError::FORBIDDEN) }
 }
 
 fn is_covered(seen: SeenPath<'_>, request: Request) -> bool {

@@ -47,7 +47,7 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
         (Endpoint::Metadata, false) => async { metadata::show(call, target.path()?).await }.await,
         (Endpoint::Unversioned | Endpoint::Metadata, true) => {
             let outcome = list::show(call, &target).await;
-            return missing::or_forbidden(call, &target, Request::List, outcome);
+            return missing::or_forbidden(call, &target, Request::List, outcome).await;
         }
         (Endpoint::Config, false) => settings::show(call, &target.mount),
         (Endpoint::Data | Endpoint::Subkeys | Endpoint::Config, true) => {
@@ -57,7 +57,7 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     };
     let request =
         if target.endpoint == Endpoint::Metadata { Request::Metadata } else { Request::Data };
-    let outcome = missing::or_forbidden(call, &target, request, outcome);
+    let outcome = missing::or_forbidden(call, &target, request, outcome).await;
     refusal::record(call, &target, "fetch", outcome)
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn patch(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         Endpoint::Unversioned => Err(unsupported("patching in a version 1 mount", "use PUT")),
         Endpoint::Data => {
             let outcome = write::patch(call, target.path()?).await;
-            missing::or_forbidden(call, &target, Request::Patch, outcome)
+            missing::or_forbidden(call, &target, Request::Patch, outcome).await
         }
         Endpoint::Metadata => metadata::update(call, &target, true).await,
         Endpoint::Versions(_) | Endpoint::Config => Err(other_method("PUT")),

@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use super::change::add_path_event;
 use super::json::subkeys;
-use super::target::{Endpoint, Target, descendants, response, response_with_lease};
+use super::target::{Endpoint, Target, response, response_with_lease};
 use super::versions::{SeenPath, VersionMetadata, VersionState};
 use crate::routes::folders::reader::READ_KEYS_MAX;
 use crate::routes::secrets::get::add_audit_event;
@@ -26,9 +26,8 @@ use crate::routes::vault::body::{refused, to_duration};
 
 /// Most bytes of all values in one response.
 const VALUE_BYTES_MAX: usize = 32 << 20;
-/// A path with more bytes, or with more variables below it, is read as a scan.
+/// A path with more bytes is read as a scan.
 const SMALL_BYTES_MAX: usize = 1 << 20;
-const SMALL_VARIABLES_MAX: usize = 256;
 /// Most omitted keys that are named. Warnings are also sent as headers.
 const NAMED_MAX: usize = 16;
 /// Some clients cannot parse a response with a greater `lease_duration`.
@@ -42,11 +41,9 @@ pub(super) async fn show(
     call: &mut RequestContext,
     target: &Target,
 ) -> Result<ApiResponse, ApiError> {
-    let account = target.path()?.account();
-    let is_small = call.with_view(|view, _| {
-        Ok(descendants(view.state, account, &target.prefix).nth(SMALL_VARIABLES_MAX).is_none())
-    })?;
-    if is_small && let Some(response) = respond(call, target, SMALL_BYTES_MAX)? {
+    if target.is_small(call)?
+        && let Some(response) = respond(call, target, SMALL_BYTES_MAX)?
+    {
         return Ok(response);
     }
     let _turn = call.scan_turn().await?;

@@ -14,6 +14,8 @@ use crate::routes::vault::body::{Frame, note_wrapping, refused};
 use crate::routes::vault::coverage::unserved;
 use crate::routes::vault::resolve::{Engine, Mounted, NO_MOUNT, resolve};
 
+/// A path with more variables below it is examined as a scan.
+const SMALL_VARIABLES_MAX: usize = 256;
 const NO_ENDPOINT: &str =
     "invalid path for a version 2 mount; use MOUNT/data/PATH or MOUNT/metadata/PATH";
 
@@ -77,6 +79,13 @@ impl Target {
         let prefix: String = parts.flat_map(|part| [part, "/"]).collect();
         let path = (!rest.is_empty()).then(|| KvPath::new(account, prefix.trim_end_matches('/')));
         Ok(Self { endpoint, mount, deletes_like_vault, prefix, path: path.transpose()? })
+    }
+
+    pub(super) fn is_small(&self, call: &mut RequestContext) -> Result<bool, ApiError> {
+        call.with_view(|view, _| {
+            let mut below = descendants(view.state, self.mount.account(), &self.prefix);
+            Ok(below.nth(SMALL_VARIABLES_MAX).is_none())
+        })
     }
 
     pub(super) fn path(&self) -> Result<&KvPath, ApiError> {

@@ -214,10 +214,14 @@ annotations! {
 
     IAM_PREFIX = "authn-iam/", "AWS IAM",
     unknown(Warn, Login), reserved_on_hosts(Some(28)) {
-        /// The AWS principals that can log in as the host (default: the role in the host's ID).
-        IAM_PRINCIPALS = "authn-iam/SERVICE/principals", HOST, AWS_PRINCIPALS, Login, 28;
         /// The value that clients must sign in the header `X-Vault-AWS-IAM-Server-ID`.
         IAM_SERVER_ID = "authn-iam/server-id", AUTHENTICATOR, Text, Login, 28;
+    }
+
+    IAM_MATCH_PREFIX = "authn-iam-match/", "AWS IAM principals",
+    unknown(Warn, Login), reserved_on_hosts(Some(28)) {
+        /// The AWS principals that can log in as the host (default: the role in the host's ID).
+        IAM_PRINCIPALS = "authn-iam-match/SERVICE/principals", HOST, AWS_PRINCIPALS, Login, 28;
     }
 
     GCP_PREFIX = "authn-gcp/", "Google Cloud",

@@ -115,18 +115,13 @@ fn validate_at(
     explain: fn(Reason, Syntax) -> Reason,
 ) -> Result<(), Rejection> {
     let allowed = state.annotation(factory, ALLOWED_ANNOTATIONS).map_or("", |list| &list.value);
-    let is_allowed = |name: &str| {
-        allowed.split(|one: char| one == ',' || one.is_whitespace()).any(|pattern| {
-            pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
-        })
-    };
     let refusal = annotations.iter().find_map(|(name, value)| {
         let syntax = if level >= DECLARED_ANNOTATIONS {
             annotation::privileged_on_host(name, level)?
         } else {
             legacy::is_privileged(name).then_some(Syntax::Text)?
         };
-        if !is_allowed(name) {
+        if !is_listed(allowed, name) {
             return Some(reason::privileged_annotation(name, factory, ALLOWED_ANNOTATIONS));
         }
         (!syntax.accepts(value)).then(|| {
@@ -135,6 +130,26 @@ fn validate_at(
         })
     });
     refusal.map_or(Ok(()), |reason| Err(Rejection::Invalid(reason)))
+}
+
+/// Whether a value of [`ALLOWED_ANNOTATIONS`] includes a name.
+pub fn is_listed(allowed: &str, name: &str) -> bool {
+    allowed.split(|one: char| one == ',' || one.is_whitespace()).any(|pattern| {
+        pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+    })
+}
+
+/// The value of an annotation, unless a host has chosen it without its factory's permission. Before a release gives
+/// a name a meaning, an enrolling host can set it freely.
+pub fn permitted_annotation<'a>(state: &'a State, role: &RoleId, name: &str) -> Option<&'a str> {
+    let found = state.annotation(role, name)?;
+    let factory = &state.resource(role)?.owner;
+    let is_permitted = found.policy.is_some()
+        || factory.kind() != ResourceKind::HostFactory
+        || state
+            .annotation(factory, ALLOWED_ANNOTATIONS)
+            .is_some_and(|list| is_listed(&list.value, name));
+    is_permitted.then_some(found.value.as_str())
 }
 
 /// Whether the nearest policy above the host's id, if any, is the factory's policy or below it.

@@ -6,6 +6,6 @@ mod enrollment;
 mod legacy;
 
 pub use self::enrollment::{
-    ALLOWED_ANNOTATIONS, EnrolmentKind, SWEEP_TOKENS_MAX, is_valid_host_id, layers,
-    validate_annotations, validate_enrolment, validate_requested_annotations,
+    ALLOWED_ANNOTATIONS, EnrolmentKind, SWEEP_TOKENS_MAX, is_listed, is_valid_host_id, layers,
+    permitted_annotation, validate_annotations, validate_enrolment, validate_requested_annotations,
 };

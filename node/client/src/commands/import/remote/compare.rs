@@ -1,6 +1,7 @@
 //! Compares the target with what was read from the source, before and after the import.
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::model::records::NO_ADDRESS;
 
 use super::conjur;
 use super::contents::{Contents, LocalId};
@@ -43,7 +44,9 @@ pub(super) async fn differences(
         if copied.owner != record.owner {
             found.push(format!("owner of {id} is {}, not {}", copied.owner, record.owner));
         }
-        if copied.restricted_to != record.restricted_to {
+        // The remedy for a difference is to delete the record, after which the import would enable the role again.
+        let is_disabled = copied.restricted_to.iter().eq([NO_ADDRESS]);
+        if copied.restricted_to != record.restricted_to && !is_disabled {
             found.push(format!("restricted_to of {id}"));
         }
         for (name, value) in &record.annotations {

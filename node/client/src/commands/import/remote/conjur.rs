@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::model::annotation::privileged_on_host;
+use conclave_domain::model::feature_level::NEWEST;
 use conclave_domain::model::records::NO_ADDRESS;
-use conclave_domain::rules::host_factory::is_valid_host_id;
+use conclave_domain::rules::host_factory::{ALLOWED_ANNOTATIONS, is_listed, is_valid_host_id};
 use reqwest::Method;
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -16,6 +18,16 @@ use crate::session::Session;
 
 pub(super) const NEVER_COPIED: &str = "API keys, passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
 pub(super) const NEVER_COPIED_WITH_KEYS: &str = "passwords, second factors, secret IDs, temporary memberships, host factory tokens, and the list of enabled authenticators";
+/// The annotations that restrict logins in Conjur too.
+const CONJUR_PREFIXES: [&str; 7] = [
+    "authn/",
+    "authn-azure/",
+    "authn-cert/",
+    "authn-gcp/",
+    "authn-jwt/",
+    "authn-k8s/",
+    "kubernetes/",
+];
 const DELETED: &str = "it was deleted during the import";
 const NO_VALUE: &str = "it was destroyed, or it was deleted during the import";
 const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
@@ -143,7 +155,9 @@ async fn list(session: &mut Session) -> Result<BTreeMap<LocalId, ResourceDocumen
 pub(super) async fn read_without_values(session: &mut Session) -> Result<Contents, Failure> {
     let account = session.api.account().to_owned();
     let mut contents = Contents::default();
-    for document in list(session).await?.into_values() {
+    let mut documents = list(session).await?;
+    drop_unapproved_annotations(&mut documents, &mut contents, &account);
+    for document in documents.into_values() {
         add_resource(&mut contents, document, &account);
     }
     let roles = contents.records.keys().filter(|id| ROLE_KINDS.contains(&id.kind.as_str()));
@@ -159,6 +173,43 @@ pub(super) async fn read_without_values(session: &mut Session) -> Result<Content
         add_role(&mut contents, role, document, &account);
     }
     Ok(contents)
+}
+
+/// Conjur lets an enrolling host choose any annotation. One that has a meaning only in Conclave, such as the names in
+/// its certificates, needs the permission that an enrollment would need here.
+fn drop_unapproved_annotations(
+    documents: &mut BTreeMap<LocalId, ResourceDocument>,
+    contents: &mut Contents,
+    account: &str,
+) {
+    let factories = documents.iter().filter(|(id, _)| id.kind == "host_factory");
+    let allowed: BTreeMap<LocalId, String> = factories
+        .map(|(id, factory)| {
+            let list = factory.annotations.iter().find(|one| one.name == ALLOWED_ANNOTATIONS);
+            (id.clone(), list.map(|one| one.value.clone()).unwrap_or_default())
+        })
+        .collect();
+    for (id, host) in documents.iter_mut().filter(|(id, _)| id.kind == "host") {
+        let factory = LocalId::parse(&host.owner, account);
+        if factory.kind != "host_factory" {
+            continue;
+        }
+        let allowed = allowed.get(&factory).map_or("", String::as_str);
+        host.annotations.retain(|one| {
+            let is_kept = one.policy.is_some()
+                || privileged_on_host(&one.name, NEWEST).is_none()
+                || CONJUR_PREFIXES.iter().any(|prefix| one.name.starts_with(prefix))
+                || is_listed(allowed, &one.name);
+            if !is_kept {
+                contents.not_copied.push(format!(
+                    "annotation {} of {id}: the host has chosen it, and it affects access in Conclave; to keep \
+                     it, list it in {ALLOWED_ANNOTATIONS} of {factory}",
+                    one.name
+                ));
+            }
+            is_kept
+        });
+    }
 }
 
 fn add_role(contents: &mut Contents, role: &LocalId, document: RoleDocument, account: &str) {
@@ -395,6 +446,38 @@ mod tests {
 
         let repeated = plan(&mut conjur_account(), &conjur_account());
         assert!(repeated.hosts.is_empty() && repeated.members.is_empty());
+    }
+
+    #[test]
+    fn annotations_that_only_conclave_obeys_need_the_permission_of_the_factory() {
+        let document = |id: &str, owner: &str, annotations: &[(&str, &str)]| {
+            let annotations: Vec<_> = annotations
+                .iter()
+                .map(|(name, value)| json!({"name": name, "value": value}))
+                .collect();
+            let fields =
+                json!({"id": id, "owner": owner, "permissions": [], "annotations": annotations});
+            (LocalId::parse(id, "acme"), serde_json::from_value(fields).unwrap())
+        };
+        let chosen = ["team", "authn-jwt/ci/sub", "vault/role-id", "vault/token-ttl"]
+            .map(|name| (name, "1"));
+        let mut documents = BTreeMap::from([
+            document(
+                "acme:host_factory:hf",
+                "acme:user:admin",
+                &[(ALLOWED_ANNOTATIONS, "vault/role-id")],
+            ),
+            document("acme:host:vm", "acme:host_factory:hf", &chosen),
+        ]);
+        let mut contents = Contents::default();
+        drop_unapproved_annotations(&mut documents, &mut contents, "acme");
+        let kept = &documents[&LocalId::new("host", "vm")].annotations;
+        assert!(kept.iter().map(|one| one.name.as_str()).eq([
+            "team",
+            "authn-jwt/ci/sub",
+            "vault/role-id"
+        ]));
+        assert_eq!(contents.not_copied.len(), 1);
     }
 
     #[test]

@@ -126,7 +126,7 @@ impl Connection<'_> {
             Err(reason) => {
                 // The import replaces the roles of its own issuer, so a draft has another.
                 let issuer = Issuer {
-                    name: format!("{}-{name}", self.issuer),
+                    name: format!("{name}-of-{}", self.issuer),
                     engine,
                     roles: vec![PLACEHOLDER_ROLE.to_owned()],
                 };

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use conclave_domain::model::issuer::DYNAMIC_PREFIX;
 
+use super::aws_roles;
 use super::databases::Connection;
 use super::document::{Document, is_valid_id};
 use super::inventory::{Inventory, text};
 use super::report::Report;
-use super::{aws_roles, lifetimes};
 
 /// The limit for the name of an AWS issuer.
 const NAME_BYTES_MAX: usize = 60;
@@ -35,9 +35,6 @@ pub(super) fn translate(inventory: &Inventory, document: &mut Document, report: 
                 continue;
             }
         };
-        if let Some(message) = lifetimes::assumption(&mount.tuning, path) {
-            report.add(&subject, message);
-        }
         if mount.is_aws {
             if let Some(issuer) = issuer_name(path, &subject, &mut names, report) {
                 document.credentials.extend(aws_roles::translate(mount, &issuer, report));
@@ -78,7 +75,9 @@ fn issuer_name(
     taken: &mut BTreeSet<String>,
     report: &mut Report,
 ) -> Option<String> {
-    let name = wanted.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");
+    // The prefix keeps the file from changing an issuer that the operator has declared.
+    let name =
+        format!("vault-{wanted}").replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");
     if name.len() <= NAME_BYTES_MAX && taken.insert(name.clone()) {
         return Some(name);
     }

@@ -10,24 +10,11 @@ use super::document::Annotations;
 use super::inventory::{Tuning, number, text};
 
 const SECONDS_MAX: u64 = TOKEN_TTL_SECONDS_MAX as u64;
-/// Replaces a default that cannot be read. It is Conclave's own default, and far below Vault's 32 days.
-const ASSUMED_SECONDS: u64 = 3600;
 
 /// The TTL and the maximum of a role with these settings, of which 0 stands for the mount's.
 pub(super) fn effective(tuning: &Tuning, ttl: u64, max: u64) -> (u64, u64) {
-    let or_assumed = |seconds: u64| if seconds > 0 { seconds } else { ASSUMED_SECONDS };
-    let max = lower(or_assumed(tuning.max_ttl), max);
-    (if ttl > 0 { ttl } else { or_assumed(tuning.default_ttl) }.min(max), max)
-}
-
-/// Why the lifetimes of a mount may differ from Vault's, if they do.
-pub(super) fn assumption(tuning: &Tuning, mount: &str) -> Option<String> {
-    (tuning.default_ttl == 0 || tuning.max_ttl == 0).then(|| {
-        format!(
-            "its default and maximum TTL are assumed to be {ASSUMED_SECONDS} seconds unless the mount \
-             sets them; allow the token to read sys/mounts/{mount}/tune, and write the file again"
-        )
-    })
+    let max = lower(tuning.max_ttl, max);
+    (if ttl > 0 { ttl } else { tuning.default_ttl }.min(max), max)
 }
 
 /// A limit of 0 does not apply.
@@ -146,9 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_defaults_and_limits_of_conclave_only_shorten_a_role() {
-        assert_eq!(written(&json!({"token_ttl": 86_400}), 0, 0, ""), "3600 3600 none");
-        assert_eq!(written(&json!({"token_max_ttl": 60}), 0, 0, ""), "60 60 none");
+    fn limits_of_conclave_only_shorten_a_role() {
         let role = json!({"token_period": 9_000_000});
         assert_eq!(written(&role, 1, u64::MAX, ""), "2764800 none 2764800");
         assert_eq!(written(&json!({}), 1, u64::MAX, ""), "1 315360000 none");

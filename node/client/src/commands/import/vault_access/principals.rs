@@ -1,6 +1,7 @@
 //! Translates the bounds of a role of Vault's `aws` method into the ARN patterns of `authn-iam`.
 
-use serde_json::Value;
+use conclave_domain::model::annotation::value::aws_principals;
+use serde_json::{Value, json};
 
 use super::inventory::{text, texts};
 
@@ -40,7 +41,9 @@ pub(super) fn translate(role: &Value) -> Result<Principals, String> {
         let has_path = resource.matches('/').count() > 1;
         let role_prefix = resource.strip_prefix("role/").and_then(|name| name.strip_suffix('*'));
         let is_exact = !arn.ends_with('*');
-        let reason = if role_prefix.is_some() && has_path {
+        let reason = if aws_principals(&json!([arn]).to_string()).is_none() {
+            "it does not begin with arn:, or has a wildcard before its end"
+        } else if role_prefix.is_some() && has_path {
             "STS does not reveal the path of a role"
         } else if is_exact && has_path && !resolves {
             "Vault never matches an ARN with a path unless resolve_aws_unique_ids is true"

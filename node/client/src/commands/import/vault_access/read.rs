@@ -39,7 +39,7 @@ impl Vault<'_> {
                 let found = match Box::pin(self.issuing_mount(&path, &engine)).await {
                     Err(failure) if failure.exit == Exit::Forbidden => Err(format!(
                         "the token cannot list and read {path}/config/*, {path}/roles/* and \
-                         {path}/static-roles/*"
+                         {path}/static-roles/*, or cannot read sys/mounts/{path}/tune"
                     )),
                     found => Ok(found?),
                 };
@@ -93,15 +93,23 @@ impl Vault<'_> {
     /// The entry in the table of mounts lacks the server's defaults. Unlike `sys/auth/PATH/tune`, this endpoint does
     /// not require `sudo`.
     async fn tuning(&self, path: &str, entry: &Value) -> Result<Tuning, Failure> {
-        let tuned = match self.get::<Value>(&format!("sys/mounts/{path}/tune"), "").await {
-            Err(failure) if failure.exit == Exit::Forbidden => None,
-            found => found?,
+        let of = |settings: &Value| {
+            let tuning = Tuning {
+                default_ttl: number(settings, "default_lease_ttl"),
+                max_ttl: number(settings, "max_lease_ttl"),
+                token_type: text(settings, "token_type").to_owned(),
+            };
+            (tuning.default_ttl > 0 && tuning.max_ttl > 0).then_some(tuning)
         };
-        let settings = tuned.as_ref().unwrap_or(&entry["config"]);
-        Ok(Tuning {
-            default_ttl: number(settings, "default_lease_ttl"),
-            max_ttl: number(settings, "max_lease_ttl"),
-            token_type: text(settings, "token_type").to_owned(),
+        if let Some(tuning) = of(&entry["config"]) {
+            return Ok(tuning);
+        }
+        // Any assumption could lengthen a lifetime.
+        let path = format!("sys/mounts/{path}/tune");
+        of(&self.object(&path).await?).ok_or_else(|| {
+            let text =
+                format!("{path} has no default and maximum TTL; set both with `vault write`");
+            Failure::new(Exit::Failed, text)
         })
     }
 
@@ -114,8 +122,10 @@ impl Vault<'_> {
             "ldap" => "groups",
             _ => return Ok(method),
         };
-        method.tuning = self.tuning(&base, entry).await?;
         method.roles = self.objects(&format!("{base}/{directory}/")).await?;
+        if kind == "ldap" || !method.roles.is_empty() {
+            method.tuning = self.tuning(&base, entry).await?;
+        }
         if kind == "approle" {
             for (name, role) in &mut method.roles {
                 let found = self.object(&format!("{base}/role/{name}/role-id")).await?;

@@ -21,6 +21,10 @@ pub(super) const GENERAL: [&str; 8] = [
     "Certificates need their own CAs and permits.",
 ];
 
+const DRAFTS: &str = "To use a policy to start from, load the file first, and then delete from the file any statements \
+    that deny or disable the same records. Load the completed policy with `conclave policy update`. It is then yours to \
+    maintain: later imports neither change nor revoke what it gives.";
+
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
     pub(super) subject: String,
@@ -61,6 +65,9 @@ impl Report {
                 let lines = policy.lines().filter(|line| !line.is_empty());
                 inexact.extend(lines.map(|line| format!("    {line}")));
             }
+        }
+        if self.inexact.iter().any(|one| one.policy.is_some()) {
+            inexact.push(DRAFTS.to_owned());
         }
         let aws_issuers: Vec<String> = self.aws_issuers.iter().map(ToString::to_string).collect();
         let mut text = section("Differences in every import:", &GENERAL.map(str::to_owned))

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::document::{Document, Role, has_parent_segment, is_valid_id};
 use super::inventory::{Identity, Inventory, Method, number, policy_names, text};
-use super::lifetimes::{self, TokenLifetime};
+use super::lifetimes::TokenLifetime;
 use super::report::Report;
 use super::{bounds, principals, services, templates};
 use crate::terminal::output::shell_word;
@@ -34,11 +34,6 @@ pub(super) fn translate(inventory: &Inventory, document: &mut Document, report: 
         let service = authenticator.as_ref().map(|id| format!("conjur/{id}"));
         let login = Login { method, service, identities: &inventory.identities };
         let roles = if method.kind == "ldap" { login.groups(report) } else { login.hosts(report) };
-        if let Some(message) = lifetimes::assumption(&method.tuning, &subject)
-            && !roles.is_empty()
-        {
-            report.add(&subject, message);
-        }
         if let Some(id) = authenticator.filter(|_| !roles.is_empty()) {
             document.services.push(services::translate(method, &id, report));
         }
@@ -142,7 +137,8 @@ impl Login<'_> {
             "aws" => {
                 let found = principals::translate(settings)?;
                 let patterns = json!(found.patterns).to_string();
-                host.annotations.insert(format!("authn-iam/{service}/principals"), patterns);
+                host.annotations
+                    .insert(annotation::IAM_PRINCIPALS.replace("SERVICE", &service), patterns);
                 host.draft = host.draft.or(found.widening);
                 differences.extend(found.differences);
                 bounds::Claims::new()

@@ -80,7 +80,9 @@ impl<'a> Builder<'a> {
         }
         if self.field("jwks_url").is_empty() {
             self.set("", "public-keys", "-f JWKS_FILE");
-            self.note("convert its keys to a JSON Web Key Set for public-keys, with any kid");
+            self.note(
+                r#"convert its keys to JSON Web Keys with any kid, and save them in JWKS_FILE as {"type": "jwks", "value": {"keys": [KEY, ...]}}"#,
+            );
         } else {
             self.copy("jwks-uri", "jwks_url");
             self.copy_certificate("ca-cert", "jwks_ca_pem");

@@ -754,15 +754,6 @@ fn bounds_on_issuer_and_audience_are_imported() {
 }
 
 #[test]
-fn unknown_default_lifetimes_are_reported() {
-    let mut apps = method("approle", "approle", json!({"app": {"token_ttl": 86_400}}));
-    apps.tuning = Tuning::default();
-    let imported = Imported::new(&vault(&[], &[], vec![apps]));
-    assert_eq!(imported.annotation("host:vault/approle/app", "vault/token-max-ttl"), Some("3600"));
-    assert!(imported.reports("auth/approle"));
-}
-
-#[test]
 fn a_role_with_a_use_limit_is_only_a_draft() {
     let roles = json!({"once": {"token_policies": ["all"], "token_num_uses": 1, "role_id": "1"}});
     let inventory = vault(&["a"], &[READ_ALL], vec![method("approle", "approle", roles)]);
@@ -854,6 +845,7 @@ fn iam_roles_admit_no_other_principals_than_in_vault() {
         ("role/team/web", json!({}), false, false),
         ("role/team/*", json!({}), false, false),
         ("role/web-*", json!({}), false, false),
+        ("role/*-prod", json!({}), false, false),
         ("role/web", json!({"auth_type": "ec2"}), false, false),
         ("role/web", json!({"inferred_entity_type": "ec2_instance"}), false, false),
         ("role/web", json!({"bound_vpc_id": ["vpc-1"]}), false, false),
@@ -866,7 +858,7 @@ fn iam_roles_admit_no_other_principals_than_in_vault() {
         let imported = Imported::new(&vault(&[], &[], vec![aws]));
         let host = "host:conjur/authn-iam/aws-eu/roles/web";
         let expected = is_imported.then(|| json!([arn(resource)]).to_string());
-        let found = imported.annotation(host, "authn-iam/aws-eu/principals");
+        let found = imported.annotation(host, "authn-iam-match/aws-eu/principals");
         assert_eq!(found, expected.as_deref(), "{resource} {extra}");
         assert_eq!(imported.annotation(host, "vault/role-id"), None);
         let service = id("webservice:conjur/authn-iam/aws-eu");
@@ -935,9 +927,9 @@ fn database_roles_become_dynamic_variables_with_the_permits_of_their_rules() {
     let imported = Imported::new(&vault_with_database(READ_RW, "SELECT"));
     let term = |name: &str| imported.annotation("variable:data/dynamic/db/rw", name).unwrap();
     let terms = ["dynamic/issuer", "dynamic/ttl", "dynamic/max-ttl"].map(term);
-    assert_eq!(terms, ["db-shop", "600", "7200"]);
+    assert_eq!(terms, ["vault-db-shop", "600", "7200"]);
     let grant = format!("GRANT SELECT ON orders TO {};", term("dynamic/role"));
-    assert!(imported.report.sql["db-shop"].contains(&grant));
+    assert!(imported.report.sql["vault-db-shop"].contains(&grant));
     assert!(!imported.reports("db/roles/rw") && !imported.reports("db/config/shop"));
     assert!(imported.reports("db/roles/barred") && !imported.text.contains("barred"));
     assert!(!format!("{}{}", imported.text, imported.report.to_text(&[])).contains("hunter2"));
@@ -967,7 +959,7 @@ fn a_later_file_withdraws_database_access_and_privileges() {
     let (file, count) = revocations::append(render(&translate(&later).0), &imported.text).unwrap();
     imported.load(&file);
     assert!(count == 1 && !imported.allows(APP, "execute", "data/dynamic/db/rw"), "{file}");
-    let roles = imported.annotation("policy:conjur/issuers/db-shop", "issuer/roles").unwrap();
+    let roles = imported.annotation("policy:conjur/issuers/vault-db-shop", "issuer/roles").unwrap();
     assert!(!roles.contains(&earlier_role), "{roles}");
 }
 
@@ -1029,5 +1021,5 @@ fn aws_roles_are_imported_only_with_all_of_their_restrictions() {
     });
     let expected = [("managed", true), ("several", false), ("tagged", false), ("user", false)];
     assert_eq!(drafts.collect::<Vec<_>>(), expected);
-    assert_eq!(report.aws_issuers[0]["id"], "aws");
+    assert_eq!(report.aws_issuers[0]["id"], "vault-aws");
 }
