@@ -8,7 +8,7 @@ use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::{Auth, RouteInfo};
 use conclave_api_core::wire::{json, path};
-use conclave_api_types::vault::VaultErrors;
+use conclave_api_types::vault::{NO_MOUNT, VaultErrors};
 use futures::future::{BoxFuture, ready};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Response, StatusCode};
@@ -17,9 +17,7 @@ use super::protocol::{Circumstances, Found, Protocol, Route, route};
 use crate::routes;
 use crate::routes::vault::body::MEDIA_TYPE;
 use crate::routes::vault::caller::{account, account_in, token};
-use crate::routes::vault::resolve::{
-    CREDENTIAL_ACTIONS, Engine, NO_MOUNT, is_system_path, resolve,
-};
+use crate::routes::vault::resolve::{CREDENTIAL_ACTIONS, Engine, is_system_path, resolve};
 
 pub(super) const PROTOCOL: &dyn Protocol = &Vault;
 

@@ -52,9 +52,12 @@ impl DesiredRecord {
             && self.id == admin_role(self.id.account())
     }
 
-    /// Whether it is meant to own itself, and not merely has the ID of its default owner.
+    /// Whether it may own itself, as a policy can in Conjur, and not merely has the ID of its default owner.
     fn owns_itself(&self) -> bool {
-        self.restricts_admin() || (self.owner == self.id && self.owner_location != self.location)
+        self.restricts_admin()
+            || (self.id.kind() == ResourceKind::Policy
+                && self.owner == self.id
+                && self.owner_location != self.location)
     }
 
     /// The value of an annotation.

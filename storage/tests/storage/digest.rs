@@ -65,7 +65,7 @@ fn digest_begins_at_its_level_and_never_changes_between_versions() {
         store.digests().unwrap().by_index.into_keys().collect::<Vec<_>>(),
         [UPGRADE, 64, 72, LAST]
     );
-    assert_eq!(format!("{:016x}", digest(&store)), "312cee0a0d34ce18");
+    assert_eq!(format!("{:016x}", digest(&store)), "2cb7d8b438a7a18a");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use conclave_api_types::v2::Member;
 use conclave_domain::access::rbac::{self, root_policy};
 use conclave_domain::model::event::Event;
 use conclave_domain::model::records::MembershipKey;
+use conclave_domain::state::State;
 use conclave_domain::types::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use http::StatusCode;
 
@@ -45,10 +46,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         if state.role(&group).is_none() {
             return Err(record_not_found("group", &account, group.identifier()));
         }
-        if !is_role_visible(state, caller.as_subject(), &member) {
-            let kind = member.kind().as_str();
-            return Err(unprocessable(record_missing(kind, account.as_str(), member.identifier())));
-        }
+        require_visible_member(state, caller.as_subject(), &member)?;
         if state.membership(&key).is_some() {
             return Err(ApiError::V2(
                 StatusCode::CONFLICT,
@@ -89,6 +87,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
             return Err(record_not_found("group", &account, group.identifier()));
         }
         if state.membership(&key).is_none() {
+            require_visible_member(state, caller.as_subject(), &member)?;
             return Err(ApiError::V2(
                 StatusCode::NOT_FOUND,
                 format!(
@@ -103,6 +102,21 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     })
     .await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+fn require_visible_member(
+    state: &State,
+    caller: rbac::Subject<'_>,
+    member: &RoleId,
+) -> Result<(), ApiError> {
+    if is_role_visible(state, caller, member) {
+        return Ok(());
+    }
+    Err(unprocessable(record_missing(
+        member.kind().as_str(),
+        member.account().as_str(),
+        member.identifier(),
+    )))
 }
 
 fn group(account: &AccountName, identifier: &str) -> Result<RoleId, ApiError> {

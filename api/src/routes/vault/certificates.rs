@@ -10,6 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::parse_iso8601;
+use conclave_api_types::vault::NO_MOUNT;
 use conclave_domain::model::outcome::Rejection;
 use conclave_domain::model::pki::issuance::Protocol;
 use conclave_domain::model::pki::names::{NAMES_MAX, SubjectName};
@@ -21,7 +22,7 @@ use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
 use super::coverage::unserved;
 use super::issued::{Format, document};
-use super::resolve::{NO_MOUNT, is_ca};
+use super::resolve::is_ca;
 
 /// How a request is refused. Only what cannot become right by waiting may be a 4xx: clients wait an hour
 /// after one.

@@ -3,6 +3,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::vault::NO_MOUNT;
 use conclave_domain::model::kv::KvPath;
 use conclave_domain::model::records::IssuerKey;
 use conclave_domain::rules::kv::{self, MountVersion};
@@ -14,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::body::{Frame, refused};
 use super::caller::denied;
-use super::resolve::{Engine, Mounted, NO_MOUNT, is_ca, resolve};
+use super::resolve::{Engine, Mounted, is_ca, resolve};
 use super::usable_mounts;
 
 /// Tells any caller which engine is behind a path, as clients ask before they use it.

@@ -8,10 +8,6 @@ use conclave_domain::types::id::AccountName;
 /// The segments between a mount and the name of a credential.
 pub(crate) const CREDENTIAL_ACTIONS: [&str; 3] = ["creds", "sts", "static-creds"];
 
-/// The error for a path that no engine serves.
-pub(crate) const NO_MOUNT: &str = "no secrets engine is mounted at this path; Conclave supports the KV, PKI, database \
-    and AWS engines, so check the path, or add the annotation kv/version to its policy";
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
     Pki,

@@ -135,8 +135,8 @@ pub enum ComparisonStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ComparisonStage {
     Undeclared,
-    KnownGrants,
     KnownRecords,
+    KnownGrants,
     KnownPermits,
     Records,
     Grants,
@@ -147,10 +147,9 @@ enum ComparisonStage {
 impl ComparisonStage {
     const fn next(self) -> Option<Self> {
         Some(match self {
-            // Conjur reports a missing role in a grant before a missing owner.
-            Self::Undeclared => Self::KnownGrants,
-            Self::KnownGrants => Self::KnownRecords,
-            Self::KnownRecords => Self::KnownPermits,
+            Self::Undeclared => Self::KnownRecords,
+            Self::KnownRecords => Self::KnownGrants,
+            Self::KnownGrants => Self::KnownPermits,
             Self::KnownPermits => Self::Records,
             Self::Records => Self::Grants,
             Self::Grants => Self::Permits,
@@ -388,7 +387,13 @@ impl<'a> Planner<'a> {
 
     fn check_records(&self, range: Range<usize>) -> Result<(), PolicyError> {
         for record in &self.desired.records[range] {
-            self.check_role(&record.owner, record.owner_location)?;
+            if let Err(error) = self.check_role(&record.owner, record.owner_location) {
+                // Conjur skips a role that exists already, so it reports a missing role in a grant first.
+                if self.role(&record.id).is_some() {
+                    self.check_grants(0..self.desired.grants.len())?;
+                }
+                return Err(error);
+            }
             self.check_rules(record)?;
             if record.restricts_admin() && !rbac::may_restrict(self.actor.role, &record.id) {
                 let rejection = ResolveRejection::AdminRestriction;

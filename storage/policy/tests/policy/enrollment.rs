@@ -113,5 +113,15 @@ fn what_level_28_reads_from_the_table_never_changes() {
             parsed.push(name);
         }
     }
-    assert_eq!(parsed, ["authn-jwt-match/SERVICE/CLAIM", "vault/auth-path", "vault/token-period"]);
+    assert_eq!(
+        parsed,
+        [
+            "authn-iam-match/SERVICE/principals",
+            "authn-jwt-match/SERVICE/CLAIM",
+            "vault/auth-path",
+            "vault/token-ttl",
+            "vault/token-max-ttl",
+            "vault/token-period"
+        ]
+    );
 }

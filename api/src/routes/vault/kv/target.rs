@@ -4,6 +4,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::Access;
+use conclave_api_types::vault::NO_MOUNT;
 use conclave_domain::model::kv::{KvPath, VersionAction};
 use conclave_domain::rules::kv::{self, BUILT_IN_MOUNT, MountVersion};
 use conclave_domain::state::State;
@@ -12,7 +13,7 @@ use serde::Serialize;
 
 use crate::routes::vault::body::{Frame, note_wrapping, refused};
 use crate::routes::vault::coverage::unserved;
-use crate::routes::vault::resolve::{Engine, Mounted, NO_MOUNT, resolve};
+use crate::routes::vault::resolve::{Engine, Mounted, resolve};
 
 /// A path with more variables below it is examined as a scan.
 const SMALL_VARIABLES_MAX: usize = 256;

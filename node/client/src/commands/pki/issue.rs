@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use conclave_api_types::vault::NO_MOUNT;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::model::pki::names::SubjectName;
@@ -158,7 +159,10 @@ async fn request(
         .header("x-vault-namespace", api.account())
         .body("application/json", fields.to_string().into_bytes().into());
     let response = api.send(Caller::Bearer(&token.to_base64()), request).await?;
-    match response.status {
+    // Only the administrator gets status 404 for a CA that does not exist.
+    let is_missing = response.status == StatusCode::FORBIDDEN
+        && response.to_failure().message.contains(NO_MOUNT);
+    match if is_missing { StatusCode::NOT_FOUND } else { response.status } {
         StatusCode::FORBIDDEN => Err(Failure::new(
             Exit::Forbidden,
             format!(
