@@ -72,6 +72,23 @@ async fn imported_key_replaces_the_first_key_but_not_a_rotated_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn imported_key_does_not_return_with_a_new_role_of_the_same_name() {
+    let server = start(CONJUR_MIGRATION).await;
+    assert_eq!(put(&server, "admin", WEB, KEY).await.status, 200);
+    let delete = "- !delete {record: !host web}";
+    let deleted =
+        server.send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", delete);
+    assert_eq!(deleted.await.status, 201);
+    server.load_policy("demo", "- !host web").await;
+    let preview = put(&server, "admin", &format!("{WEB}?dryRun=true"), KEY).await;
+    assert_eq!(preview.json(), json!({"matches": false, "replaceable": false}));
+    assert_eq!(put(&server, "admin", WEB, KEY).await.status, 422);
+    assert!(!logs_in(&server, "host%2Fweb", KEY).await);
+    let other = KEY.replace('x', "y");
+    assert_eq!(put(&server, "admin", WEB, &other).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_import_needs_a_strong_key_and_the_privilege_to_rotate() {
     let server = start(CONJUR_MIGRATION).await;
     for weak in [KEY[..44].to_owned(), KEY[..26].repeat(2), "z".repeat(52)] {

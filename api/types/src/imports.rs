@@ -41,6 +41,6 @@ pub struct ExistingApiKey {
 pub struct ApiKeyImport {
     /// Whether the role has this key now.
     pub matches: bool,
-    /// Whether the role still has the credentials that it was created with, so that a key can be imported.
+    /// Whether the role still has the credentials that it was created with, and this key was never imported before.
     pub replaceable: bool,
 }

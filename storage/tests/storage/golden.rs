@@ -395,6 +395,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.extend(identity_rows());
     rows.push((Row::AuditDelivered(300), RowKey::AuditDelivered));
     rows.extend(notification_rows());
+    rows.push(imported_key_row());
     rows
 }
 
@@ -426,6 +427,11 @@ fn notification_rows() -> [(Row, RowKey); 3] {
         (Row::Webhook(group(), settings), RowKey::Webhook(group())),
         (Row::WebhookDeliveries(group(), deliveries), RowKey::WebhookDeliveries(group())),
     ]
+}
+
+fn imported_key_row() -> (Row, RowKey) {
+    let (host, digest) = (|| "demo:host:web".parse().unwrap(), Digest([7; 32]));
+    (Row::ImportedKey(host(), digest, Timestamp(8)), RowKey::ImportedKey(host(), digest))
 }
 
 fn identity_rows() -> [(Row, RowKey); 3] {

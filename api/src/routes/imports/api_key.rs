@@ -1,6 +1,6 @@
 //! `PUT /api-keys/{account}/{kind}/{id}`: gives a new user or host the API key that it has on another server.
 
-use conclave_api_core::credentials::api_keys::{matches_digest, seal_api_key};
+use conclave_api_core::credentials::api_keys::{api_key_digest, matches_digest, seal_api_key};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
@@ -35,7 +35,8 @@ pub(crate) async fn update(
         let stored = view.state.credential(&role).ok_or_else(|| ApiError::not_found(&role))?;
         Ok(ApiKeyImport {
             matches: matches_digest(key.as_bytes(), &stored.api_key_digest),
-            replaceable: view.state.has_initial_credentials(&role),
+            replaceable: view.state.has_initial_credentials(&role)
+                && !view.state.was_key_imported(&role, api_key_digest(key.as_bytes())),
         })
     })?;
     if is_dry_run || present.matches {

@@ -336,6 +336,9 @@ impl EffectWriter<'_> {
             Command::Access(AccessCommand::DenyWithReason(key, reason)) => {
                 self.put(Row::DenialReason(key.clone(), reason.clone()));
             }
+            Command::ImportApiKey(role, key) => {
+                self.put(Row::ImportedKey(role.clone(), key.digest, self.at))
+            }
             Command::Webhook(group, command) => self.webhook_changed(actor, group, command),
             _ => {}
         }

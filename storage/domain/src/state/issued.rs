@@ -6,8 +6,10 @@ use crate::model::derived::Source;
 use crate::model::effect::RowKey;
 use crate::model::facet::Facet;
 use crate::model::lease::{Lease, LeaseId, TokenId};
+use crate::model::records::Digest;
 use crate::model::secret_id::{SecretId, SecretIdKey};
-use crate::types::id::{ResourceId, RoleId};
+use crate::model::tables::rows::Table;
+use crate::types::id::{AccountName, ResourceId, RoleId};
 use crate::types::persistent::Set;
 
 impl State {
@@ -47,6 +49,22 @@ impl State {
     pub fn denial_reason(&self, key: &RequestKey) -> Option<&str> {
         self.note_key(|| RowKey::DenialReason(key.clone()));
         self.plain.denial_reasons.get(key).map(String::as_str)
+    }
+
+    /// Whether this API key was ever imported for a role of this name.
+    pub fn was_key_imported(&self, role: &RoleId, digest: Digest) -> bool {
+        self.note_key(|| RowKey::ImportedKey(role.clone(), digest));
+        self.plain.imported_keys.contains_key(&(role.clone(), digest))
+    }
+
+    pub(crate) fn imported_keys<'a>(
+        &'a self,
+        account: &'a AccountName,
+    ) -> impl Iterator<Item = RowKey> {
+        self.note_tables(&[Table::ImportedKey]);
+        let own =
+            self.plain.imported_keys.iter().filter(move |((role, _), _)| role.account() == account);
+        own.map(|((role, digest), _)| RowKey::ImportedKey(role.clone(), *digest))
     }
 
     /// The requests for a group, or of a member.

@@ -389,7 +389,7 @@ impl<'a> Planner<'a> {
         for record in &self.desired.records[range] {
             if let Err(error) = self.check_role(&record.owner, record.owner_location) {
                 // Conjur skips a role that exists already, so it reports a missing role in a grant first.
-                if self.role(&record.id).is_some() {
+                if self.state.role(&record.id).is_some() {
                     self.check_grants(0..self.desired.grants.len())?;
                 }
                 return Err(error);

@@ -119,6 +119,7 @@ fn assert_no_dangling_references(state: &State) {
                 role(&record.role);
             }
             Row::KvHistory(path, _) => assert!(state.account(path.account()).is_some(), "{path:?}"),
+            Row::ImportedKey(id, ..) => assert!(state.account(id.account()).is_some(), "{id}"),
             Row::KvLifecycle(path, _) | Row::KvTrash(path, _) => {
                 assert!(state.kv_history(&path).is_some(), "{path:?}");
             }

@@ -164,6 +164,8 @@ reasons! {
     host_disabled(host) => "{host} is disabled; ask an administrator to enable it, or enroll with another ID";
     credentials_changed(role) =>
         "the credentials of {role} have changed since it was created, so an API key cannot be imported; rotate its key instead";
+    key_imported_before(role) =>
+        "this API key of {role} was imported before, and has been revoked since; rotate the role's key to get a new one";
     user_has_password(user) =>
         "{user} already has a password; to replace it, run `conclave user invite` with --reset-password";
     factor_name_too_long(bytes_max) => "the name of the factor is too long; use at most {bytes_max} bytes";

@@ -332,6 +332,11 @@ rows! {
             format: derived, memory: PerResource(webhook_deliveries: Map<RoleId, Deliveries>),
             revision: [], journal: Disposable, facets: [(Settings, group)], log_index: None,
         }
+        /// When an API key was imported. It outlasts its role, so that no later import brings the key back.
+        0x66 ImportedKey(role: RoleId, digest: Digest) -> Timestamp {
+            format: derived, memory: Plain(imported_keys: Map<(RoleId, Digest), Timestamp>),
+            revision: [], journal: No, facets: [], log_index: None,
+        }
     }
 
     /// A row of a certificate authority for services, or of a service mesh.

@@ -36,7 +36,7 @@ impl EffectWriter<'_> {
         let within = records.chain(self.state.folders(account)).cloned();
         self.apply_removal(CascadingRemoval::collect(self.state, within, Some(account)));
         let issuers = self.state.issuers(account).map(|(key, _)| RowKey::Issuer(key.clone()));
-        self.extend(issuers.map(Effect::Delete));
+        self.extend(issuers.chain(self.state.imported_keys(account)).map(Effect::Delete));
         self.write_ca(|writer| writer.delete_account(account));
         self.delete(RowKey::Account(account.clone()));
     }

@@ -36,11 +36,15 @@ impl DecisionContext<'_> {
         single_event(Event::ApiKeyRotated { role: role.clone(), key: key.clone() })
     }
 
-    /// Only the first key can be replaced, or a repeated import would restore a key that a rotation has revoked.
+    /// Only the first key can be replaced, and each key is imported once. Otherwise a repeated import would restore a
+    /// key that a rotation or a deletion has revoked.
     pub(crate) fn import_api_key(&self, role: &RoleId, key: &NewApiKey) -> Decision {
         self.authorize_rotation(role)?;
         if self.credential(role)?.api_key_digest == key.digest {
             return Ok(done(Vec::new()));
+        }
+        if self.state.was_key_imported(role, key.digest) {
+            return Err(Rejection::Invalid(reason::key_imported_before(role)));
         }
         if !self.state.has_initial_credentials(role) {
             return Err(Rejection::Invalid(reason::credentials_changed(role)));
