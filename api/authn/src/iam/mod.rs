@@ -203,9 +203,12 @@ fn allowed_principals(
     post: Option<SignedPost>,
 ) -> Result<Allowed, Denied> {
     let name = IAM_PRINCIPALS.replace("SERVICE", attempt.service.as_deref().unwrap_or_default());
-    if let Some(text) = annotation(call, host, &name)? {
-        return aws_principals(&text).map(Allowed::Listed).ok_or_else(|| {
-            Denied::new(format!("CONJ00063E '{name}' is not a JSON array of ARNs")).for_role(host)
+    if annotation(call, host, &name)?.is_some() {
+        let listed = call.with_unauthenticated_view(|view| {
+            Ok(permitted_annotation(view.state, host, &name).and_then(aws_principals))
+        })?;
+        return listed.map(Allowed::Listed).ok_or_else(|| {
+            Denied::new(format!("CONJ00063E '{name}' is not a JSON array of ARNs, or the host's factory does not allow it")).for_role(host)
         });
     }
     // Another Vault could replay the logins that it receives, so a host accepts such requests only by choice.
@@ -229,7 +232,7 @@ fn annotation(
     name: &str,
 ) -> Result<Option<String>, ApiError> {
     call.with_unauthenticated_view(|view| {
-        Ok(permitted_annotation(view.state, id, name).map(str::to_owned))
+        Ok(view.state.annotation(id, name).map(|found| found.value.clone()))
     })
 }
 

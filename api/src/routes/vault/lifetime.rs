@@ -38,7 +38,12 @@ impl Lifetime {
     /// maximum.
     pub(super) fn of(state: &State, settings: &Settings, holder: Subject<'_>) -> Self {
         let text = |name| permitted_annotation(state, holder.role, name);
-        let seconds = |name| text(name).and_then(parse_token_ttl).map(i64::from);
+        // A value that a host has chosen without its factory's permission can only shorten its tokens.
+        let seconds = |name| {
+            let chosen = parse_token_ttl(&state.annotation(holder.role, name)?.value)?;
+            let limit = if text(name).is_some() { u32::MAX } else { settings.vault_token_seconds };
+            Some(i64::from(chosen.min(limit)))
+        };
         let may_be_endless = holder.groups.is_empty();
         let period = token_period(state, holder.role).filter(|_| may_be_endless).map(i64::from);
         let is_endless = may_be_endless && text(VAULT_TOKEN_MAX_TTL) == Some(NONE);

@@ -85,6 +85,12 @@ pub(super) async fn write_policy(
         Failure::new(Exit::Configuration, text)
     };
     let statements = revocations::statements_of(&earlier).map_err(invalid)?;
+    if let Some((mount, reason)) = revocations::unreadable_mount(&statements, &inventory) {
+        let text = format!(
+            "no file was written, because it would revoke all access to the mount {mount}: {reason}; correct the token's policy"
+        );
+        return Err(Failure::new(Exit::Forbidden, text));
+    }
     let disabled = former_roles::disable(&statements, &mut document, &mut found);
     let (policy, revocations) =
         revocations::append(render::render(&document), &earlier).map_err(invalid)?;
@@ -121,6 +127,11 @@ pub(super) async fn write_policy(
         if earlier.is_empty() || !is_written {
             return summary;
         }
+        let summary = if found.sql.is_empty() {
+            summary
+        } else {
+            summary.then("Create any new database roles first. The load revokes the leases of the roles that they replace.")
+        };
         summary.then(format!(
             "To apply changed bounds and remove earlier access, load it with: conclave policy update \
              -b root -f {}",

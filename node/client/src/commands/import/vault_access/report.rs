@@ -22,7 +22,7 @@ pub(super) const GENERAL: [&str; 8] = [
 ];
 
 const DRAFTS: &str = "To use a policy to start from, load the file first, and then delete from the file any statements \
-    that deny or disable the same records. Load the completed policy with `conclave policy update`. It is then yours to \
+    that deny, revoke or disable the same records. Load the completed policy with `conclave policy update`. It is then yours to \
     maintain: later imports neither change nor revoke what it gives.";
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,6 +8,7 @@ use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Member, Privileges, access_edits};
 use serde_json::json;
 
+use super::inventory::Inventory;
 use super::render::escaped;
 
 /// How the IDs of generated groups and hosts begin.
@@ -22,6 +23,18 @@ pub(super) fn statements_of(text: &str) -> Result<Vec<Edit>, String> {
     access_edits(&root, text).map_err(|error| match error.location() {
         Some(location) => format!("{error} (line {})", location.line),
         None => error.to_string(),
+    })
+}
+
+/// A database or AWS mount to which the earlier file gives access, and why it could not be read now.
+pub(super) fn unreadable_mount<'a>(
+    earlier: &[Edit],
+    inventory: &'a Inventory,
+) -> Option<(&'a str, &'a str)> {
+    inventory.issuing.iter().find_map(|(mount, found)| {
+        let (reason, prefix) = (found.as_ref().err()?, format!("{DYNAMIC_PREFIX}{mount}/"));
+        let is_in_mount = |edit: &Edit| matches!(edit, Edit::Permit(one) if one.resource.identifier().starts_with(&prefix));
+        earlier.iter().any(is_in_mount).then_some((mount.as_str(), reason.as_str()))
     })
 }
 

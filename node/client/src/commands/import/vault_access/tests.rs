@@ -1008,9 +1008,9 @@ fn aws_roles_are_imported_only_with_all_of_their_restrictions() {
         one.variables[0].annotations.values().map(String::as_str).collect::<Vec<_>>().join(" ")
     });
     let expected = [
-        r#"{"a":1} aws federation-token eu-west-1 3600"#,
-        "aws assume-role eu-west-1 arn:a 3600",
-        "aws assume-role eu-west-1 arn:a 900",
+        r#"{"a":1} vault-aws federation-token eu-west-1 3600"#,
+        "vault-aws assume-role eu-west-1 arn:a 3600",
+        "vault-aws assume-role eu-west-1 arn:a 900",
     ];
     assert_eq!(terms.collect::<Vec<_>>(), expected);
     assert!(render(&document).contains("dynamic/ttl: 900\n"));
@@ -1022,4 +1022,17 @@ fn aws_roles_are_imported_only_with_all_of_their_restrictions() {
     let expected = [("managed", true), ("several", false), ("tagged", false), ("user", false)];
     assert_eq!(drafts.collect::<Vec<_>>(), expected);
     assert_eq!(report.aws_issuers[0]["id"], "vault-aws");
+}
+
+#[test]
+fn unreadable_mount_is_not_taken_for_a_deleted_one() {
+    let mut inventory = vault(&[], &[], Vec::new());
+    inventory.issuing.insert("db".to_owned(), Err("permission denied".to_owned()));
+    for (mount, is_found) in [("db", true), ("db2", false)] {
+        let earlier = format!(
+            "- !permit {{role: !group vault/policies/a, privilege: execute, resource: !variable data/dynamic/{mount}/rw}}"
+        );
+        let earlier = super::revocations::statements_of(&earlier).unwrap();
+        assert_eq!(super::revocations::unreadable_mount(&earlier, &inventory).is_some(), is_found);
+    }
 }
