@@ -337,7 +337,7 @@ impl EffectWriter<'_> {
                 self.put(Row::DenialReason(key.clone(), reason.clone()));
             }
             Command::ImportApiKey(role, key) => {
-                self.put(Row::ImportedKey(role.clone(), key.digest, self.at))
+                self.put(Row::ImportedKey(role.clone(), key.digest, self.at));
             }
             Command::Webhook(group, command) => self.webhook_changed(actor, group, command),
             _ => {}
