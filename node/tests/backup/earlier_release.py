@@ -298,8 +298,10 @@ def main():
     subprocess.run([TODAY, "audit", "verify", "--file", export], check=True)
     check_earlier_audit_records_are_indexed(admin, n1, export)
     assert intact(n1, "join")
-    assert all(setting["source"] != "stored" and not setting["differing_files"]
-               for setting in n1.run("config", "show")[0]["settings"])
+    settings = n1.run("config", "show")[0]["settings"]
+    assert not any(setting["differing_files"] for setting in settings)
+    stored = {setting["key"] for setting in settings if setting["source"] == "stored"}
+    assert stored == {"vault.hide_forbidden_paths", "vault.renewal_needs_lease"}, stored
     if had_journal:
         check_earlier_operator_commands(n1, n2)
 
