@@ -129,12 +129,12 @@ func (c *cluster) signName(name, issuer string) error {
 	return err
 }
 
-func (c *cluster) refusedIssuer(name string, modifier gen.IssuerModifier) error {
+func (c *cluster) refusedIssuer(name, message string, modifier gen.IssuerModifier) error {
 	condition, err := c.issuer(name, modifier)
 	if err != nil {
 		return err
 	}
-	if condition.Status != meta.ConditionFalse || !strings.Contains(condition.Message, "invalid role or secret ID") {
+	if condition.Status != meta.ConditionFalse || !strings.Contains(condition.Message, message) {
 		return fmt.Errorf("issuer %s: %+v", name, condition)
 	}
 	return nil
@@ -146,7 +146,7 @@ func (c *cluster) cases() []cases.Case {
 		cases.New(roleIsReady, func() error {
 			return errors.Join(
 				c.readyIssuer("role", verified, vault(appRole("web"))),
-				c.refusedIssuer("wrong-secret", vault(appRole("wrong"))),
+				c.refusedIssuer("wrong-secret", "invalid role or secret ID", vault(appRole("wrong"))),
 			)
 		}),
 		cases.New("certificate comes with its issuer, and the root apart", c.signNames, roleIsReady),
@@ -155,7 +155,7 @@ func (c *cluster) cases() []cases.Case {
 			return errors.Join(
 				c.readyIssuer("service-account", verified, vault(login)),
 				c.signName("by-service-account", "service-account"),
-				c.refusedIssuer("other-audience", vault(login)),
+				c.refusedIssuer("other-audience", "invalid role or JWT", vault(login)),
 			)
 		}),
 		cases.New("client certificate logs in", func() error {
