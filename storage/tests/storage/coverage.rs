@@ -58,7 +58,7 @@ fn generator_of_one_account_changes_no_row_of_the_cluster_or_of_another_account(
     }
     // The log notes the last undo of any account, and removes expired rows in passing.
     let shared =
-        [Table::Retention, Table::TokenExtension, Table::PeriodicToken, Table::SecretIdRevocation]
+        [Table::Retention, Table::TokenExtension, Table::CountedToken, Table::SecretIdRevocation]
             .map(|table| table as u8);
     for (key, _) in replica.writes() {
         assert!(!existing.contains_key(&key) || shared.contains(&key[0]), "{}", key.escape_ascii());

@@ -377,8 +377,8 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push(kv_trash_row());
     rows.extend(secret_id_rows());
     rows.push((
-        Row::PeriodicToken(token, "demo:host:app".parse().unwrap()),
-        RowKey::PeriodicToken(token),
+        Row::CountedToken(token, "demo:host:app".parse().unwrap()),
+        RowKey::CountedToken(token),
     ));
     rows.extend(revocation_and_rotation_rows());
     let set = RecoverySet { public_key: [1; 32], threshold: 2, digests: vec![[2; 16], [3; 16]] };

@@ -40,9 +40,9 @@ impl State {
         self.leases.of_variable(id).chain(self.leases.of_holder(id))
     }
 
-    pub(crate) fn periodic_tokens_of(&self, role: &RoleId) -> impl Iterator<Item = &TokenId> {
+    pub(crate) fn counted_tokens_of(&self, role: &RoleId) -> impl Iterator<Item = &TokenId> {
         self.note_facet(Facet::Issued, role);
-        self.leases.periodic_tokens(role).into_iter().flat_map(Set::iter)
+        self.leases.counted_tokens(role).into_iter().flat_map(Set::iter)
     }
 
     /// Why a request was denied, if its approver has said so.

@@ -23,8 +23,8 @@ pub struct Leases {
     by_token: Set<(TokenId, LeaseId)>,
     extensions: InlineMap<TokenId, Timestamp>,
     extensions_by_expiry: Set<(Timestamp, TokenId)>,
-    periodic: InlineMap<TokenId, RoleId>,
-    periodic_by_role: InlineMap<RoleId, Set<TokenId>>,
+    counted: InlineMap<TokenId, RoleId>,
+    counted_by_role: InlineMap<RoleId, Set<TokenId>>,
 }
 
 impl Leases {
@@ -116,17 +116,17 @@ impl Leases {
     }
 
     /// Whether the token counts against its role's limit of extensions.
-    pub(crate) fn is_periodic(&self, token: TokenId) -> bool {
-        self.periodic.get(&token).is_some()
+    pub(crate) fn is_counted(&self, token: TokenId) -> bool {
+        self.counted.get(&token).is_some()
     }
 
-    pub(super) fn periodic_role(&self, token: TokenId) -> Option<&RoleId> {
-        self.periodic.get(&token)
+    pub(super) fn counted_role(&self, token: TokenId) -> Option<&RoleId> {
+        self.counted.get(&token)
     }
 
     /// The tokens that count against a role's limit of extensions. Some may have expired.
-    pub(crate) fn periodic_tokens(&self, role: &RoleId) -> Option<&Set<TokenId>> {
-        self.periodic_by_role.get(role)
+    pub(crate) fn counted_tokens(&self, role: &RoleId) -> Option<&Set<TokenId>> {
+        self.counted_by_role.get(role)
     }
 
     pub(crate) fn expired_extensions(&self, now: Timestamp) -> impl Iterator<Item = TokenId> {
@@ -144,9 +144,7 @@ impl Leases {
         let leases = self.all().map(|(id, lease)| Row::Lease(id, Box::new(lease.clone())));
         leases
             .chain(self.extensions.iter().map(|(token, until)| Row::TokenExtension(*token, *until)))
-            .chain(
-                self.periodic.iter().map(|(token, role)| Row::PeriodicToken(*token, role.clone())),
-            )
+            .chain(self.counted.iter().map(|(token, role)| Row::CountedToken(*token, role.clone())))
     }
 
     pub(super) fn put(&mut self, id: LeaseId, mut lease: Lease) {
@@ -189,20 +187,20 @@ impl Leases {
         }
     }
 
-    pub(super) fn put_periodic(&mut self, token: TokenId, role: &RoleId) {
-        self.delete_periodic(token);
+    pub(super) fn put_counted(&mut self, token: TokenId, role: &RoleId) {
+        self.delete_counted(token);
         let role =
-            self.periodic_by_role.get_key_value(role).map_or(role, |(shared, _)| shared).clone();
-        self.periodic_by_role.get_or_default(role.clone()).insert(token);
-        self.periodic.insert(token, role);
+            self.counted_by_role.get_key_value(role).map_or(role, |(shared, _)| shared).clone();
+        self.counted_by_role.get_or_default(role.clone()).insert(token);
+        self.counted.insert(token, role);
     }
 
-    pub(super) fn delete_periodic(&mut self, token: TokenId) {
-        let Some(role) = self.periodic.remove(&token) else { return };
-        if let Some(tokens) = self.periodic_by_role.get_mut(&role) {
+    pub(super) fn delete_counted(&mut self, token: TokenId) {
+        let Some(role) = self.counted.remove(&token) else { return };
+        if let Some(tokens) = self.counted_by_role.get_mut(&role) {
             tokens.remove(&token);
             if tokens.is_empty() {
-                self.periodic_by_role.remove(&role);
+                self.counted_by_role.remove(&role);
             }
         }
     }

@@ -41,8 +41,8 @@ impl State {
                 Row::SecretId(key.clone(), self.secret_ids.get(key)?.clone())
             }
 
-            RowKey::PeriodicToken(token) => {
-                Row::PeriodicToken(*token, self.leases().periodic_role(*token)?.clone())
+            RowKey::CountedToken(token) => {
+                Row::CountedToken(*token, self.leases().counted_role(*token)?.clone())
             }
             RowKey::AccessRequest(key) => {
                 Row::AccessRequest(key.clone(), Box::new(self.access_requests().get(key)?.clone()))

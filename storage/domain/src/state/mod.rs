@@ -697,7 +697,7 @@ impl State {
 
     /// The leases of database users, and the tokens that they keep valid.
     pub fn leases(&self) -> &Leases {
-        self.note_tables(&[Table::Lease, Table::TokenExtension, Table::PeriodicToken]);
+        self.note_tables(&[Table::Lease, Table::TokenExtension, Table::CountedToken]);
         &self.leases
     }
 

@@ -52,7 +52,7 @@ impl ReadSet {
                 Row::AccessRequest(_, row) => [&row.terms.key.group, &row.terms.key.member]
                     .iter()
                     .any(|id| self.has(Facet::Issued, id)),
-                Row::PeriodicToken(_, host)
+                Row::CountedToken(_, host)
                 | Row::ServiceCa(
                     CaRow::AcmeAccount(_, AcmeAccount { host, .. })
                     | CaRow::AcmeBinding(_, AcmeBinding { host, .. })

@@ -78,7 +78,7 @@ impl State {
                 Arc::make_mut(&mut self.access_requests).put(key, request);
             }
             Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
-            Row::PeriodicToken(token, role) => self.leases.put_periodic(*token, role),
+            Row::CountedToken(token, role) => self.leases.put_counted(*token, role),
             _ => row.put_into(&mut self.plain),
         }
     }
@@ -105,7 +105,7 @@ impl State {
             RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
-            RowKey::PeriodicToken(token) => self.leases.delete_periodic(*token),
+            RowKey::CountedToken(token) => self.leases.delete_counted(*token),
             _ => key.delete_from(&mut self.plain),
         }
     }

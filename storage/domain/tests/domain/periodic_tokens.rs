@@ -60,7 +60,7 @@ impl Fixture {
     }
 
     fn counted(&self) -> usize {
-        self.state.rows().iter().filter(|row| matches!(row, Row::PeriodicToken(..))).count()
+        self.state.rows().iter().filter(|row| matches!(row, Row::CountedToken(..))).count()
     }
 }
 
@@ -71,7 +71,7 @@ fn role_at_its_limit_waits_for_an_expiry_or_a_new_api_key_and_hinders_no_other()
     for number in 1..EXTENSIONS_PER_ROLE_MAX {
         let token = TokenId(u128::try_from(number).unwrap().to_be_bytes());
         fixture.state.put(&Row::TokenExtension(token, Timestamp(1000)));
-        fixture.state.put(&Row::PeriodicToken(token, busy.clone()));
+        fixture.state.put(&Row::CountedToken(token, busy.clone()));
     }
     assert!(fixture.extends("host:busy", 1, 0, 10));
     assert!(!fixture.extends("host:busy", 2, 0, 1000));

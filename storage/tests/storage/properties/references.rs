@@ -156,7 +156,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::ClusterSettings(_)
             | Row::Lease(..)
             | Row::TokenExtension(..)
-            | Row::PeriodicToken(..)
+            | Row::CountedToken(..)
             | Row::SecretIdRevocation(..)
             | Row::StagedPart(..)
             | Row::Level(_) => {}

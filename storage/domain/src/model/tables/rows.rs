@@ -260,8 +260,8 @@ rows! {
             revision: [], journal: No, facets: [],
             log_index: Some(|entry| vec![entry]),
         }
-        /// The role against whose limit an extended periodic token counts.
-        0x58 PeriodicToken(token: TokenId) -> RoleId {
+        /// The role against whose limit an extended token counts.
+        0x58 CountedToken(token: TokenId) -> RoleId {
             format: derived, memory: Indexed,
             revision: [], journal: No, facets: [], log_index: None,
         }

@@ -15,18 +15,18 @@ use crate::types::time::Timestamp;
 pub(crate) fn effects_of_event(state: &State, event: &LeaseEvent) -> Vec<Effect> {
     let mut effects = vec![effect_of(event.clone())];
     if let LeaseEvent::TokenExpired(token) = event
-        && state.leases().is_periodic(*token)
+        && state.leases().is_counted(*token)
     {
-        effects.push(Effect::Delete(RowKey::PeriodicToken(*token)));
+        effects.push(Effect::Delete(RowKey::CountedToken(*token)));
     }
     effects
 }
 
 /// A new API key invalidates the role's tokens, so they no longer count against its limit.
 pub(crate) fn effects_of_new_api_key(state: &State, role: &RoleId) -> Vec<Effect> {
-    let tokens = state.periodic_tokens_of(role);
+    let tokens = state.counted_tokens_of(role);
     let keys =
-        tokens.flat_map(|token| [RowKey::TokenExtension(*token), RowKey::PeriodicToken(*token)]);
+        tokens.flat_map(|token| [RowKey::TokenExtension(*token), RowKey::CountedToken(*token)]);
     keys.map(Effect::Delete).collect()
 }
 
@@ -36,7 +36,7 @@ fn effect_of(event: LeaseEvent) -> Effect {
         LeaseEvent::Removed(id) => Effect::Delete(RowKey::Lease(id)),
         LeaseEvent::TokenExtended(token, until) => Effect::put(Row::TokenExtension(token, until)),
         LeaseEvent::TokenExpired(token) => Effect::Delete(RowKey::TokenExtension(token)),
-        LeaseEvent::TokenCounted(token, role) => Effect::put(Row::PeriodicToken(token, role)),
+        LeaseEvent::TokenCounted(token, role) => Effect::put(Row::CountedToken(token, role)),
     }
 }
 

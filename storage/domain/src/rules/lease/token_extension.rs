@@ -35,15 +35,15 @@ pub fn has_room_for_extension(
     let leases = state.leases();
     let is_unexpired =
         |token: TokenId| leases.token_extension(token).is_some_and(|until| until >= now);
-    if leases.is_periodic(token) && is_unexpired(token) {
+    if leases.is_counted(token) && is_unexpired(token) {
         return true;
     }
-    if leases.periodic_tokens(role).is_none_or(|tokens| tokens.len() < EXTENSIONS_RESERVED) {
+    if leases.counted_tokens(role).is_none_or(|tokens| tokens.len() < EXTENSIONS_RESERVED) {
         return true;
     }
     // An extension removes expired ones.
     let has_expired = leases.expired_extensions(now).next().is_some();
-    let role_has_room = leases.periodic_tokens(role).is_none_or(|tokens| {
+    let role_has_room = leases.counted_tokens(role).is_none_or(|tokens| {
         tokens.len() < EXTENSIONS_PER_ROLE_MAX
             || has_expired
                 && tokens.iter().filter(|token| is_unexpired(**token)).count()
