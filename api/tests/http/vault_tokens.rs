@@ -325,7 +325,7 @@ async fn maximum_also_limits_an_access_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lifetime_that_an_enrolled_host_has_chosen_applies_only_if_its_factory_allows_it() {
+async fn enrolled_host_can_lengthen_its_tokens_only_if_its_factory_allows_it() {
     let fixture = Fixture::new().await;
     let factory = |allowed: &str| {
         format!(
@@ -333,18 +333,19 @@ async fn lifetime_that_an_enrolled_host_has_chosen_applies_only_if_its_factory_a
         )
     };
     assert_eq!(fixture.update_policy(factory("other")).await, 201);
-    let host = json!({"host_factory": "hf", "annotations": {"vault/token-ttl": "9000"}, "restricted_to": []});
-    let created = fixture.0.send_as(
-        "demo/admin",
-        &Method::POST,
-        "/enrolled-hosts/demo/host/vm",
-        host.to_string(),
-    );
-    let login = json!({"role_id": "host/vm", "secret_id": created.await.json()["api_key"]});
-    for (allowed, ttl) in [("other", 600), ("vault/token-ttl", 9000)] {
-        assert_eq!(fixture.update_policy(factory(allowed)).await, 201);
-        let token = client_token(&fixture.post("", "approle/login", login.clone()).await);
-        assert_eq!(fixture.ttl(&token).await, Some(ttl));
+    for (name, annotation, value, ttl_if_not_allowed) in
+        [("long", "vault/token-ttl", 9000, 600), ("short", "vault/token-max-ttl", 60, 60)]
+    {
+        let host = json!({"host_factory": "hf", "annotations": {annotation: value.to_string()}, "restricted_to": []});
+        let uri = format!("/enrolled-hosts/demo/host/{name}");
+        let created = fixture.0.send_as("demo/admin", &Method::POST, &uri, host.to_string()).await;
+        let login =
+            json!({"role_id": format!("host/{name}"), "secret_id": created.json()["api_key"]});
+        for (allowed, ttl) in [("other", ttl_if_not_allowed), (annotation, value)] {
+            assert_eq!(fixture.update_policy(factory(allowed)).await, 201);
+            let token = client_token(&fixture.post("", "approle/login", login.clone()).await);
+            assert_eq!(fixture.ttl(&token).await, Some(ttl), "{name} {allowed}");
+        }
     }
 }
 

@@ -208,7 +208,8 @@ fn allowed_principals(
             Ok(permitted_annotation(view.state, host, &name).and_then(aws_principals))
         })?;
         return listed.map(Allowed::Listed).ok_or_else(|| {
-            Denied::new(format!("CONJ00063E '{name}' is not a JSON array of ARNs, or the host's factory does not allow it")).for_role(host)
+            let problem = "is not a JSON array of ARNs, or the host's factory does not allow it";
+            Denied::new(format!("CONJ00063E '{name}' {problem}")).for_role(host)
         });
     }
     // Another Vault could replay the logins that it receives, so a host accepts such requests only by choice.

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{GLOBAL, IamFixture};
@@ -81,6 +82,33 @@ async fn only_the_principals_of_a_role_log_in() {
             .server
             .assert_vault_refused(&log_in(&fixture, &fields(keys, role, None)).await, "CONJ00063E");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn principals_of_an_enrolled_host_apply_only_if_its_factory_allows_them() {
+    let (fixture, name) = (fixture().await, "authn-iam-match/aws/principals");
+    let factory = async |allowed: &str| {
+        let policy = format!(
+            "- !layer l
+- !permit {{role: !layer l, privilege: authenticate, resource: !webservice conjur/authn-iam/aws}}
+- !host-factory {{id: hf, layers: !layer l, annotations: {{host-factory/allowed-annotations: {allowed}}}}}"
+        );
+        let uri = "/policies/demo/policy/root";
+        assert_eq!(
+            fixture.server.send_as("demo/admin", &Method::PATCH, uri, policy).await.status,
+            201
+        );
+    };
+    factory("other").await;
+    let host = json!({"host_factory": "hf", "annotations": {name: r#"["arn:aws:iam::123456789012:user/*"]"#}, "restricted_to": []});
+    let uri = "/enrolled-hosts/demo/host/conjur/authn-iam/aws/roles/vm";
+    let created = fixture.server.send_as("demo/admin", &Method::POST, uri, host.to_string()).await;
+    assert_eq!(created.status, 201, "{}", created.text());
+    let login = fields(&IAM_USER, "vm", None);
+    fixture.server.assert_vault_refused(&log_in(&fixture, &login).await, "CONJ00063E");
+    factory(name).await;
+    let host = "demo:host:conjur/authn-iam/aws/roles/vm";
+    fixture.server.assert_logged_in("vm", &log_in(&fixture, &login).await, host);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
