@@ -1,9 +1,10 @@
-//! The warnings of a load about temporary access and second factors.
+//! The warnings of a load about temporary access, second factors and disabled roles.
 
 use std::collections::BTreeSet;
 
 use conclave_domain::model::annotation;
 use conclave_domain::model::event::Event;
+use conclave_domain::model::records::{NO_ADDRESS, allows_no_address};
 use conclave_domain::preview::access_change::Preview;
 use conclave_domain::rules::access_request::{Rules, is_rule_annotation};
 use conclave_domain::rules::mfa;
@@ -12,6 +13,7 @@ use conclave_domain::types::budget::{Budget, Exhausted};
 use conclave_domain::types::id::{AccountName, ResourceKind};
 
 const GROUPS_MAX: usize = 10;
+const ROLES_MAX: usize = 20;
 
 pub(super) fn access_warnings(
     state: &State,
@@ -52,7 +54,27 @@ format!("{mistake}. To remove an annotation, load the policy without it with `co
 }));
     }
     warnings.extend(second_factor_warning(state, account, changes));
+    warnings.extend(enabling_warning(state, changes));
     Ok(warnings)
+}
+
+/// An update that merely omits `restricted_to` has this effect.
+fn enabling_warning(state: &State, changes: &[Event]) -> Option<String> {
+    let mut enabled = changes.iter().filter_map(|change| {
+        let Event::RestrictionChanged { role, restricted_to } = change else { return None };
+        let was_disabled = allows_no_address(&state.credential(role)?.restricted_to);
+        (was_disabled && !allows_no_address(restricted_to)).then_some(role)
+    });
+    let mut names: Vec<String> =
+        enabled.by_ref().take(ROLES_MAX).map(ToString::to_string).collect();
+    let others = enabled.count();
+    names.extend((others > 0).then(|| format!("and {others} more")));
+    (!names.is_empty()).then(|| {
+        format!(
+            "this load removes the restriction that disables {}; to keep a role disabled, declare it with `restricted_to: {NO_ADDRESS}`",
+            names.join(", ")
+        )
+    })
 }
 
 fn second_factor_warning(

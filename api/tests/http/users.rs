@@ -311,6 +311,21 @@ async fn user_whom_policy_disables_is_reported_as_disabled_and_cannot_be_enabled
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_that_lifts_a_disabling_restriction_warns() {
+    let server = start(NEWEST).await;
+    for (restriction, is_warned) in
+        [("0.0.0.0/32", false), ("0.0.0.0/32", false), ("10.0.0.0/8", true), ("[]", false)]
+    {
+        let policy = format!("- !host {{id: web, restricted_to: {restriction}}}");
+        for uri in [format!("{ROOT}?dryRun=true"), ROOT.to_owned()] {
+            let reply = succeed(&server, "admin", Method::PATCH, &uri, &policy).await.json();
+            let names_host = reply["warnings"].to_string().contains("demo:host:web");
+            assert_eq!(names_host, is_warned, "{uri} {restriction}: {reply}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn name_without_its_branch_or_after_a_rename_suggests_only_visible_users() {
     let server = start(NEWEST).await;
     let renamed = "- !policy {id: team, owner: !user lead, body: [!user {id: dave, annotations: {ldap-sync/upstream-name: david}}]}";
