@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use conclave_domain::model::annotation;
 use conclave_domain::model::command::LoadMode;
-use conclave_domain::model::records::{MembershipKey, PermissionKey};
+use conclave_domain::model::records::{MembershipKey, PermissionKey, allows_no_address};
 use conclave_domain::types::id::{Id, ResourceId, ResourceKind, RoleId};
 
 pub use super::effective::relative_path;
 use super::effective::write_scalar;
 use super::error::PolicyError;
 use super::parse;
-use super::resolve::{Deletion, resolve};
+use super::resolve::{Deletion, DesiredState, resolve};
 use super::yaml::YamlTree;
 
 /// Longer texts are taken for policy files without being parsed.
@@ -124,6 +124,20 @@ pub fn access_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, Policy
     Ok(edits)
 }
 
+/// The roles that a text disables with `restricted_to`.
+///
+/// # Errors
+/// When the text is not a valid policy.
+pub fn disabled_roles(policy: &ResourceId, text: &str) -> Result<Vec<RoleId>, PolicyError> {
+    let records = desired_state(policy, text)?.records.into_iter();
+    Ok(records.filter(|one| allows_no_address(&one.restricted_to)).map(|one| one.id).collect())
+}
+
+fn desired_state(policy: &ResourceId, text: &str) -> Result<DesiredState, PolicyError> {
+    let tree = YamlTree::read(text)?;
+    resolve(parse::statements(&tree)?, policy, policy, tree.has_aliases())
+}
+
 /// The edits of a text that a command or form has generated; `None` for a policy file.
 ///
 /// Loads do not record their source, so this recognizes the style of [`render`].
@@ -158,8 +172,7 @@ pub fn generated_edits(policy: &ResourceId, text: &str) -> Option<Vec<Edit>> {
 /// # Errors
 /// When the text is not a valid policy.
 pub fn all_edits(policy: &ResourceId, text: &str) -> Result<Vec<Edit>, PolicyError> {
-    let tree = YamlTree::read(text)?;
-    let desired = resolve(parse::statements(&tree)?, policy, policy, tree.has_aliases())?;
+    let desired = desired_state(policy, text)?;
     let privileges = |key: PermissionKey| Privileges {
         role: key.role,
         names: vec![key.privilege],

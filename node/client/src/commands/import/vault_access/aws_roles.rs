@@ -74,7 +74,12 @@ fn credential(
     if !policy.is_empty() {
         terms.insert(annotation::DYNAMIC_INLINE_POLICY.to_owned(), policy.to_owned());
     }
-    let draft = refusal(role, ttl).map(|reason| Draft { reason, issuer: None });
+    let draft = refusal(role, ttl).map(|reason| {
+        let others = ["credential_type", "role_arns", "permissions_boundary_arn"];
+        let others: Vec<&Value> =
+            UNSUPPORTED.iter().chain(&others).map(|name| &role[*name]).collect();
+        Draft { reason, issuer: None, settings: Some(json!([terms, ttl, others])) }
+    });
     if draft.is_none() && ttl.max(max) > ttl.min(TTL_MAX) {
         let limit = ttl.min(TTL_MAX);
         let message = format!("its credentials are limited to {limit} seconds, also on request");

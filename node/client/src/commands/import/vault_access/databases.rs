@@ -5,7 +5,7 @@ use conclave_domain::model::annotation::value::{LEASE_SECONDS_MAX, LEASE_SECONDS
 use conclave_domain::model::issuer::ISSUERS_POLICY;
 use conclave_domain::rules::lease::Engine;
 use conclave_domain::types::digest::{hex, sha256};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::database_url::{DatabaseUrl, Tls};
 use super::document::{Annotations, Credential, Draft, Issuer, Variable, annotations};
@@ -135,7 +135,8 @@ impl Connection<'_> {
                     "{reason}; create a database role with its privileges, and put its name in \
                      place of {PLACEHOLDER_ROLE} (see credentials/dynamic-secrets.md)"
                 );
-                let draft = Some(Draft { reason, issuer: Some(issuer) });
+                let settings = json!([self.name, texts(role, "creation_statements"), ttl, max]);
+                let draft = Some(Draft { reason, issuer: Some(issuer), settings: Some(settings) });
                 return (Credential { draft, ..credential }, None);
             }
         };
@@ -187,7 +188,7 @@ impl Connection<'_> {
             has_parameters: false,
             variables,
             fetched: vec![id("username"), id("password")],
-            draft: Some(Draft { reason: reason.to_owned(), issuer: None }),
+            draft: Some(Draft { reason: reason.to_owned(), issuer: None, settings: None }),
         }
     }
 

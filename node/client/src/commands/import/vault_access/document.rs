@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::model::issuer::DYNAMIC_PREFIX;
 use conclave_domain::rules::lease::Engine;
+use serde_json::Value;
 
 use super::decision::Access;
 
@@ -123,6 +124,15 @@ impl Credential {
 pub(super) struct Draft {
     pub(super) reason: String,
     pub(super) issuer: Option<Issuer>,
+    /// The settings in Vault that determine what its credentials allow. A static role has none.
+    pub(super) settings: Option<Value>,
+}
+
+/// The group through which a draft gives access.
+pub(super) struct DraftGroup {
+    pub(super) role: Role,
+    /// The IDs of the groups that may fetch a credential.
+    pub(super) members: Vec<String>,
 }
 
 #[derive(Default)]
@@ -134,6 +144,7 @@ pub(super) struct Document {
     pub(super) issuers: Vec<Issuer>,
     pub(super) credentials: Vec<Credential>,
     pub(super) roles: Vec<Role>,
+    pub(super) draft_groups: Vec<DraftGroup>,
 }
 
 pub(super) fn annotations<const N: usize>(pairs: [(&str, &str); N]) -> Annotations {

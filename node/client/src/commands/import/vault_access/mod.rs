@@ -9,9 +9,11 @@ mod bounds;
 mod database_url;
 mod databases;
 mod decision;
+mod disabled_hosts;
 mod document;
+mod drafts;
+mod earlier;
 mod engines;
-mod former_roles;
 mod hcl;
 mod inventory;
 mod lifetimes;
@@ -72,10 +74,9 @@ pub(super) async fn write_policy(
         .await
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
 
-    let (mut document, mut found) = translate::translate(&inventory);
     let bytes =
         read_earlier(file).context(Exit::Failed, format!("cannot read {}", file.display()))?;
-    let earlier = input::decode_text(file, &bytes)?;
+    let earlier_text = input::decode_text(file, &bytes)?;
     let invalid = |reason: String| {
         let text = format!(
             "cannot compare {} with the new policy to find the access to revoke: {reason}; correct \
@@ -84,14 +85,14 @@ pub(super) async fn write_policy(
         );
         Failure::new(Exit::Configuration, text)
     };
-    let statements = revocations::statements_of(&earlier).map_err(invalid)?;
-    if let Some((mount, reason)) = revocations::unreadable_mount(&statements, &inventory) {
+    let earlier = earlier::EarlierFile::parse(&earlier_text).map_err(invalid)?;
+    if let Some((mount, reason)) = revocations::unreadable_mount(&earlier, &inventory) {
         let text = format!(
             "no file was written, because it would revoke all access to the mount {mount}: {reason}; correct the token's policy"
         );
         return Err(Failure::new(Exit::Forbidden, text));
     }
-    let disabled = former_roles::disable(&statements, &mut document, &mut found);
+    let (document, found) = translate::translate(&inventory, &earlier);
     let (policy, revocations) =
         revocations::append(render::render(&document), &earlier).map_err(invalid)?;
     let inexact = found.inexact.len();
@@ -100,8 +101,11 @@ pub(super) async fn write_policy(
     if is_written {
         replace(file, &policy).context(Exit::Failed, format!("cannot write {}", file.display()))?;
     }
-    let (mounts, groups, roles) =
-        (document.mounts.len(), document.groups.len(), document.roles.len() - disabled.len());
+    let (mounts, groups, roles) = (
+        document.mounts.len(),
+        document.groups.len(),
+        document.roles.len() - found.former_hosts.len(),
+    );
     let dynamic_secrets = document.credentials.len();
     let result = json!({
         "written": is_written,
@@ -110,7 +114,7 @@ pub(super) async fn write_policy(
         "roles": roles,
         "dynamic_secrets": dynamic_secrets,
         "revocations": revocations,
-        "disabled_hosts": disabled,
+        "disabled_hosts": ([found.former_hosts.as_slice(), &found.kept_disabled].concat()),
         "general": report::GENERAL,
         "inexact": found.inexact,
         "aws_issuers": found.aws_issuers,
@@ -119,12 +123,12 @@ pub(super) async fn write_policy(
     });
     output.show(&result, || {
         let verb = if is_written { "Wrote" } else { "Did not write" };
-        let summary = found.to_text(&disabled).then(format!(
+        let summary = found.to_text().then(format!(
             "{verb} {}. Mounts: {mounts}. Groups: {groups}. Roles: {roles}. Revocations: \
              {revocations}. Inexact items: {inexact}. Dynamic secrets: {dynamic_secrets}.",
             file.display()
         ));
-        if earlier.is_empty() || !is_written {
+        if earlier_text.is_empty() || !is_written {
             return summary;
         }
         let summary = if found.sql.is_empty() {

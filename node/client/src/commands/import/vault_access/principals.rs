@@ -42,7 +42,7 @@ pub(super) fn translate(role: &Value) -> Result<Principals, String> {
         let role_prefix = resource.strip_prefix("role/").and_then(|name| name.strip_suffix('*'));
         let is_exact = !arn.ends_with('*');
         let reason = if aws_principals(&json!([arn]).to_string()).is_none() {
-            "it does not begin with arn:, or has a wildcard before its end"
+            "it does not begin with arn:, or has a wildcard that is not its last character"
         } else if role_prefix.is_some() && has_path {
             "STS does not reveal the path of a role"
         } else if is_exact && has_path && !resolves {

@@ -8,7 +8,7 @@ use conclave_domain::state::KV_ANNOTATION;
 use serde_json::json;
 
 use super::decision::Access;
-use super::document::{Credential, Document, Extent, Group, Issuer, Role, Service};
+use super::document::{Credential, Document, DraftGroup, Extent, Group, Issuer, Role, Service};
 
 pub(super) fn render(document: &Document) -> String {
     let mut lines = vec![
@@ -41,34 +41,35 @@ pub(super) fn render(document: &Document) -> String {
     for role in &document.roles {
         add_role(role, &mut lines);
     }
+    for DraftGroup { role, members } in &document.draft_groups {
+        add_role(role, &mut lines);
+        lines.extend(
+            members.iter().map(|id| grant_line(&role.id, &format!("!group {}", json!(id)))),
+        );
+    }
     if lines.iter().all(|line| line.starts_with('#')) {
         lines.push("[]".to_owned());
     }
     escaped(lines)
 }
 
-/// The statements for a credential that the file does not have. `groups` may fetch it.
-pub(super) fn credential_draft(credential: &Credential, groups: &[&str]) -> String {
+/// The statements for a credential that the file does not have. `group` may fetch it.
+pub(super) fn credential_draft(credential: &Credential, group: &str) -> String {
     let mut lines = Vec::new();
     if let Some(issuer) = credential.draft.as_ref().and_then(|draft| draft.issuer.as_ref()) {
         add_issuer(issuer, &mut lines);
     }
     add_credential(credential, &mut lines);
-    for group in groups {
-        let role = format!("!group {}", json!(group));
-        lines.extend(credential.fetched.iter().map(|id| {
-            permit_line(&role, Access::Read.privilege(), &format!("!variable {}", json!(id)))
-        }));
-    }
+    let role = format!("!group {}", json!(group));
+    lines.extend(credential.fetched.iter().map(|id| {
+        permit_line(&role, Access::Read.privilege(), &format!("!variable {}", json!(id)))
+    }));
     escaped(lines)
 }
 
 /// The statements for a host that the file does not have.
-pub(super) fn role_draft(role: &Role, own_group: Option<&(String, Group)>) -> String {
+pub(super) fn role_draft(role: &Role) -> String {
     let mut lines = Vec::new();
-    if let Some((id, group)) = own_group {
-        add_group(id, group, &mut lines);
-    }
     add_role(role, &mut lines);
     escaped(lines)
 }
@@ -164,9 +165,11 @@ fn add_role(role: &Role, lines: &mut Vec<String>) {
         let resource = format!("!webservice {}", json!(service));
         lines.push(permit_line(&member, "read, authenticate", &resource));
     }
-    for group in &role.member_of {
-        lines.push(format!("- !grant {{role: !group {}, member: {member}}}", json!(group)));
-    }
+    lines.extend(role.member_of.iter().map(|group| grant_line(group, &member)));
+}
+
+fn grant_line(group: &str, member: &str) -> String {
+    format!("- !grant {{role: !group {}, member: {member}}}", json!(group))
 }
 
 fn permit_line(role: &str, privileges: &str, resource: &str) -> String {

@@ -21,9 +21,9 @@ pub(super) const GENERAL: [&str; 8] = [
     "Certificates need their own CAs and permits.",
 ];
 
-const DRAFTS: &str = "To use a policy to start from, load the file first, and then delete from the file any statements \
-    that deny, revoke or disable the same records. Load the completed policy with `conclave policy update`. It is then yours to \
-    maintain: later imports neither change nor revoke what it gives.";
+const DRAFTS: &str = "To use a policy to start from, load the file first. Then complete the policy, and load it with \
+    `conclave policy update`. It gives access only through its group in vault/manual/, which later imports maintain. If \
+    the role changes in Vault, they delete that group, and you must load the new policy from the report.";
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
@@ -43,6 +43,10 @@ pub(super) struct Report {
     pub(super) sql: BTreeMap<String, Vec<String>>,
     /// Shell commands to run after the file is loaded.
     pub(super) commands: Vec<String>,
+    /// The hosts that the file disables because their AppRoles are gone.
+    pub(super) former_hosts: Vec<String>,
+    /// The hosts that the operator has disabled in the earlier file.
+    pub(super) kept_disabled: Vec<String>,
 }
 
 impl Report {
@@ -56,7 +60,7 @@ impl Report {
         self.inexact.insert(Difference { subject, message, policy: Some(policy) });
     }
 
-    pub(super) fn to_text(&self, disabled_hosts: &[String]) -> Text {
+    pub(super) fn to_text(&self) -> Text {
         let mut inexact = Vec::new();
         for one in &self.inexact {
             inexact.push(format!("{}: {}", one.subject, one.message));
@@ -72,7 +76,8 @@ impl Report {
         let aws_issuers: Vec<String> = self.aws_issuers.iter().map(ToString::to_string).collect();
         let mut text = section("Differences in every import:", &GENERAL.map(str::to_owned))
             .then(section("Not translated exactly:", &inexact))
-            .then(section("Hosts of former AppRoles, which the file disables:", disabled_hosts))
+            .then(section("Hosts of former AppRoles, which the file disables:", &self.former_hosts))
+.then(section("Hosts that remain disabled, as in the earlier file:", &self.kept_disabled))
             .then(section(
                 "Before you load the file, create these AWS issuers, each with the access key of an \
                  IAM user (see credentials/aws.md):",

@@ -4,59 +4,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::rules::kv::RESERVED_MOUNTS;
 
-use super::document::{Credential, Document, Extent, Group, Permits, Role, Target, is_valid_id};
+use super::document::{Document, Group, Permits, Role, is_valid_id};
+use super::earlier::EarlierFile;
 use super::inventory::{Inventory, Mount};
 use super::permits::Resources;
 use super::report::Report;
 use super::rules::Rule;
 use super::templates::Values;
-use super::{engines, permits, render, review, roles, templates};
+use super::{disabled_hosts, drafts, engines, permits, review, roles, templates};
 
 type Groups = BTreeMap<String, Group>;
 
-pub(super) fn translate(inventory: &Inventory) -> (Document, Report) {
+/// The manual's name for the policy of the token that the import uses.
+const IMPORT_POLICY: &str = "conclave-import";
+
+pub(super) fn translate(inventory: &Inventory, earlier: &EarlierFile) -> (Document, Report) {
     let (mut document, mut report) = (Document::default(), Report::default());
     let mounts = usable_mounts(inventory, &mut report);
     document.mounts = mounts.iter().map(|mount| (mount.name.clone(), mount.is_versioned)).collect();
     engines::translate(inventory, &mut document, &mut report);
+    drafts::keep_static_roles(earlier, &mut document);
     roles::translate(inventory, &mut document, &mut report);
     let resources = Resources { mounts: &mounts, credentials: &document.credentials };
     let mut groups = policy_groups(inventory, resources, &document.roles, &mut report);
-    for mut role in std::mem::take(&mut document.roles) {
-        let mut own = join_groups(&mut role, inventory, resources, &groups, &mut report);
-        if let Some(reason) = &role.draft {
-            if let Some((_, group)) = &mut own {
-                for credential in resources.credentials.iter().filter(|one| one.draft.is_some()) {
-                    remove_permits(credential, group);
-                }
-            }
-            report.add_draft(&role.source, reason, render::role_draft(&role, own.as_ref()));
-        } else {
-            groups.extend(own);
-            document.roles.push(role);
-        }
+    for role in &mut document.roles {
+        let own = join_groups(role, inventory, resources, &groups, &mut report);
+        groups.extend(own);
     }
-    document.credentials.retain(|credential| {
-        let Some(draft) = &credential.draft else { return true };
-        let permitted: Vec<&str> = groups
-            .iter_mut()
-            .filter_map(|(id, group)| remove_permits(credential, group).then_some(id.as_str()))
-            .collect();
-        let policy = render::credential_draft(credential, &permitted);
-        report.add_draft(&credential.source, &draft.reason, policy);
-        false
-    });
     document.groups = groups;
+    disabled_hosts::apply(earlier, &mut document, &mut report);
+    drafts::separate(&mut document, &mut report);
     (document, report)
-}
-
-/// Returns whether the group had any.
-fn remove_permits(credential: &Credential, group: &mut Group) -> bool {
-    let count = group.permits.len();
-    for id in &credential.fetched {
-        group.permits.remove(&Target { path: id.clone(), extent: Extent::Variable });
-    }
-    group.permits.len() < count
 }
 
 fn policy_groups(
@@ -67,6 +45,9 @@ fn policy_groups(
 ) -> Groups {
     let mut groups = Groups::new();
     for (name, found) in inventory.policies.iter().filter(|(name, _)| *name != "root") {
+        if name == IMPORT_POLICY && !logins.iter().any(|role| role.policies.contains(name)) {
+            continue;
+        }
         let subject = format!("policy {name}");
         let rules = match found {
             Ok(rules) => rules,

@@ -1,26 +1,48 @@
-//! Disables the hosts of AppRoles that Vault no longer has. A host keeps its secret IDs and tokens, so it must not get
-//! the access of a new role with the same name. Deleting it would lose secret IDs that only its applications know.
+//! Disables the hosts of AppRoles that Vault no longer has, and those that the operator has disabled in the file.
+//!
+//! A host keeps its secret IDs and tokens, so it must not get the access of a new role with the same name. Deleting it
+//! would lose secret IDs that only its applications know.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::model::records::NO_ADDRESS;
 use conclave_domain::model::secret_id::ROLE_ID_ANNOTATION;
-use conclave_domain::types::id::ResourceKind;
-use conclave_policy::edit::Edit;
+use conclave_domain::types::id::{Id, ResourceKind};
+use conclave_policy::edit::Declaration;
 
 use super::document::{Document, Role};
+use super::drafts;
+use super::earlier::EarlierFile;
 use super::report::Report;
 use super::roles::secret_id_command;
 
 /// Precedes the role ID of a disabled host, which would otherwise receive the logins of a renamed role.
 const FORMER: &str = "former:";
 
-/// `earlier` has the statements of the file that is replaced. Returns the IDs of the disabled hosts.
-pub(super) fn disable(
-    earlier: &[Edit],
-    document: &mut Document,
-    report: &mut Report,
-) -> Vec<String> {
-    let mut disabled = Vec::new();
-    for (id, role_id) in earlier.iter().filter_map(app_role) {
+pub(super) fn apply(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
+    keep_disabled(earlier, document, report);
+    disable_former_roles(earlier, document, report);
+}
+
+fn keep_disabled(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
+    let is_former = |record: &&Declaration| {
+        record.annotations.get(ROLE_ID_ANNOTATION).is_some_and(|id| id.starts_with(FORMER))
+    };
+    let former: BTreeSet<_> = earlier.records().filter(is_former).map(|one| &one.id).collect();
+    let hosts = earlier.disabled.iter().filter(|id| id.kind() == ResourceKind::Host);
+    let kept: BTreeSet<&str> =
+        hosts.filter(|id| !former.contains(id)).map(Id::identifier).collect();
+    for host in document.roles.iter_mut().filter(|role| !role.is_group && role.draft.is_none()) {
+        if kept.contains(host.id.as_str()) {
+            host.restricted_to = vec![NO_ADDRESS.to_owned()];
+            report.kept_disabled.push(host.id.clone());
+        }
+    }
+}
+
+fn disable_former_roles(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
+    let known = earlier.records().filter_map(|one| app_role(one).or_else(|| drafts::app_role(one)));
+    for (id, role_id) in known.collect::<BTreeMap<_, _>>() {
         let position = document.roles.iter().position(|role| !role.is_group && role.id == id);
         if let Some(position) = position {
             let current = document.roles[position].annotations.get(ROLE_ID_ANNOTATION);
@@ -42,14 +64,12 @@ pub(super) fn disable(
             restricted_to: vec![NO_ADDRESS.to_owned()],
             ..Role::default()
         });
-        disabled.push(id.to_owned());
+        report.former_hosts.push(id.to_owned());
     }
-    disabled
 }
 
 /// The ID and the role ID of a host that an import has declared.
-fn app_role(edit: &Edit) -> Option<(&str, &str)> {
-    let Edit::Declare(record) = edit else { return None };
+fn app_role(record: &Declaration) -> Option<(&str, &str)> {
     let (id, role_id) = (record.id.identifier(), record.annotations.get(ROLE_ID_ANNOTATION)?);
     let role_id = role_id.strip_prefix(FORMER).unwrap_or(role_id);
     (record.id.kind() == ResourceKind::Host && id.starts_with("vault/")).then_some((id, role_id))
