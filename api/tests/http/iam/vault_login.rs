@@ -90,7 +90,6 @@ async fn principals_of_an_enrolled_host_apply_only_if_its_factory_allows_them() 
     let factory = async |allowed: &str| {
         let policy = format!(
             "- !layer l
-- !permit {{role: !layer l, privilege: authenticate, resource: !webservice conjur/authn-iam/aws}}
 - !host-factory {{id: hf, layers: !layer l, annotations: {{host-factory/allowed-annotations: {allowed}}}}}"
         );
         let uri = "/policies/demo/policy/root";
@@ -101,14 +100,15 @@ async fn principals_of_an_enrolled_host_apply_only_if_its_factory_allows_them() 
     };
     factory("other").await;
     let host = json!({"host_factory": "hf", "annotations": {name: r#"["arn:aws:iam::123456789012:user/*"]"#}, "restricted_to": []});
-    let uri = "/enrolled-hosts/demo/host/conjur/authn-iam/aws/roles/vm";
+    let uri = "/enrolled-hosts/demo/host/vm";
     let created = fixture.server.send_as("demo/admin", &Method::POST, uri, host.to_string()).await;
     assert_eq!(created.status, 201, "{}", created.text());
-    let login = fields(&IAM_USER, "vm", None);
+    let permit = "- !permit {role: !host vm, privilege: authenticate, resource: !webservice conjur/authn-iam/aws}";
+    fixture.server.load_policy("demo", permit).await;
+    let login = fields(&IAM_USER, "host/vm", None);
     fixture.server.assert_vault_refused(&log_in(&fixture, &login).await, "CONJ00063E");
     factory(name).await;
-    let host = "demo:host:conjur/authn-iam/aws/roles/vm";
-    fixture.server.assert_logged_in("vm", &log_in(&fixture, &login).await, host);
+    fixture.server.assert_logged_in("vm", &log_in(&fixture, &login).await, "demo:host:vm");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
