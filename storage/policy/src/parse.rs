@@ -2,11 +2,11 @@
 //! written; [`super::resolve`] makes them absolute.
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use conclave_domain::model::annotation;
 use conclave_domain::types::id::ResourceKind;
-use conclave_domain::types::text::SourceLocation;
+use conclave_domain::types::text::{SourceLocation, excerpt};
 use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError};
@@ -549,13 +549,26 @@ impl<'r, 't> StatementReader<'r, 't> {
                 draft.implied_annotations.push((annotation::CONJUR_MIME_TYPE, text));
             }
             (NodeType::Record(User), "public_key" | "public_keys") => {
+                let mut positions = HashMap::new();
                 for leaf in self.flatten(value, depth)? {
                     let key = self.text("public_key", leaf)?;
                     let words: Vec<&str> = key.split_whitespace().collect();
                     let [_, _, name] = words[..] else {
                         return Err(self.reject(leaf, ParseRejection::PublicKey));
                     };
-                    draft.public_keys.push((name.to_owned(), key.clone()));
+                    let at = *positions.entry(name.to_owned()).or_insert(draft.public_keys.len());
+                    if let Some((_, earlier)) = draft.public_keys.get_mut(at) {
+                        earlier.clone_from(&key);
+                        let (name, line) = (excerpt(name), self.tree.node(leaf).location.line);
+                        self.warnings.add(|| {
+                            format!(
+                                "The public key on line {line} replaces an earlier one named '{name}'. \
+                                 To keep both, give them different names."
+                            )
+                        });
+                    } else {
+                        draft.public_keys.push((name.to_owned(), key.clone()));
+                    }
                 }
             }
             (NodeType::Record(User | Host), "restricted_to") => {

@@ -109,7 +109,7 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
     }
     let desired = resolve(statements, target, owner, tree.has_aliases()).map_err(explain)?;
     let mut text_warnings = annotation_warnings::of_text(&desired);
-    text_warnings.extend(warnings.into_texts("attributes without a value"));
+    text_warnings.extend(warnings.into_texts("attributes without an effect"));
     Ok(PreparedPolicy {
         target: target.clone(),
         owner: owner.clone(),
