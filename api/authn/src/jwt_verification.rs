@@ -109,13 +109,20 @@ impl<'a> UnverifiedToken<'a> {
         if chosen.peek().is_none() {
             return Err(JwtError::new("CONJ00035E The issuer has no key with the token's kid"));
         }
+        let mut is_too_short = false;
         for key in chosen.filter(|key| key.algorithms.contains(&self.algorithm)) {
+            is_too_short |= key.is_too_short;
             if let Ok(token) = jsonwebtoken::decode::<Claims>(self.text, &key.verifier, &validation)
             {
                 return Ok(token.claims);
             }
         }
-        Err(JwtError::new("CONJ00035E The token's signature or claims cannot be verified"))
+        Err(JwtError::new(if is_too_short {
+            "CONJ00035E The token's signature cannot be verified, and the issuer has an RSA key of \
+             fewer than 2048 bits; replace that key"
+        } else {
+            "CONJ00035E The token's signature or claims cannot be verified"
+        }))
     }
 }
 
@@ -269,6 +276,8 @@ struct VerificationKey {
     /// The algorithms for its type, or the one that the issuer names.
     algorithms: Vec<Algorithm>,
     verifier: DecodingKey,
+    /// Whether it is an RSA key that the cryptographic library refuses for its size.
+    is_too_short: bool,
 }
 
 impl KeySet {
@@ -322,5 +331,11 @@ fn parse_key(key: &Value) -> Option<VerificationKey> {
         "EC" => DecodingKey::from_ec_components(text("x")?, text("y")?),
         _ => DecodingKey::from_ed_components(text("x")?),
     };
-    Some(VerificationKey { id: text("kid")?.to_owned(), algorithms, verifier: verifier.ok()? })
+    let is_too_short = text("n").and_then(base64::decode_url).is_some_and(|n| n.len() < 2048 / 8);
+    Some(VerificationKey {
+        id: text("kid")?.to_owned(),
+        algorithms,
+        verifier: verifier.ok()?,
+        is_too_short,
+    })
 }

@@ -142,6 +142,7 @@ async fn bad_key_server_responses_refuse_logins_without_delay() {
         (with_key(json!({"n": "!"})), "no supported signing key"),
         (with_key(json!({"kid": "other"})), "no key with the token's kid"),
         (with_key(json!({"alg": "RS512"})), "cannot be verified"),
+        (with_key(json!({"n": "____".repeat(43)})), "2048 bits"),
         (MockResponse::Delayed(Duration::from_secs(30), set), "no response within"),
     ]
     .into_iter()
@@ -157,12 +158,12 @@ async fn bad_key_server_responses_refuse_logins_without_delay() {
     }
     assert_eq!(elsewhere.request_count("/keys"), 0, "a redirect was followed");
     // After a failure the address is not asked again for a while, and logins fail at once.
-    let before = fixture.issuer.request_count("/keys-18");
+    let before = fixture.issuer.request_count("/keys-19");
     for _ in 0..5 {
         let reply = fixture.try_token("ci", &token).await;
         fixture.server.assert_refused("meanwhile", &reply, 504, "CONJ00087E");
     }
-    assert!(fixture.issuer.request_count("/keys-18") <= before + 1);
+    assert!(fixture.issuer.request_count("/keys-19") <= before + 1);
 
     // The metadata must name the provider's own issuer, and where its keys are.
     let provider = |at: usize| format!("{}/provider-{at}", fixture.issuer.url);
