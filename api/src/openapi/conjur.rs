@@ -83,7 +83,7 @@ pub(super) fn operations() -> Vec<Operation> {
     };
     let allow_disabled = "If true, test the authenticator even if it is disabled";
     let status = |name, about| {
-        [403, 404, 500].into_iter().fold(
+        [403, 404, 500, 501].into_iter().fold(
             operation(name, about)
                 .query("allow_disabled", Words, allow_disabled)
                 .responds(200, json::<Status>(), "The authenticator is configured correctly")
@@ -103,6 +103,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(403, json::<Status>(), "Permission denied")
             .responds(404, json::<Status>(), "The authenticator does not exist")
             .responds(500, json::<Status>(), "The authenticator is not active")
+            .responds(501, json::<Status>(), "The status webservice is not declared")
             .errors([401, 422])
     };
     let v2 = |name, about| {

@@ -20,6 +20,9 @@ use http::StatusCode;
 
 use super::authn_event;
 
+/// Conjur has no status check for these, so policies from Conjur declare no status webservice for them.
+const UNCHECKED_IN_CONJUR: [&str; 2] = ["authn-iam", LDAP];
+
 /// An authenticator, with the webservice that configures it.
 type Service = (Arc<dyn Authenticator>, ResourceId);
 
@@ -128,6 +131,16 @@ fn check_authenticator(
         let may = |privilege, id| rbac::is_allowed(state, caller.as_subject(), privilege, id);
         let is_own = caller.role.account() == status.account();
         if is_own && !is_default && !allows_disabled && state.resource(&status).is_none() {
+            if UNCHECKED_IN_CONJUR.contains(&authenticator) {
+                return Ok(Err(StatusError {
+                    status: StatusCode::NOT_IMPLEMENTED,
+                    class: "Authentication::StatusNotSupported",
+                    message: format!(
+                        "CONJ00056E Status check not supported for authenticator '{authenticator}' \
+                         until a policy declares the webservice {status_name}"
+                    ),
+                }));
+            }
             return Ok(Err(not_found(&format!("{name}/status"))));
         }
         // A role that may enable an authenticator may also test it first.

@@ -140,7 +140,8 @@ async fn show_status(
     })?;
     let Some(error) = error else { return Ok(()) };
     // Nobody has the privilege on a status webservice that is not declared, and scripts rely on that exit code.
-    let is_undeclared = error.contains("CONJ00005E") && error.contains("/status' not found");
+    let is_undeclared = error.contains("CONJ00056E")
+        || error.contains("CONJ00005E") && error.contains("/status' not found");
     let (status, exit) = if is_undeclared {
         (StatusCode::FORBIDDEN, Exit::Forbidden)
     } else {
