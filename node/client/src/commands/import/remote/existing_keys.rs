@@ -99,7 +99,10 @@ pub(super) async fn plan<'a>(
                 plan.replaced += 1;
                 plan.entries.push(entry);
             }
-            Ok(_) => plan.skip(entry, "its credentials have been changed in Conclave"),
+            Ok(_) => plan.skip(
+                entry,
+                "its credentials have been changed in Conclave, or the key was imported before",
+            ),
             Err(failure) if concurrent::is_refusal(&failure) => plan.skip(entry, &failure.message),
             Err(failure) => return Err(failure),
         }

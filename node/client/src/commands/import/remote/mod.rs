@@ -284,7 +284,8 @@ pub(super) async fn import(
     report.not_copied.extend_from_slice(&summary.refused);
     contents.records.extend(admin);
     let mut differences = compare::differences(&mut session, &contents, &values).await?;
-    differences.extend(Box::pin(keys.differences(&mut session)).await?);
+    let missing_keys = Box::pin(keys.differences(&mut session)).await?;
+    differences.extend_from_slice(&missing_keys);
     if let Some(mount) = &mount {
         if !kv::exists(mount, &target)
             && let Some(warning) = kv_changes::limit_warning(mount, &copies)
@@ -311,8 +312,13 @@ pub(super) async fn import(
     if differences.is_empty() {
         return Ok(());
     }
-    let text = "the imported data differs from the source, because an import does not modify \
-                existing records; correct or delete those records and run the import again";
+    let text = if differences.len() == missing_keys.len() {
+        "some roles did not receive their API keys; give them new keys with `conclave app rotate-api-key` \
+         or `conclave user rotate-api-key`, and remove their lines from the file"
+    } else {
+        "the imported data differs from the source, because an import does not modify existing \
+         records; correct or delete those records and run the import again"
+    };
     Err(Failure::new(Exit::Refused, text))
 }
 
