@@ -1,10 +1,16 @@
 //! Public keys, as they appear in certificates and CSRs.
 
+use std::collections::BTreeMap;
+
 use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_domain::rules::pki::policy::profile::KeyType;
 use rustls_pki_types::alg_id;
 use x509_parser::asn1_rs::{Any, BitString, FromDer as _};
 use x509_parser::public_key::RSAPublicKey;
+
+use crate::pem;
 
 /// A `SubjectPublicKeyInfo` structure.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +31,31 @@ pub enum PublicKeyParts<'a> {
     Rsa { n: &'a [u8], e: &'a [u8] },
 }
 
+impl PublicKeyParts<'_> {
+    /// The members of the JSON Web Key.
+    pub fn to_jwk(&self) -> BTreeMap<&'static str, String> {
+        let encode = |number: &[u8]| URL_SAFE_NO_PAD.encode(number);
+        match *self {
+            Self::Ec { curve, x, y } => [
+                ("kty", "EC".to_owned()),
+                ("crv", curve.to_owned()),
+                ("x", encode(x)),
+                ("y", encode(y)),
+            ]
+            .into(),
+            Self::Rsa { n, e } => {
+                [("kty", "RSA".to_owned()), ("n", encode(n)), ("e", encode(e))].into()
+            }
+        }
+    }
+}
+
 impl PublicKey {
+    /// Reads the first `PUBLIC KEY` block of a text.
+    pub fn from_pem(text: &str) -> Option<Self> {
+        Self::from_der(pem::readable_blocks(text, "PUBLIC KEY").first()?)
+    }
+
     /// Reads a `SubjectPublicKeyInfo` structure with a key of any type.
     pub fn from_der(der: &[u8]) -> Option<Self> {
         let (_, info) = Any::from_der(der).ok()?;

@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import random
+import shlex
 import ssl
 import time
 from typing import Any
@@ -148,12 +149,11 @@ def use_ci(server: Server, role: str) -> tuple[list[int], list[bool]]:
     return minutes, [server.send("GET", f"/v1/secret/data/{team}/new", token)[0] == 200 for team in "ab"]
 
 
-def compare_ci(bao: Server) -> None:
-    modulus = bytes.fromhex(run("openssl", "rsa", "-in", "ci.key", "-noout", "-modulus").split("=")[1])
-    keys = {"type": "jwks", "value": {"keys": [{"kty": "RSA", "kid": "any", "n": encode(modulus), "e": "AQAB"}]}}
-    for name, value in (("public-keys", json.dumps(keys)), ("issuer", "ci")):
-        run(CONCLAVE, "secret", "set", f"conjur/authn-jwt/ci/{name}", "-f", "-", input=value)
-    run(CONCLAVE, "authenticator", "enable", "-i", "authn-jwt/ci")
+def compare_ci(bao: Server, report: dict[str, Any]) -> None:
+    commands = [shlex.split(command) for command in report["commands"] if "authn-jwt/ci" in command]
+    assert len(commands) == 3, commands
+    for _, *arguments in commands:
+        run(CONCLAVE, *arguments)
     conclave = Server(os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"])
     for role in LIFETIMES:
         there, here = use_ci(bao, role), use_ci(conclave, role)
@@ -186,8 +186,8 @@ def import_aws(url: str) -> None:
     assert (terms["dynamic/role-arn"], terms["dynamic/ttl"]) == (arn, "3600"), terms
 
 
-def import_all(url: str) -> dict[str, Any]:
-    """Returns the roles that the policy file created."""
+def import_all(url: str) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the roles that the policy file created, and the report."""
     source = [CONCLAVE, "import", "--output=json", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
     for mount in ("secret", "team/old"):
         run(*source, f"--mount={mount}", input="root")
@@ -207,7 +207,7 @@ def import_all(url: str) -> dict[str, Any]:
     assert "conclave authenticator enable -i authn-jwt/kubernetes" in report["commands"], report
     for part in ("conjur/authn-jwt/kubernetes/roles/web", "shop-*", "vault/token-period", "vault/role-id"):
         assert part in text, (part, text)
-    return json.loads(run(CONCLAVE, "policy", "load", "--output=json", "-b", "root", "-f", FILE))["created_roles"]
+    return json.loads(run(CONCLAVE, "policy", "load", "--output=json", "-b", "root", "-f", FILE))["created_roles"], report
 
 
 def probe(server: Server, token: str, path: str) -> set[str]:
@@ -287,8 +287,9 @@ with openbao() as address:
     existing, names = fill(server, random.Random(1))
     fill_other_methods(server)
     fill_ci(server)
-    compare(server, existing, names, import_all(address))
-    compare_ci(server)
+    created, last_report = import_all(address)
+    compare(server, existing, names, created)
+    compare_ci(server, last_report)
 ROOT_CERTIFICATE.unlink()
 with openbao(toolbox.program("vault")) as address:
     until("Vault has a certificate", ROOT_CERTIFICATE.exists)

@@ -18,20 +18,10 @@ use serde_json::{Value, json};
 use crate::routes::ca::ca_in_path;
 use crate::routes::ca::lists::active_material;
 
-fn jwk(parts: &PublicKeyParts<'_>) -> Value {
-    let encode = base64::encode_url;
-    match parts {
-        PublicKeyParts::Ec { curve, x, y } => {
-            json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y) })
-        }
-        PublicKeyParts::Rsa { n, e } => json!({ "kty": "RSA", "n": encode(n), "e": encode(e) }),
-    }
-}
-
 /// A root with its key.
 fn of_root(pem: &str) -> Option<Value> {
     let root = stored_certificates(pem).into_iter().next()?;
-    let mut key = jwk(&root.public_key.parts()?);
+    let mut key = json!(root.public_key.parts()?.to_jwk());
     key["use"] = "x509-svid".into();
     key["x5c"] = json!([base64::encode(root.der())]);
     Some(key)
@@ -50,7 +40,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         keys.extend(cas.jwt_keys(&ca).map(|(_, key)| {
             // The first byte marks an uncompressed point.
             let (x, y) = key.public_key[1..].split_at(key.public_key.len() / 2);
-            let mut shown = jwk(&PublicKeyParts::Ec { curve: "P-256", x, y });
+            let mut shown = json!(PublicKeyParts::Ec { curve: "P-256", x, y }.to_jwk());
             shown["use"] = "jwt-svid".into();
             shown["kid"] = token_key_id(&key.public_key).into();
             shown

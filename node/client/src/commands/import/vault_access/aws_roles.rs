@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::document::{Credential, Draft, annotations, has_parent_segment};
 use super::inventory::{IssuingMount, number, text, texts};
-use super::lifetimes;
 use super::report::Report;
+use super::{drafts, lifetimes};
 
 /// The greatest `max_ttl` of an issuer.
 const TTL_MAX: u64 = 43_200;
@@ -78,7 +78,8 @@ fn credential(
         let others = ["credential_type", "role_arns", "permissions_boundary_arn"];
         let others: Vec<&Value> =
             UNSUPPORTED.iter().chain(&others).map(|name| &role[*name]).collect();
-        Draft { reason, issuer: None, settings: Some(json!([terms, ttl, others])) }
+        let group = drafts::group_id(&source, &json!([terms, ttl, others]));
+        Draft { reason, issuer: None, group, is_static: false }
     });
     if draft.is_none() && ttl.max(max) > ttl.min(TTL_MAX) {
         let limit = ttl.min(TTL_MAX);

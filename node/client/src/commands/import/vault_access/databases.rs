@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use super::database_url::{DatabaseUrl, Tls};
 use super::document::{Annotations, Credential, Draft, Issuer, Variable, annotations};
 use super::inventory::{IssuingMount, number, text, texts};
-use super::lifetimes;
 use super::pattern::matches_glob;
 use super::report::Report;
 use super::sql::Privileges;
+use super::{drafts, lifetimes};
 use crate::terminal::output::shell_word;
 
 /// The login that the operator creates for Conclave. Vault does not export the password of its own, and after
@@ -130,13 +130,14 @@ impl Connection<'_> {
                     engine,
                     roles: vec![PLACEHOLDER_ROLE.to_owned()],
                 };
+                let settings = json!([self.name, texts(role, "creation_statements"), ttl, max]);
+                let group = drafts::group_id(&source, &settings);
                 let credential = credential(source, terms(&issuer.name, PLACEHOLDER_ROLE));
                 let reason = format!(
                     "{reason}; create a database role with its privileges, and put its name in \
                      place of {PLACEHOLDER_ROLE} (see credentials/dynamic-secrets.md)"
                 );
-                let settings = json!([self.name, texts(role, "creation_statements"), ttl, max]);
-                let draft = Some(Draft { reason, issuer: Some(issuer), settings: Some(settings) });
+                let draft = Some(Draft { reason, issuer: Some(issuer), group, is_static: false });
                 return (Credential { draft, ..credential }, None);
             }
         };
@@ -179,16 +180,20 @@ impl Connection<'_> {
             .map(|variable| Variable { id: id(variable), annotations: Annotations::new() });
         let mut variables = Vec::from(plain);
         variables.push(Variable { id: id("password"), annotations: rotation });
-        let reason = "only one server can rotate a password; when its clients switch, read the \
-                      password, delete the static role in Vault, and then set the variables (see \
-                      credentials/rotation.md)";
+        let username = text(role, "username");
+        let reason = format!(
+            "only one server can rotate a password; when its clients switch, read the password, delete \
+             the static role in Vault, and then set the variables (see credentials/rotation.md). If they \
+             already exist for another user than {username}, delete them before you load this policy"
+        );
+        let group = drafts::group_id(&source, &json!([self.name, username]));
         Credential {
             source,
             paths: vec![format!("{}/static-creds/{name}", self.mount.path)],
             has_parameters: false,
             variables,
             fetched: vec![id("username"), id("password")],
-            draft: Some(Draft { reason: reason.to_owned(), issuer: None, settings: None }),
+            draft: Some(Draft { reason, issuer: None, group, is_static: true }),
         }
     }
 

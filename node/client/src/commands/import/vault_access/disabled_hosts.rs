@@ -10,34 +10,54 @@ use conclave_domain::model::secret_id::ROLE_ID_ANNOTATION;
 use conclave_domain::types::id::{Id, ResourceKind};
 use conclave_policy::edit::Declaration;
 
-use super::document::{Document, Role};
+use super::document::{Annotations, Document, Role};
 use super::drafts;
-use super::earlier::EarlierFile;
+use super::earlier::{EarlierFile, is_generated};
 use super::report::Report;
-use super::roles::secret_id_command;
 
 /// Precedes the role ID of a disabled host, which would otherwise receive the logins of a renamed role.
 const FORMER: &str = "former:";
+/// Marks the host of a former AppRole that the operator has disabled too.
+const DISABLED_BY_OPERATOR: &str = "migrate/disabled";
 
 pub(super) fn apply(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
-    keep_disabled(earlier, document, report);
     disable_former_roles(earlier, document, report);
+    keep_disabled(earlier, document, report);
 }
 
+/// The file keeps declaring such a host even if its role is left out, because only the file remembers the decision.
 fn keep_disabled(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
-    let is_former = |record: &&Declaration| {
-        record.annotations.get(ROLE_ID_ANNOTATION).is_some_and(|id| id.starts_with(FORMER))
+    let is_only_former = |record: &&Declaration| {
+        is_former(&record.annotations) && !record.annotations.contains_key(DISABLED_BY_OPERATOR)
     };
-    let former: BTreeSet<_> = earlier.records().filter(is_former).map(|one| &one.id).collect();
+    let former: BTreeSet<_> = earlier.records().filter(is_only_former).map(|one| &one.id).collect();
     let hosts = earlier.disabled.iter().filter(|id| id.kind() == ResourceKind::Host);
-    let kept: BTreeSet<&str> =
-        hosts.filter(|id| !former.contains(id)).map(Id::identifier).collect();
-    for host in document.roles.iter_mut().filter(|role| !role.is_group && role.draft.is_none()) {
-        if kept.contains(host.id.as_str()) {
-            host.restricted_to = vec![NO_ADDRESS.to_owned()];
-            report.kept_disabled.push(host.id.clone());
+    let mut missing: BTreeSet<&str> =
+        hosts.filter(|id| is_generated(id) && !former.contains(id)).map(Id::identifier).collect();
+    report.kept_disabled = missing.iter().map(|&id| id.to_owned()).collect();
+    for host in document.roles.iter_mut().filter(|role| !role.is_group) {
+        if !missing.remove(host.id.as_str()) {
+            continue;
+        }
+        host.restricted_to = vec![NO_ADDRESS.to_owned()];
+        if is_former(&host.annotations) {
+            host.annotations.insert(DISABLED_BY_OPERATOR.to_owned(), "true".to_owned());
+        }
+        if let Some(reason) = host.draft.take() {
+            report.add(&host.source, format!("it gets no access, because {reason}"));
+            (host.service, host.command, host.member_of) = (None, None, Vec::new());
         }
     }
+    document.roles.extend(missing.into_iter().map(|id| Role {
+        source: "Disabled in an earlier version of this file".to_owned(),
+        id: id.to_owned(),
+        restricted_to: vec![NO_ADDRESS.to_owned()],
+        ..Role::default()
+    }));
+}
+
+fn is_former(annotations: &Annotations) -> bool {
+    annotations.get(ROLE_ID_ANNOTATION).is_some_and(|id| id.starts_with(FORMER))
 }
 
 fn disable_former_roles(earlier: &EarlierFile, document: &mut Document, report: &mut Report) {
@@ -55,7 +75,6 @@ fn disable_former_roles(earlier: &EarlierFile, document: &mut Document, report: 
                  file, and write the file again"
             );
             report.add(&document.roles.remove(position).source, message);
-            report.commands.retain(|command| !command.starts_with(&secret_id_command(id)));
         }
         document.roles.push(Role {
             source: "Disabled, because no imported AppRole has this name and role ID".to_owned(),

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::model::issuer::DYNAMIC_PREFIX;
 use conclave_domain::rules::lease::Engine;
-use serde_json::Value;
 
 use super::decision::Access;
 
@@ -76,6 +75,8 @@ pub(super) struct Role {
     /// The values of the placeholders that are the same for all of its tokens.
     pub(super) template_values: BTreeMap<String, String>,
     pub(super) member_of: Vec<String>,
+    /// The command that registers its secret IDs.
+    pub(super) command: Option<String>,
     /// Why it is only reported, if it is.
     pub(super) draft: Option<String>,
 }
@@ -124,8 +125,9 @@ impl Credential {
 pub(super) struct Draft {
     pub(super) reason: String,
     pub(super) issuer: Option<Issuer>,
-    /// The settings in Vault that determine what its credentials allow. A static role has none.
-    pub(super) settings: Option<Value>,
+    /// The ID of the group through which it gives access.
+    pub(super) group: String,
+    pub(super) is_static: bool,
 }
 
 /// The group through which a draft gives access.

@@ -1,11 +1,20 @@
 //! The policy file that an import replaces. It is the only record of what earlier imports gave.
 
-use conclave_domain::types::id::{Id, RoleId};
+use conclave_domain::types::id::{Id, ResourceKind, RoleId};
 use conclave_policy::PolicyError;
 use conclave_policy::edit::{Declaration, Edit, all_edits, disabled_roles};
 
 /// A file does not name its account.
-pub(super) const ACCOUNT: &str = "import";
+const ACCOUNT: &str = "import";
+/// How the IDs of generated groups and hosts begin.
+const GENERATED: [&str; 2] = ["vault/", "conjur/authn-"];
+
+/// Whether an import can have declared the role.
+pub(super) fn is_generated(role: &RoleId) -> bool {
+    role.account().as_str() == ACCOUNT
+        && matches!(role.kind(), ResourceKind::Group | ResourceKind::Host)
+        && GENERATED.iter().any(|start| role.identifier().starts_with(start))
+}
 
 #[derive(Default)]
 pub(super) struct EarlierFile {

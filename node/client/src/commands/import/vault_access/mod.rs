@@ -29,17 +29,20 @@ mod roles;
 mod rules;
 mod services;
 mod sql;
+mod static_keys;
 mod templates;
 #[cfg(test)]
 mod tests;
 mod translate;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
 use conclave_common::environment::text_var;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::model::records::NO_ADDRESS;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -101,11 +104,9 @@ pub(super) async fn write_policy(
     if is_written {
         replace(file, &policy).context(Exit::Failed, format!("cannot write {}", file.display()))?;
     }
-    let (mounts, groups, roles) = (
-        document.mounts.len(),
-        document.groups.len(),
-        document.roles.len() - found.former_hosts.len(),
-    );
+    let (mounts, groups) = (document.mounts.len(), document.groups.len());
+    let roles = document.roles.iter().filter(|role| role.restricted_to != [NO_ADDRESS]).count();
+    let disabled: BTreeSet<_> = found.former_hosts.iter().chain(&found.kept_disabled).collect();
     let dynamic_secrets = document.credentials.len();
     let result = json!({
         "written": is_written,
@@ -114,7 +115,9 @@ pub(super) async fn write_policy(
         "roles": roles,
         "dynamic_secrets": dynamic_secrets,
         "revocations": revocations,
-        "disabled_hosts": ([found.former_hosts.as_slice(), &found.kept_disabled].concat()),
+        "disabled_hosts": disabled,
+        "changed_policies": found.changed_drafts,
+        "deleted_static_roles": found.deleted_static_roles,
         "general": report::GENERAL,
         "inexact": found.inexact,
         "aws_issuers": found.aws_issuers,
@@ -144,7 +147,7 @@ pub(super) async fn write_policy(
     })?;
     if is_refused {
         let text = format!(
-            "no file was written because {inexact} items cannot be translated exactly; correct the \
+            "no file was written because {inexact} of the items cannot be translated exactly; correct the \
              reported items, or omit --strict"
         );
         return Err(Failure::new(Exit::Refused, text));

@@ -71,6 +71,9 @@ pub(super) fn credential_draft(credential: &Credential, group: &str) -> String {
 pub(super) fn role_draft(role: &Role) -> String {
     let mut lines = Vec::new();
     add_role(role, &mut lines);
+    lines.extend(
+        role.command.iter().map(|command| format!("# After you load this policy, run: {command}")),
+    );
     escaped(lines)
 }
 

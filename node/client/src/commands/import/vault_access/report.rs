@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 /// The differences that apply to every import, and that `--strict` therefore accepts.
-pub(super) const GENERAL: [&str; 8] = [
+pub(super) const GENERAL: [&str; 9] = [
     "Conclave's own API shows a role the names of the variables on which it has any privilege, \
      even where Vault did not allow listing.",
     "A role that can read a secret can also use its subkeys endpoint.",
@@ -18,12 +18,19 @@ pub(super) const GENERAL: [&str; 8] = [
     "Login MFA and Sentinel policies are neither read nor enforced.",
     "Conclave names, renews and drops database users in its own way. The users of one role share \
      the objects that they create.",
+    "A renewal never shortens a token, and a lease outlives a token that expires before its maximum TTL.",
     "Certificates need their own CAs and permits.",
 ];
 
 const DRAFTS: &str = "To use a policy to start from, load the file first. Then complete the policy, and load it with \
     `conclave policy update`. It gives access only through its group in vault/manual/, which later imports maintain. If \
-    the role changes in Vault, they delete that group, and you must load the new policy from the report.";
+    the role changes in Vault, the next import deletes that group, and you must load the new policy from the report.";
+const CHANGED_DRAFTS: &str = "These roles have changed. Loading the file revokes the access and the leases that their earlier \
+    policies gave, so load their new policies right after it:";
+const DELETED_STATIC_ROLES: &str = "Static roles that Vault no longer has. If you loaded their policies, access to them still follows \
+    the rules for their paths:";
+const AWS_ISSUERS: &str = "Before you load the file, create these AWS issuers, each with the access key of an IAM user (see \
+    credentials/aws.md):";
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
@@ -47,6 +54,10 @@ pub(super) struct Report {
     pub(super) former_hosts: Vec<String>,
     /// The hosts that the operator has disabled in the earlier file.
     pub(super) kept_disabled: Vec<String>,
+    /// The roles whose policies to start from differ from those of the earlier import.
+    pub(super) changed_drafts: Vec<String>,
+    /// The static roles that Vault no longer has, and whose groups remain.
+    pub(super) deleted_static_roles: Vec<String>,
 }
 
 impl Report {
@@ -74,15 +85,19 @@ impl Report {
             inexact.push(DRAFTS.to_owned());
         }
         let aws_issuers: Vec<String> = self.aws_issuers.iter().map(ToString::to_string).collect();
-        let mut text = section("Differences in every import:", &GENERAL.map(str::to_owned))
-            .then(section("Not translated exactly:", &inexact))
-            .then(section("Hosts of former AppRoles, which the file disables:", &self.former_hosts))
-.then(section("Hosts that remain disabled, as in the earlier file:", &self.kept_disabled))
-            .then(section(
-                "Before you load the file, create these AWS issuers, each with the access key of an \
-                 IAM user (see credentials/aws.md):",
-                &aws_issuers,
-            ));
+        let sections = [
+            ("Differences in every import:", &GENERAL.map(str::to_owned)[..]),
+            ("Not translated exactly:", &inexact),
+            (CHANGED_DRAFTS, &self.changed_drafts),
+            (DELETED_STATIC_ROLES, &self.deleted_static_roles),
+            ("Hosts of former AppRoles, which the file disables:", &self.former_hosts),
+            ("Hosts that remain disabled, as in the earlier file:", &self.kept_disabled),
+            (AWS_ISSUERS, &aws_issuers),
+        ];
+        let mut text = Text::default();
+        for (heading, lines) in sections {
+            text = text.then(section(heading, lines));
+        }
         for (issuer, statements) in &self.sql {
             let heading = format!(
                 "In the database of the issuer {issuer}, create the login conclave (see \

@@ -9,12 +9,9 @@ use conclave_policy::edit::{Declaration, Edit, Member, Privileges};
 use serde_json::json;
 
 use super::drafts;
-use super::earlier::{ACCOUNT, EarlierFile};
+use super::earlier::{EarlierFile, is_generated};
 use super::inventory::Inventory;
 use super::render::escaped;
-
-/// How the IDs of generated groups and hosts begin.
-const GENERATED: [&str; 2] = ["vault/", "conjur/authn-"];
 
 /// A database or AWS mount to which the earlier file gives access, and why it could not be read now.
 pub(super) fn unreadable_mount<'a>(
@@ -57,11 +54,6 @@ pub(super) fn append(text: String, earlier: &EarlierFile) -> Result<(String, usi
 
 /// A statement that removes each access that a file gives or removes, unless an import cannot have given it.
 fn revocations_of(file: &EarlierFile) -> BTreeSet<String> {
-    let is_generated = |role: &Id| {
-        role.account().as_str() == ACCOUNT
-            && matches!(role.kind(), ResourceKind::Group | ResourceKind::Host)
-            && GENERATED.iter().any(|start| role.identifier().starts_with(start))
-    };
     let is_permitted = |id: &Id| {
         matches!(id.kind(), ResourceKind::Folder | ResourceKind::Webservice)
             || (id.kind() == ResourceKind::Variable && id.identifier().starts_with(DYNAMIC_PREFIX))

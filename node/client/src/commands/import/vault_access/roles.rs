@@ -79,11 +79,11 @@ impl Login<'_> {
             let source = format!("auth/{}/role/{name}", self.method.path);
             let mut differences = Vec::new();
             match self.host(name, settings, &source, &mut differences) {
-                Ok(host) => {
+                Ok(mut host) => {
                     for message in differences {
                         report.add(&source, message);
                     }
-                    report_host(&host, settings, report);
+                    report_host(&mut host, settings, report);
                     hosts.push(host);
                 }
                 Err(reason) => report.add(&source, format!("left out, because {reason}")),
@@ -220,7 +220,7 @@ impl Login<'_> {
     }
 }
 
-fn report_host(host: &Role, settings: &Value, report: &mut Report) {
+fn report_host(host: &mut Role, settings: &Value, report: &mut Report) {
     if !text(settings, "bound_service_account_namespace_selector").is_empty() {
         report
             .add(&host.source, "the namespace selector is left out; only listed namespaces match");
@@ -245,16 +245,10 @@ fn report_host(host: &Role, settings: &Value, report: &mut Report) {
         report.add(&host.source, message);
         return;
     }
-    if host.draft.is_some() {
-        return;
-    }
     let ttl = match number(settings, "secret_id_ttl") {
         0 => String::new(),
         seconds => format!(" --ttl {seconds}s"),
     };
-    report.commands.push(secret_id_command(&host.id) + &ttl);
-}
-
-pub(super) fn secret_id_command(host: &str) -> String {
-    format!("conclave app secret-id add {} --file SECRET_IDS_FILE", shell_word(host))
+    let id = shell_word(&host.id);
+    host.command = Some(format!("conclave app secret-id add {id} --file SECRET_IDS_FILE{ttl}"));
 }

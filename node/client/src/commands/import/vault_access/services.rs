@@ -5,6 +5,7 @@ use conclave_domain::model::annotation;
 use super::document::Service;
 use super::inventory::{Method, text, texts};
 use super::report::Report;
+use super::static_keys;
 use crate::terminal::output::shell_word;
 
 const DEFAULT_GROUP_FILTER: &str =
@@ -79,10 +80,7 @@ impl<'a> Builder<'a> {
             return;
         }
         if self.field("jwks_url").is_empty() {
-            self.set("", "public-keys", "-f JWKS_FILE");
-            self.note(
-                r#"convert its keys to JSON Web Keys with any kid, and save them in JWKS_FILE as {"type": "jwks", "value": {"keys": [KEY, ...]}}"#,
-            );
+            self.static_keys();
         } else {
             self.copy("jwks-uri", "jwks_url");
             self.copy_certificate("ca-cert", "jwks_ca_pem");
@@ -96,6 +94,22 @@ impl<'a> Builder<'a> {
             self.set("", "issuer", "-v ISSUER");
             self.note("it has no bound_issuer, but Conclave requires the variable issuer");
         }
+    }
+
+    fn static_keys(&mut self) {
+        let (value, left_out) =
+            static_keys::translate(&texts(&self.method.config, "jwt_validation_pubkeys"));
+        for number in left_out {
+            self.note(&format!(
+                "key {number} of jwt_validation_pubkeys is left out, because it is not a PUBLIC KEY or CERTIFICATE \
+                 for P-256, P-384, Ed25519, or RSA with at least 2048 bits"
+            ));
+        }
+        let source = value.map(|value| format!("-v {}", shell_word(&value.to_string())));
+        if source.is_none() {
+            self.note(r#"it has no usable keys; save JSON Web Keys in JWKS_FILE as {"type": "jwks", "value": {"keys": [KEY, ...]}}"#);
+        }
+        self.set("", "public-keys", source.as_deref().unwrap_or("-f JWKS_FILE"));
     }
 
     fn issuer_of_all_roles(&self) -> Option<&'a str> {

@@ -23,7 +23,7 @@ pub(super) fn translate(inventory: &Inventory, earlier: &EarlierFile) -> (Docume
     let mounts = usable_mounts(inventory, &mut report);
     document.mounts = mounts.iter().map(|mount| (mount.name.clone(), mount.is_versioned)).collect();
     engines::translate(inventory, &mut document, &mut report);
-    drafts::keep_static_roles(earlier, &mut document);
+    document.credentials.extend(drafts::deleted_static_roles(earlier, inventory));
     roles::translate(inventory, &mut document, &mut report);
     let resources = Resources { mounts: &mounts, credentials: &document.credentials };
     let mut groups = policy_groups(inventory, resources, &document.roles, &mut report);
@@ -33,7 +33,8 @@ pub(super) fn translate(inventory: &Inventory, earlier: &EarlierFile) -> (Docume
     }
     document.groups = groups;
     disabled_hosts::apply(earlier, &mut document, &mut report);
-    drafts::separate(&mut document, &mut report);
+    drafts::separate(earlier, &mut document, &mut report);
+    report.commands.extend(document.roles.iter().filter_map(|role| role.command.clone()));
     (document, report)
 }
 

@@ -104,8 +104,10 @@ fn changed_statements_need_a_new_draft_and_a_static_role_outlasts_its_deletion()
         inventory
     };
     let mut imported = with_loaded_drafts();
-    for _ in 0..2 {
+    for changed_drafts in [&["db/roles/custom"][..], &[]] {
         imported.repeat(&changed(READ_DB));
+        assert_eq!(imported.report.changed_drafts, changed_drafts);
+        assert_eq!(imported.report.deleted_static_roles, ["db/static-roles/fixed"]);
         assert_eq!(fetches(&imported), [false, true], "{}", imported.text);
         assert!(!imported.reports("db/static-roles/fixed"));
     }
@@ -113,4 +115,26 @@ fn changed_statements_need_a_new_draft_and_a_static_role_outlasts_its_deletion()
     assert_eq!(fetches(&imported), [true; 2]);
     imported.repeat(&changed(READ_RW));
     assert_eq!(fetches(&imported), [false; 2]);
+}
+
+#[test]
+fn static_role_that_is_refused_or_has_another_user_loses_its_access() {
+    for is_refused in [true, false] {
+        let mut inventory = vault_with_database(READ_DB, "SELECT");
+        let mount = inventory.issuing.get_mut("db").unwrap().as_mut().unwrap();
+        if is_refused {
+            mount.connections.get_mut("shop").unwrap()["allowed_roles"] = json!(["custom"]);
+        } else {
+            mount.static_roles.get_mut("fixed").unwrap()["username"] = json!("reporting");
+        }
+        let mut imported = with_loaded_drafts();
+        imported.repeat(&inventory);
+        assert_eq!(fetches(&imported), [true, false], "{}", imported.text);
+    }
+}
+
+#[test]
+fn draft_keeps_the_ttl_of_secret_ids() {
+    let imported = Imported::new(&with_role("approle", &json!({"secret_id_ttl": 5})));
+    assert!(imported.draft(ONCE).contains("vault/m/once --file SECRET_IDS_FILE --ttl 5s"));
 }

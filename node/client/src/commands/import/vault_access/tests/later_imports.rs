@@ -147,17 +147,24 @@ fn unreadable_mount_is_not_taken_for_a_deleted_one() {
 
 #[test]
 fn host_that_the_operator_disabled_in_the_file_stays_disabled_until_that_is_undone() {
-    let inventory =
-        vault(&[], &[], vec![method("approle", "approle", json!({"app": {"role_id": "1"}}))]);
-    let mut imported = Imported::new(&inventory);
-    let line = "  id: \"vault/approle/app\"\n";
-    imported.text = imported.text.replace(line, &format!("{line}  restricted_to: 0.0.0.0/32\n"));
-    for _ in 0..2 {
-        imported.repeat(&inventory);
-        assert!(imported.is_disabled(APP), "{}", imported.text);
-        assert_eq!(imported.report.kept_disabled, ["vault/approle/app"]);
+    for (kind, host) in [("approle", "vault/m/app"), ("jwt", "conjur/authn-jwt/m/roles/app")] {
+        let with = |uses: u8| {
+            let role = json!({"role_id": "1", "role_type": "jwt", "bound_subject": "s", "token_num_uses": uses});
+            vault(&[], &[], vec![method("m", kind, json!({"app": role}))])
+        };
+        let mut imported = Imported::new(&with(0));
+        let line = format!("  id: \"{host}\"\n");
+        imported.text =
+            imported.text.replace(&line, &format!("{line}  restricted_to: 0.0.0.0/32\n"));
+        for inventory in
+            [with(0), with(1), with(0), Inventory::default(), Inventory::default(), with(0)]
+        {
+            imported.repeat(&inventory);
+            assert!(imported.is_disabled(&format!("host:{host}")), "{}", imported.text);
+            assert_eq!(imported.report.kept_disabled, [host]);
+        }
+        imported.text = imported.text.replace("  restricted_to: [\"0.0.0.0/32\"]\n", "");
+        imported.repeat(&with(0));
+        assert!(!imported.is_disabled(&format!("host:{host}")), "{}", imported.text);
     }
-    imported.text = imported.text.replace("  restricted_to: [\"0.0.0.0/32\"]\n", "");
-    imported.repeat(&inventory);
-    assert!(!imported.is_disabled(APP), "{}", imported.text);
 }

@@ -138,3 +138,20 @@ fn iam_roles_admit_no_other_principals_than_in_vault() {
         assert_eq!(imported.report.inexact.is_empty(), is_exact, "{resource} {extra}");
     }
 }
+
+#[test]
+fn static_keys_are_converted_or_reported() {
+    // The example of RFC 8410, section 10.1.
+    let ed25519 = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----";
+    for (keys, is_exact) in [(vec![ed25519], true), (vec!["damaged", ed25519], false)] {
+        let mut jwt =
+            method("ci", "jwt", json!({"job": {"role_type": "jwt", "bound_subject": "s"}}));
+        jwt.config = json!({"bound_issuer": "ci", "jwt_validation_pubkeys": keys});
+        let (_, report) = translate(&vault(&[], &[], vec![jwt]));
+        let key = r#""x":"Gb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE""#;
+        assert!(
+            report.commands.iter().any(|one| one.contains("/public-keys -v") && one.contains(key))
+        );
+        assert_eq!(report.inexact.is_empty(), is_exact);
+    }
+}
