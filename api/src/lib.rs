@@ -28,6 +28,7 @@ pub mod router;
 mod routes;
 mod sealed;
 mod secret_files;
+mod token_lifetime;
 
 pub use crate::sealed::{SealedReason, sealed_router};
 pub use app::{App, api_service, crl_service, health_service};

@@ -13,7 +13,7 @@ use conclave_domain::rules::lease::is_entitled;
 use conclave_outbound::client::Outage;
 use zeroize::Zeroizing;
 
-use super::{delivery, failure, log};
+use super::{delivery, failure, log, token_limit};
 
 const DATABASE: &str = "the database";
 /// Leaves the leader time to record why it gave up.
@@ -49,9 +49,9 @@ pub(super) async fn request_users(
     for permit in permits {
         ids.push(commit_lease(call, permit).await?);
     }
-    let mut error = None;
+    let (mut pending, mut error) = (ids.clone(), None);
     let is_settled = log::wait_until(call, WAIT_MAX, |state| {
-        ids.retain(|id| match state.leases().get(*id).map(|lease| &lease.state) {
+        pending.retain(|id| match state.leases().get(*id).map(|lease| &lease.state) {
             Some(LeaseState::Creating) => true,
             Some(LeaseState::Failed { failure, .. }) => {
                 error = Some(error_of(failure));
@@ -59,17 +59,32 @@ pub(super) async fn request_users(
             }
             _ => false,
         });
-        ids.is_empty() || error.is_some()
+        pending.is_empty() || error.is_some()
     });
     if !is_settled.await? {
         return Err(error_of(&Failure::TimedOut));
     }
-    error.map_or(Ok(()), Err)
+    error.map_or(Ok(()), Err)?;
+    limit_to_token(call, &ids).await
+}
+
+/// A renewal also shortens a lease. If it is rejected, the lease has ended, which [`collect_user`] reports.
+async fn limit_to_token(call: &mut RequestContext, ids: &[LeaseId]) -> Result<(), ApiError> {
+    let Some(increment) = token_limit::seconds_left(call)? else { return Ok(()) };
+    let latest = call.services.lease_port()?.now().after(Duration::from_secs(increment.into()));
+    for &id in ids {
+        let expiry = call.version().view().state.leases().get(id).map(|lease| lease.expires_at);
+        if expiry.is_some_and(|expiry| expiry > latest) {
+            drop(log::commit(call, LeaseCommand::Renew { id, increment }).await?);
+        }
+    }
+    Ok(())
 }
 
 async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<LeaseId, ApiError> {
     let (id, variable) = (LeaseId(unique_id()?), permit.resource());
     let level = call.version().view().state.feature_level();
+    let token = token_limit::token_of_lease(call)?;
     let command = LeaseCommand::Create {
         id,
         variable: variable.clone(),
@@ -77,7 +92,7 @@ async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<Leas
             call.services.lease_port()?.cluster_id(),
             call.version().view().state,
         ),
-        token: call.caller()?.lease_token(call.now),
+        token,
         key_check: call.services.cipher()?.lease_key_check(level),
     };
     delivery::register(call, variable, id);

@@ -15,7 +15,7 @@ use conclave_domain::state::State;
 use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::Timestamp;
 
-use super::log;
+use super::{log, token_limit};
 
 /// The lease with exactly this ID, whoever holds it.
 pub(super) fn find<'a>(
@@ -108,6 +108,10 @@ pub(crate) async fn renew(
             .and_then(|(id, lease)| Some((id, Terms::of(view.state, &lease.variable).ok()?.ttl))))
     })?;
     let Some((id, ttl)) = found else { return Ok(None) };
+    let requested =
+        if increment == 0 { ttl } else { Duration::from_secs(increment.into()) }.as_secs();
+    let token_left = token_limit::seconds_left(call)?.filter(|left| u64::from(*left) < requested);
+    let increment = token_left.unwrap_or(increment);
     match log::commit(call, LeaseCommand::Renew { id, increment }).await? {
         Err(Rejection::LeaseNotFound) => return Ok(None),
         reply => reply?,
@@ -116,10 +120,10 @@ pub(crate) async fn renew(
     let lease = version.view().state.leases().get(id);
     let renewed = lease.and_then(|lease| Some(describe(id, lease, lease.renewed_at?)));
     let Some(renewed) = renewed.filter(|lease| lease.renewable) else { return Ok(None) };
-    let requested =
-        if increment == 0 { ttl } else { Duration::from_secs(increment.into()) }.as_secs();
     if u64::from(renewed.ttl) < requested {
-        let limit = if renewed.ttl < renewed.max_ttl {
+        let limit = if token_left == Some(renewed.ttl) {
+            "the maximum TTL of the token"
+        } else if renewed.ttl < renewed.max_ttl {
             annotation::DYNAMIC_TTL
         } else {
             annotation::DYNAMIC_MAX_TTL

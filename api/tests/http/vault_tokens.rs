@@ -10,6 +10,7 @@ use conclave_domain::model::lease::{LeaseCommand, LeaseId, LeaseState, Step, Tok
 use conclave_domain::model::pki::acme::command::AcmeCommand;
 use conclave_domain::model::pki::command::CaCommand;
 use conclave_domain::model::records::{ClusterMember, Digest, JoinToken, MemberRole};
+use conclave_domain::types::digest::hex;
 use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::Clock;
 use http::{Method, StatusCode};
@@ -185,6 +186,10 @@ impl Fixture {
         Command::Lease { now: self.0.clock.now(), command }
     }
 
+    fn is_active(&self, id: LeaseId) -> bool {
+        self.0.state.read(|view| view.state.leases().get(id).unwrap().is_valid(self.0.clock.now()))
+    }
+
     /// Requests credentials, and activates their lease as the leader would.
     async fn lease(&self, token: &str) -> LeaseId {
         let request = self.send(&Method::GET, token, "db/creds/rw", String::new());
@@ -309,6 +314,43 @@ async fn maximum_limits_the_first_ttl_a_period_and_a_token_with_a_lease() {
     for invalid in ["vault/token-ttl: none", "vault/token-ttl: 1h", "vault/token-max-ttl: 0"] {
         assert_eq!(fixture.annotate(invalid).await, 422, "{invalid}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoking_a_token_revokes_its_leases_except_after_an_upgrade() {
+    for (fixture, is_upgraded) in [(Fixture::new().await, false), (Fixture::upgraded().await, true)]
+    {
+        assert_eq!(fixture.annotate("vault/token-max-ttl: 100000").await, 201);
+        let token = fixture.log_in().await;
+        let first = fixture.lease(&token).await;
+        for _ in 0..2 {
+            assert_eq!(fixture.renew_after(500, &token).await, Some(600));
+        }
+        let later = fixture.lease(&token).await;
+        let of_child = fixture.lease(&fixture.child(&token, json!({})).await).await;
+        let of_other = fixture.lease(&fixture.log_in().await).await;
+        fixture.revoke(&token).await;
+        assert_eq!([first, later, of_child].map(|id| fixture.is_active(id)), [is_upgraded; 3]);
+        assert!(fixture.is_active(of_other));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_lasts_no_longer_than_its_token_can() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.annotate("vault/token-ttl: 50, vault/token-max-ttl: 60").await, 201);
+    let token = fixture.log_in().await;
+    let (idle, renewed) = (fixture.lease(&token).await, fixture.lease(&token).await);
+    let of_child = fixture.lease(&fixture.child(&token, json!({"ttl": 30})).await).await;
+    assert_eq!(fixture.renew_after(40, &token).await, Some(20));
+    assert_eq!([idle, of_child].map(|id| fixture.is_active(id)), [true, false]);
+    let path = format!("sys/leases/renew/db/creds/rw/{}", hex(&renewed.0));
+    for (token, ttl) in [(token.clone(), 20), (fixture.log_in().await, 60)] {
+        let reply = fixture.send(&Method::PUT, &token, &path, "{}".to_owned()).await.json();
+        assert_eq!(reply["lease_duration"], ttl, "{reply}");
+    }
+    assert_eq!(fixture.renew_after(20, &token).await, None);
+    assert_eq!([idle, renewed].map(|id| fixture.is_active(id)), [false, true]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

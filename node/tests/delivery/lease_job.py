@@ -129,10 +129,11 @@ def sweep_repairs_a_restored_database(cluster, database):
     assert all(database.accepts(*login) for login in [kept, neighbors, ("cv_reports", "password")])
 
 
-def lease_ends_with_the_holders_privileges_but_not_with_its_token(cluster, database):
-    survivor = Issuer(cluster, database, "token")
-    surviving = database.connect(*survivor.take()[1])
-    patiently(survivor.client().auth.token.revoke_self)
+def lease_ends_with_the_holders_privileges_and_with_its_token(cluster, database):
+    survivor, revoked = Issuer(cluster, database, "survivor"), Issuer(cluster, database, "token")
+    surviving, ending = (database.connect(*issuer.take()[1]) for issuer in (survivor, revoked))
+    patiently(revoked.client().auth.token.revoke_self)
+    until("the connection of the revoked token is closed", lambda: not ending.is_open())
     changes = {
         "denied": "- !deny {role: !host NAME, privilege: execute, resource: !variable data/dynamic/NAME/long}",
         "deleted": "- !delete {record: !host NAME}",
@@ -205,7 +206,7 @@ def cases_of(cluster, database):
     return [case(function, cluster, database) for function in [
         sweep_repairs_a_restored_database,
         lease_cases.expiry_closes_connections_and_drops_the_user,
-        lease_ends_with_the_holders_privileges_but_not_with_its_token,
+        lease_ends_with_the_holders_privileges_and_with_its_token,
         wrong_password_of_the_issuer_is_reported_until_it_is_corrected,
         lease_cases.rejected_password_is_sent_again_only_on_request,
         rotation_cases.rejected_login_is_repeated_only_on_request,

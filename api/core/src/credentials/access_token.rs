@@ -169,6 +169,11 @@ impl VerifiedToken {
         self.revocation_id.as_ref().filter(|_| is_from_login).map(|id| TokenId(id.value))
     }
 
+    /// The id of a token from a login through Vault's API, or of the one from which a child token descends.
+    pub fn login_id(&self) -> Option<TokenId> {
+        self.revocation_ids().next().filter(|_| self.audience.is_some()).map(|id| TokenId(id.value))
+    }
+
     /// The token that a new lease keeps alive. Leases taken during an extension do not count, or a token could
     /// live forever.
     pub fn lease_token(&self, now: Timestamp) -> Option<TokenId> {

@@ -12,7 +12,6 @@ pub(crate) mod credentials;
 mod issued;
 pub(crate) mod kv;
 pub(crate) mod leases;
-mod lifetime;
 pub(crate) mod login;
 pub(crate) mod mounts;
 mod new_token;

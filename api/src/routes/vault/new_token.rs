@@ -13,7 +13,7 @@ use conclave_domain::types::id::RoleId;
 use serde_json::{Value, json};
 
 use super::body::login_answer;
-use super::lifetime::Lifetime;
+use crate::token_lifetime::Lifetime;
 
 /// These tokens are valid below `/v1` only.
 const AUDIENCE: &str = "/v1";

@@ -17,7 +17,7 @@ use conclave_domain::state::State;
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::time::Timestamp;
 
-use super::lifetime::{Lifetime, Maximum};
+use crate::token_lifetime::{Lifetime, Maximum};
 
 /// A token is extended if that gains this long, or a tenth of the requested TTL, or reaches the maximum.
 const SLACK_SECONDS: i64 = 60;

@@ -19,9 +19,9 @@ use serde_json::json;
 
 use super::body::{Fields, answer, login_answer, refused};
 use super::caller::{denied, token};
-use super::lifetime::Lifetime;
 use super::new_token::{self, describe};
 use super::renewal;
+use crate::token_lifetime::Lifetime;
 
 /// Most tokens that a child descends from. It contains the id of each.
 const PARENTS_MAX: usize = 8;
@@ -162,7 +162,7 @@ pub(crate) async fn revoke_named(call: &mut RequestContext) -> Result<ApiRespons
     revoke(call).await
 }
 
-/// Invalidates the token and its children. That is impossible for a token that contains an API key.
+/// Invalidates the token, its children and its leases. That is impossible for a token that contains an API key.
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let caller = call.caller()?.clone();
     let id = caller.revocation_id.clone().ok_or_else(|| {

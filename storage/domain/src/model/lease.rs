@@ -58,7 +58,8 @@ pub struct Lease {
     pub holder: RoleId,
     /// The groups in the holder's token.
     pub groups: Vec<RoleId>,
-    /// The token that can be extended while the lease is active.
+    /// The Vault token whose revocation revokes the lease. With `vault.renewal_needs_lease`, it is instead the token
+    /// that can be extended while the lease is active.
     pub token: Option<TokenId>,
     /// The name of the database user.
     pub username: String,

@@ -101,9 +101,11 @@ impl Leases {
 
     /// Whether a token has obtained a lease that is still valid, and can therefore be extended.
     pub fn sustains(&self, token: TokenId, holder: &RoleId, now: Timestamp) -> bool {
-        let ids = self.by_token.range((token, FIRST)..=(token, LAST));
-        ids.filter_map(|(_, id)| self.get(*id))
-            .any(|lease| lease.holder == *holder && lease.is_valid(now))
+        self.of_token(token).any(|(_, lease)| lease.holder == *holder && lease.is_valid(now))
+    }
+
+    pub(crate) fn of_token(&self, token: TokenId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        self.by_token.range((token, FIRST)..=(token, LAST)).filter_map(|(_, id)| self.entry(*id))
     }
 
     /// The time until which a token was extended. It may be in the past.

@@ -2,12 +2,14 @@
 
 use super::decide::revoke;
 use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
-use crate::model::effect::{Effect, Row, RowKey};
+use crate::model::effect::{CaRow, Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::DISABLED_USERS;
 use crate::model::issuer::issuer_variable;
-use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason};
+use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason, TokenId};
 use crate::model::outcome::Rejection;
+use crate::model::pki::acme::records::SpentId;
+use crate::rules::vault_upgrade::{RENEWAL_NEEDS_LEASE, is_preserved};
 use crate::state::State;
 use crate::types::id::RoleId;
 use crate::types::time::Timestamp;
@@ -67,7 +69,27 @@ pub(crate) fn effects_of_entry(
         .flat_map(|(id, reason)| {
             state.leases_of(id).filter_map(move |(id, lease)| revoke(id, lease, at, reason))
         })
+        .chain(
+            effects.iter().filter_map(revoked_token).flat_map(|id| end_with_token(state, id, at)),
+        )
         .map(effect_of)
+        .collect()
+}
+
+fn revoked_token(effect: &Effect) -> Option<&SpentId> {
+    let Effect::Put(row) = effect else { return None };
+    let Row::ServiceCa(CaRow::Spent(id, _)) = &**row else { return None };
+    Some(id)
+}
+
+fn end_with_token(state: &State, token: &SpentId, at: Timestamp) -> Vec<LeaseEvent> {
+    if is_preserved(state, RENEWAL_NEEDS_LEASE) {
+        return Vec::new();
+    }
+    let leases = state.leases().of_token(TokenId(token.value));
+    leases
+        .filter(|(_, lease)| *lease.holder.account() == token.account)
+        .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::Requested))
         .collect()
 }
 

@@ -1,5 +1,6 @@
 //! The one rule for how long a Vault token lives: a login gives it a TTL, and renewals extend it up to a maximum.
 
+use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::settings::Settings;
 use conclave_domain::access::rbac::Subject;
 use conclave_domain::model::annotation::value::{NONE, parse_token_ttl};
@@ -13,17 +14,17 @@ use conclave_domain::types::id::ResourceKind;
 
 /// The lifetime of a role's tokens. Times are in seconds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Lifetime {
+pub(crate) struct Lifetime {
     /// What a login gives, and a renewal without an increment.
-    pub(super) ttl: i64,
+    pub(crate) ttl: i64,
     /// Takes the place of the TTL and of every increment.
-    pub(super) period: Option<i64>,
-    pub(super) maximum: Maximum,
+    pub(crate) period: Option<i64>,
+    pub(crate) maximum: Maximum,
 }
 
 /// How far renewals can extend a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Maximum {
+pub(crate) enum Maximum {
     /// Not at all.
     FirstTtl,
     /// Up to this long after the login.
@@ -36,9 +37,10 @@ pub(super) enum Maximum {
 impl Lifetime {
     /// Only a new login can confirm the groups from an identity provider, so a token with such groups always has a
     /// maximum.
-    pub(super) fn of(state: &State, settings: &Settings, holder: Subject<'_>) -> Self {
+    pub(crate) fn of(state: &State, settings: &Settings, holder: Subject<'_>) -> Self {
         let text = |name| permitted_annotation(state, holder.role, name);
-        // A value that a host has chosen without its factory's permission can only shorten its tokens.
+        // A TTL that a host has chosen without its factory's permission can only shorten its tokens. A period needed
+        // no permission before level 28, and the clients of such hosts may never log in again.
         let seconds = |name| {
             let chosen = parse_token_ttl(&state.annotation(holder.role, name)?.value)?;
             let limit = if text(name).is_some() { u32::MAX } else { settings.vault_token_seconds };
@@ -50,7 +52,7 @@ impl Lifetime {
         let own = seconds(VAULT_TOKEN_MAX_TTL).map(Maximum::Seconds);
         let own = own.or((is_endless || period.is_some()).then_some(Maximum::Unlimited));
         let default = || {
-            if settings.vault_renewal_needs_lease || is_preserved(state, RENEWAL_NEEDS_LEASE) {
+            if renewal_needs_lease(state, settings) {
                 Maximum::WhileLeased
             } else if holder.role.kind() == ResourceKind::Host && may_be_endless {
                 Maximum::Seconds(settings.vault_host_token_seconds_max.into())
@@ -63,13 +65,26 @@ impl Lifetime {
     }
 
     /// The TTL of a new token. `limit` is that of its authenticator, which a period overrides.
-    pub(super) fn at_login(self, limit: Option<u32>) -> i64 {
+    pub(crate) fn at_login(self, limit: Option<u32>) -> i64 {
         let ttl = self.period.unwrap_or(self.ttl.min(limit.map_or(i64::MAX, i64::from)));
         if let Maximum::Seconds(maximum) = self.maximum { ttl.min(maximum) } else { ttl }
     }
 
+    /// The time that no renewal takes a Vault token beyond, if its role has a maximum.
+    pub(crate) fn latest_expiry(self, token: &VerifiedToken) -> Option<i64> {
+        let Maximum::Seconds(maximum) = self.maximum else { return None };
+        token.login_id()?;
+        let renewed = token.extension_id().map(|_| token.issued_at.saturating_add(maximum));
+        renewed.max(Some(token.expires_at))
+    }
+
     /// Whether the log accepts an extension of a token that has no lease.
-    pub(super) fn is_supported(self, state: &State) -> bool {
+    pub(crate) fn is_supported(self, state: &State) -> bool {
         self.period.is_some() || state.feature_level() >= VAULT_SEMANTICS
     }
+}
+
+/// Whether leases keep their tokens alive, as in clusters that were upgraded from 0.2.0.
+pub(crate) fn renewal_needs_lease(state: &State, settings: &Settings) -> bool {
+    settings.vault_renewal_needs_lease || is_preserved(state, RENEWAL_NEEDS_LEASE)
 }
