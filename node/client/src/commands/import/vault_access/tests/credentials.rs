@@ -1,4 +1,4 @@
-//! Database and AWS roles.
+//! Tests the translation of database and AWS roles.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Login roles and authentication methods.
+//! Tests the translation of login roles and authentication methods.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! ACL policies.
+//! Tests the translation of ACL policies into permits.
 
 use super::*;
 
