@@ -25,7 +25,7 @@ select_binary() {
     *) refuse "BINARY = $1 is not an amd64 or arm64 executable: pass the path of conclave" ;;
   esac
   description=$(on_machine "$binary" --version) ||
-    refuse "BINARY = $1 cannot be run: install libstdc++6:$architecture, and qemu-user for a foreign architecture"
+    refuse "BINARY = $1 cannot be run: install libgcc-s1:$architecture, and qemu-user for a foreign architecture"
   read -r program version _ <<<"$description"
   [[ $program =~ ^(${PROGRAMS:-conclave})$ ]] || refuse "BINARY = $1 is $program: pass the path of conclave"
 }

@@ -9,14 +9,17 @@ root=$work/root
 mkdir -p "$root"/{usr/bin,etc/conclave,etc/ssl/certs,tmp,var/lib/dpkg/status.d}
 binutils strip --strip-debug -o "$root/usr/bin/conclave" "$binary"
 loader=$(readelf --string-dump=.interp "$binary" | grep -o '/.*')
-on_machine "$loader" --list "$binary" | grep -o '/[^ ]*' | while read -r library; do
+# The cache can name libraries from outside Debian's packages, which the loader in the image would not find.
+on_machine "$loader" --inhibit-cache --list "$binary" | grep -o '/[^ ]*' | while read -r library; do
   install -D "$library" "$root$library"
 done
 # Not this machine's bundle, which may have private authorities.
 cat /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
 # Scanners find the versions of the libraries here.
 install -m 0644 /etc/os-release "$root/etc"
-for package in {libc6,libgcc-s1,libstdc++6}:"$architecture" ca-certificates; do
+packages=({libc6,libgcc-s1}:"$architecture" ca-certificates)
+[ -z "$(find "$root" -name 'libstdc++.so*')" ] || packages+=("libstdc++6:$architecture")
+for package in "${packages[@]}"; do
   name=${package%:*}
   dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/$name"
   install -D -m 0644 {,"$root"}"/usr/share/doc/$name/copyright"

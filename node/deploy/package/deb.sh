@@ -10,7 +10,8 @@ mv "$root"/usr/share/zsh/{site-functions,vendor-completions}
 install -D "$deploy/package/after-install.sh" "$root/DEBIAN/postinst"
 install -D "$deploy/package/before-remove.sh" "$root/DEBIAN/prerm"
 touch debian/control
-libraries=$(DEB_HOST_ARCH=$architecture dpkg-shlibdeps -O "$root/usr/bin/conclave")
+# Debian's libraries come first, because those of another compiler belong to no package.
+libraries=$(DEB_HOST_ARCH=$architecture dpkg-shlibdeps -l"/lib/$machine-linux-gnu" -O "$root/usr/bin/conclave")
 # A tilde sorts 1.0.0-rc1 before 1.0.0.
 version=${version//-/\~}-${PACKAGE_REVISION:-1}
 cat >"$root/DEBIAN/control" <<END

@@ -60,9 +60,26 @@ pub(crate) fn build() -> Result<(), String> {
     }
     compiler.file("build_version.cc");
     compiler.try_compile("rocksdb").map_err(|error| error.to_string())?;
+    prefer_static_runtime(&compiler, &out)?;
     // Read by the caller after it has its bindings.
     env::set_var("ROCKSDB_LIB_DIR", &out);
     env::set_var("ROCKSDB_STATIC", "1");
+    Ok(())
+}
+
+/// A compiler is often newer than the C++ runtime of the machines that run the binary. The linker searches `out` first,
+/// and uses the archive if it finds no shared library beside it.
+fn prefer_static_runtime(compiler: &cc::Build, out: &Path) -> Result<(), String> {
+    const ARCHIVE: &str = "libstdc++.a";
+    let mut command = compiler.get_compiler().to_command();
+    let printed = command.arg(format!("-print-file-name={ARCHIVE}")).output();
+    let printed = printed.map_err(|error| format!("{ARCHIVE}: {error}"))?;
+    let archive = PathBuf::from(String::from_utf8_lossy(&printed.stdout).trim());
+    // The compiler repeats the name of a file that it does not have.
+    if archive.is_absolute() {
+        fs::copy(&archive, out.join(ARCHIVE))
+            .map_err(|error| format!("{}: {error}", archive.display()))?;
+    }
     Ok(())
 }
 
