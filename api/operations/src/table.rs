@@ -141,7 +141,7 @@ operations! {
         Spec::new("seed").answer("seed"),
         audit "issue-seed" => {
             let (role, cidr) = (role.as_str(), cidr.join(", "));
-            let in_site = site.as_ref().map(|site| format!(" in site {site}")).unwrap_or_default();
+            let in_site = site.as_ref().map_or_default(|site| format!(" in site {site}"));
             let at = if cidr.is_empty() { "" } else { " at " };
             Description::new(format!("issued a seed for the {role} {name}{in_site}{at}{cidr}"))
                 .with("name", name)

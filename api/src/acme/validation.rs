@@ -199,7 +199,7 @@ impl Validator {
         let mut driver = JoinSet::new();
         driver.spawn(connection);
         let path = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
-        let authority = uri.authority().map(http::uri::Authority::as_str).unwrap_or_default();
+        let authority = uri.authority().map_or_default(http::uri::Authority::as_str);
         let request = Request::builder().uri(path).header(HOST, authority);
         let request = request.header(USER_AGENT, "conclave-acme").body(Empty::<Bytes>::new());
         let request = request.map_err(|_| wrong(format!("{url} is not a valid URL")))?;
@@ -291,7 +291,7 @@ fn reverse_name(address: IpAddr) -> String {
 fn has_proof(leaf: &CertificateDer<'_>, name: &SubjectName, expected: &[u8; 32]) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return false };
     let names = certificate.subject_alternative_name().ok().flatten();
-    let names = names.map(|found| found.value.general_names.as_slice()).unwrap_or_default();
+    let names = names.map_or_default(|found| found.value.general_names.as_slice());
     let is_name = |found: &GeneralName<'_>| match (found, name) {
         (GeneralName::DNSName(dns), SubjectName::Dns(name)) => dns.eq_ignore_ascii_case(name),
         (GeneralName::IPAddress(bytes), SubjectName::Address(IpAddr::V4(v4))) => {

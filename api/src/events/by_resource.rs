@@ -76,6 +76,6 @@ impl ByResource {
         if id.kind() == ResourceKind::Folder {
             return self.starting_with(id.account(), id.path());
         }
-        self.find(id).map(std::slice::from_ref).unwrap_or_default()
+        self.find(id).map_or_default(std::slice::from_ref)
     }
 }

@@ -219,13 +219,13 @@ impl Search<'_> {
     }
 
     fn item(&self, entry: &HistoryEntry, events: Vec<HistoryEvent>) -> HistoryItem {
-        let request = Some(entry).filter(|_| entry.role.iter().all(|actor| self.may_know(actor)));
+        let request = entry.role.iter().all(|actor| self.may_know(actor)).then_some(entry);
         HistoryItem {
             index: entry.index,
             at: whole_seconds(entry.at),
             role: request.and_then(|entry| entry.role.as_ref()).map(ToString::to_string),
-            client_ip: request.map(|entry| entry.client_ip.clone()).unwrap_or_default(),
-            request_id: request.map(|entry| hex(&entry.request_id.0)).unwrap_or_default(),
+            client_ip: request.map_or_default(|entry| entry.client_ip.clone()),
+            request_id: request.map_or_default(|entry| hex(&entry.request_id.0)),
             events,
         }
     }

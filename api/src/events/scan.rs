@@ -172,7 +172,7 @@ impl<'a> Recipient<'a> {
     fn candidates<'e>(&self, index: &'e ByResource) -> Vec<&'e Group> {
         let prefix = self.filter.prefix.as_deref();
         let prefix = prefix.or(self.filter.selects_all_resources().then_some(""));
-        let below = prefix.map(|text| index.starting_with(self.account, text)).unwrap_or_default();
+        let below = prefix.map_or_default(|text| index.starting_with(self.account, text));
         let count_max = below.len() / CHECKS_PER_LOOKUP;
         let visible = (count_max > 0 && !self.is_auditor)
             .then(|| rbac::few_visible_resources(self.state, self.subject, count_max));

@@ -54,7 +54,7 @@ pub(crate) fn with_cursors<'a>(timeline: &str, messages: &'a [Message]) -> Vec<E
 pub(crate) fn server_sent_events(timeline: &str, messages: &[Message]) -> Bytes {
     let mut bytes = Vec::new();
     for EventMessage { event, id, data } in with_cursors(timeline, messages) {
-        let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+        let id = id.map_or_default(|id| format!("id: {id}\n"));
         bytes.extend(format!("event: {event}\n{id}data: ").bytes());
         json::write(&mut bytes, data);
         bytes.extend(b"\n\n");

@@ -72,7 +72,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (resource, user) = (call.id()?, call.user());
     let privilege = call.query.non_blank("privilege").unwrap_or("execute").to_owned();
     let (at, now) = (moment(call, "at")?, call.now);
-    let when = at.map(|at| format!(" as of {}", describe(at))).unwrap_or_default();
+    let when = at.map_or_default(|at| format!(" as of {}", describe(at)));
     call.add_audit_event(
         "resource",
         "access",

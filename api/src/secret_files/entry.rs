@@ -52,7 +52,7 @@ pub(super) fn add(entries: &mut Entries, key: &str, mut entry: Entry) -> Result<
         return Err(FileError::new(entry.line, message));
     }
     if key.trim() != key || has_invisible_character(key) {
-        let others = entry.warning.map(|others| format!(" {others}")).unwrap_or_default();
+        let others = entry.warning.map_or_default(|others| format!(" {others}"));
         entry.warning = Some(format!(
             "The key begins or ends with a space, or contains an invisible character.{others}"
         ));

@@ -41,7 +41,7 @@ async fn patch(server: &TestServer, query: &str, text: &str) -> Reply {
 
 fn chain_of(access: &Value, role: &str) -> Value {
     let found = access["roles"].as_array().unwrap().iter().find(|one| one["role"] == role);
-    found.map(|one| one["chain"].clone()).unwrap_or_default()
+    found.map_or_default(|one| one["chain"].clone())
 }
 
 #[tokio::test]

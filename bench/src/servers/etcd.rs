@@ -43,7 +43,8 @@ pub(super) async fn start(
     let folder = scratch.subdirectory(NAME)?;
     let material = TlsFiles::create(&folder)?;
     let found = free_ports::<{ 2 * MEMBERS }>()?;
-    let ports: Vec<(u16, u16)> = found.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let ports: Vec<(u16, u16)> =
+        found.as_chunks::<2>().0.iter().map(|&[one, other]| (one, other)).collect();
     let cluster: Vec<String> = ports
         .iter()
         .enumerate()

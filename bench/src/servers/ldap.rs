@@ -179,8 +179,7 @@ fn version() -> String {
     let output = conclave_toolbox::program("slapd")
         .ok()
         .and_then(|program| std::process::Command::new(program).arg("-VV").output().ok());
-    let text = String::from_utf8_lossy(&output.map(|output| output.stderr).unwrap_or_default())
-        .into_owned();
+    let text = String::from_utf8_lossy(&output.map_or_default(|output| output.stderr)).into_owned();
     let mut words = text.split_whitespace().skip_while(|word| *word != "slapd");
     words.nth(1).unwrap_or_default().to_owned()
 }

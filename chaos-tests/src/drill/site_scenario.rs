@@ -35,7 +35,7 @@ impl Scenario {
         &[Self::Switch, Self::SiteLoss, Self::Partition, Self::Lease, Self::RemovedVoters];
 
     pub(super) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Endless numbered rounds, each with all selected scenarios in a random order.

@@ -122,8 +122,7 @@ pub(super) fn check_final_state(simulation: &SimulationState, history: &History)
     }
     violations.extend(convergence::check(&states));
     violations.extend(digests::check(simulation));
-    let judgement =
-        checker::check_history(history, &finals.map(|(_, lists)| lists).unwrap_or_default());
+    let judgement = checker::check_history(history, &finals.map_or_default(|(_, lists)| lists));
     if judgement.undecided > 0 {
         let detail = format!("{} histories were too complex to check", judgement.undecided);
         violations.push(Violation { invariant: HARNESS, detail });

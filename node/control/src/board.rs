@@ -127,7 +127,7 @@ impl Slot {
 
     fn report(&self) -> JobReport {
         let results = lock(&self.results);
-        let error = || results.last_error.clone().map(|(_, error)| error).unwrap_or_default();
+        let error = || results.last_error.clone().map_or_default(|(_, error)| error);
         let lasts = |since: Option<Instant>, time| since.is_some_and(|at| at.elapsed() >= time);
         let condition = if !results.is_active {
             Condition::Inactive

@@ -324,7 +324,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
 
 /// The node has encrypted the backup with the master key in its memory, which may be the last copy.
 async fn warn_if_key_is_unavailable(data: &Path, backup: &BackupInfo) {
-    let jobs = admin::status(data).await.map(|status| status.jobs).unwrap_or_default();
+    let jobs = admin::status(data).await.map_or_default(|status| status.jobs);
     let check = jobs.iter().find(|job| job.name == UNSEAL_CHECK && job.member == backup.node);
     // Times in this format sort as text.
     if check.is_some_and(|job| job.failing || job.last_error_at > job.last_success_at) {

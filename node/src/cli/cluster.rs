@@ -168,8 +168,7 @@ async fn init(args: &InitArgs, output: OutputFormat) -> Result<(), Failure> {
         bootstrap::init(&config, args.account.as_deref(), secret, record).await
     };
     let mut founded = founding.await.inspect_err(|_| shares.iter().for_each(NewShares::discard))?;
-    founded.recovery_shares =
-        shares.as_ref().map(|shares| shares.files.clone()).unwrap_or_default();
+    founded.recovery_shares = shares.as_ref().map_or_default(|shares| shares.files.clone());
     output.show(&founded, || {
         let shares = shares.as_ref().map_or_else(Text::default, NewShares::to_text);
         founded.to_text(shares, &start_command(&config.file))

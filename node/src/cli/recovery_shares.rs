@@ -150,7 +150,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             args.out.display()
         ));
     })?;
-    let mut uncovered = status.recovery_shares.map(|now| now.uncovered).unwrap_or_default();
+    let mut uncovered = status.recovery_shares.map_or_default(|now| now.uncovered);
     let deadline = Instant::now() + COVERAGE_DEADLINE;
     while !uncovered.is_empty() && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;

@@ -116,7 +116,7 @@ impl RaftNode {
     }
 
     fn first_mark(&self, timeline: &Timeline) -> Result<AppliedMark, StorageError> {
-        let stored = self.state.applied().map(|mark| mark.membership).unwrap_or_default();
+        let stored = self.state.applied().map_or_default(|mark| mark.membership);
         let stored = convert::decode_stored_membership(&stored).map_err(|error| damaged(&error))?;
         let mut nodes: BTreeMap<_, _> =
             stored.nodes().map(|(id, info)| (*id, info.clone())).collect();

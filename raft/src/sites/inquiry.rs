@@ -234,7 +234,7 @@ impl RaftNode {
         Standing {
             proofs: self.proofs(side, binding),
             id,
-            name: self.members.get(id).map(|me| me.info.name).unwrap_or_default(),
+            name: self.members.get(id).map_or_default(|me| me.info.name),
             timeline: self.fence.record.load().newest().id,
             is_fenced: self.fence.phase().is_fenced(),
         }

@@ -84,7 +84,7 @@ impl<'a> Completion<'a> {
 
         // A replacement has read each row that its text declares, and has listed the others that it has read.
         let is_unread = |row: &RowKey| !self.reads.names(row);
-        let declared = self.replaced().map(|policy| before.declared_by(policy)).unwrap_or_default();
+        let declared = self.replaced().map_or_default(|policy| before.declared_by(policy));
         writer.remove(declared.resources.into_iter().rev().map(RowKey::Resource).filter(is_unread));
         let grants =
             declared.memberships.into_iter().filter(|key| !key.ownership).map(RowKey::Membership);

@@ -220,7 +220,7 @@ pub fn enclosing_policies(edits: &[Edit]) -> Vec<ResourceId> {
     };
     let path = first.path();
     let branches = if first.kind() == ResourceKind::User {
-        path.rsplit_once('@').map(|(_, suffix)| branches_named(suffix)).unwrap_or_default()
+        path.rsplit_once('@').map_or_default(|(_, suffix)| branches_named(suffix))
     } else {
         let above = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
         std::iter::once(path).chain(above).map(str::to_owned).collect()

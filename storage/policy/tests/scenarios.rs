@@ -476,7 +476,7 @@ fn row_text(row: &Row) -> Option<String> {
         }
         Row::HostFactoryToken(digest, record) => {
             let nets: Vec<String> = record.cidr.iter().map(ToString::to_string).collect();
-            let uses = record.uses_left.map(|uses| format!(" {uses} left")).unwrap_or_default();
+            let uses = record.uses_left.map_or_default(|uses| format!(" {uses} left"));
             let (number, factory) = (digest.0[0], short(&record.factory));
             format!("token {number} of {factory} [{}]{uses}", nets.join(" "))
         }

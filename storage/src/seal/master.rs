@@ -167,7 +167,7 @@ fn decode_hex(text: &[u8]) -> Option<Secret> {
         return None;
     }
     let mut key = Zeroizing::new(Vec::with_capacity(32));
-    for pair in text.chunks_exact(2) {
+    for pair in text.as_chunks::<2>().0 {
         let digit = |byte: u8| char::from(byte).to_digit(16);
         key.push(u8::try_from(digit(pair[0])? << 4 | digit(pair[1])?).ok()?);
     }

@@ -119,7 +119,7 @@ pub fn syslog_line(host: &str, number: u64, record: &AuditRecord) -> String {
         (GAP_PRIORITY, String::new(), "audit-gap", text)
     } else {
         let checkpoint = AuditCheckpoint::from_text(&record.text);
-        let at = checkpoint.map(|checkpoint| time::milliseconds(checkpoint.at)).unwrap_or_default();
+        let at = checkpoint.map_or_default(|checkpoint| time::milliseconds(checkpoint.at));
         (CHECKPOINT_PRIORITY, at, "audit-checkpoint", record.text.clone())
     };
     SyslogFields {

@@ -370,7 +370,7 @@ pub struct Provenance {
 impl Provenance {
     /// `None` if [`State::incarnation`] is.
     pub fn of(state: &State, role: &RoleId) -> Option<Self> {
-        let key_created_at = state.credential(role).map(|key| key.rotated_at).unwrap_or_default();
+        let key_created_at = state.credential(role).map_or_default(|key| key.rotated_at);
         Some(Self { incarnation: state.incarnation(role)?, key_created_at })
     }
 }

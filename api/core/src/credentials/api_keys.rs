@@ -25,8 +25,8 @@ pub fn new_api_key() -> Result<Zeroizing<String>, CredentialError> {
 
 fn encode_api_key(bytes: &[u8; 32]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(56));
-    for chunk in bytes.chunks_exact(4) {
-        let mut number = chunk.iter().fold(0_u32, |number, byte| number << 8 | u32::from(*byte));
+    for chunk in bytes.as_chunks::<4>().0 {
+        let mut number = u32::from_be_bytes(*chunk);
         let mut digits = [0_u8; 7];
         let mut length = 0;
         while number > 0 || length == 0 {

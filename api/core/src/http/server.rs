@@ -13,7 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either};
 use http::header::{CONNECTION, HeaderValue};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -295,6 +295,22 @@ fn connection_builder() -> auto::Builder<TokioExecutor> {
     builder
 }
 
+/// The limit on the read buffer is approximate: a request that exceeds it is parsed if its last read completes it.
+fn head_bytes(request: &hyper::Request<Incoming>) -> usize {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    request
+        .headers()
+        .iter()
+        .fold(target, |sum, (name, value)| sum + name.as_str().len() + value.len())
+}
+
+fn head_too_large() -> http::Response<Body> {
+    let mut response = http::Response::new(Body::empty());
+    *response.status_mut() = http::StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
 async fn handshake(
     tls: &ServerTls,
     asks: bool,
@@ -346,23 +362,30 @@ async fn serve_connection<S>(
         let is_http_1 = request.version() < http::Version::HTTP_2;
         let on_stall = is_http_1.then(|| on_stall.clone());
         let (unasked, on_outdated) = (unasked.clone(), on_outdated.clone());
-        service.call(request.map(Body::new), peer.clone()).map(move |mut response| {
-            if response.status().is_client_error()
-                && unasked.is_some_and(|tls| tls.asks_for_certificates())
-            {
-                if is_http_1 {
-                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-                } else {
-                    on_outdated.notify_one();
+        if is_http_1 && head_bytes(&request) > HEADER_BYTES_MAX {
+            return Either::Left(std::future::ready(Ok(head_too_large())));
+        }
+        Either::Right(service.call(request.map(Body::new), peer.clone()).map(
+            move |mut response| {
+                if response.status().is_client_error()
+                    && unasked.is_some_and(|tls| tls.asks_for_certificates())
+                {
+                    if is_http_1 {
+                        response
+                            .headers_mut()
+                            .insert(CONNECTION, HeaderValue::from_static("close"));
+                    } else {
+                        on_outdated.notify_one();
+                    }
                 }
-            }
-            if let Some((disconnect, on_stall)) =
-                response.extensions().get::<Disconnect>().zip(on_stall)
-            {
-                disconnect.attach(on_stall);
-            }
-            Ok::<_, Infallible>(response)
-        })
+                if let Some((disconnect, on_stall)) =
+                    response.extensions().get::<Disconnect>().zip(on_stall)
+                {
+                    disconnect.attach(on_stall);
+                }
+                Ok::<_, Infallible>(response)
+            },
+        ))
     });
     let connection = protocol.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection.into_owned());

@@ -205,7 +205,7 @@ struct TokenDocument {
 
 #[expect(clippy::ref_option, reason = "serde calls it with a reference to the field")]
 fn secret_text<S: Serializer>(secret: &Option<Secret>, serializer: S) -> Result<S::Ok, S::Error> {
-    let bytes = secret.as_ref().map(Secret::expose_secret).unwrap_or_default();
+    let bytes = secret.as_ref().map_or_default(Secret::expose_secret);
     serializer.serialize_str(std::str::from_utf8(bytes).unwrap_or_default())
 }
 

@@ -213,8 +213,7 @@ impl OutboundClient {
         let status = answer.status();
         if status != StatusCode::OK && !(is_post && status == StatusCode::CREATED) {
             let error_body = Limited::new(answer.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
-            let error_bytes =
-                error_body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+            let error_bytes = error_body.map_or_default(http_body_util::Collected::to_bytes);
             return Err(OutboundError::from_response(status, &error_bytes));
         }
         if answer.headers().contains_key(CONTENT_ENCODING) {

@@ -70,7 +70,7 @@ pub(super) struct ProxyServer<'a> {
 impl ProxyRules {
     pub(super) fn new(settings: &OutboundProxy) -> Self {
         let matcher = Matcher::builder().all(settings.url.as_str()).no(settings.except.as_str());
-        Self { matcher: matcher.build(), authorities: settings.authorities.clone() }
+        Self { matcher: matcher.build_lossy(), authorities: settings.authorities.clone() }
     }
 
     /// The proxy for a target; `None` for this machine and for the operator's exceptions.

@@ -98,7 +98,7 @@ pub(crate) async fn read(call: &mut RequestContext) -> Result<Option<Credential>
         return Ok(None);
     }
     let id = jws.header.kid.as_deref().and_then(|kid| kid.rsplit_once("/account/"));
-    let id = AcmeId { account, id: id.map(|(_, id)| id.to_owned()).unwrap_or_default() };
+    let id = AcmeId { account, id: id.map_or_default(|(_, id)| id.to_owned()) };
     call.extensions.insert(Envelope(request, NamedSigner::Account(id.clone())));
     Ok(Some(Credential::AcmeAccount { id, request: Arc::new(jws) }))
 }

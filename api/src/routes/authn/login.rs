@@ -50,7 +50,7 @@ pub(crate) async fn log_in(
     let account = call.account()?.clone();
     let authenticator = call.params.authenticator.clone().unwrap_or_default();
     let service = call.params.service.clone();
-    let login = basic_credentials(call).map(|(login, _)| login).unwrap_or_default();
+    let login = basic_credentials(call).map_or_default(|(login, _)| login);
     let who = attempted_role(Some(&account), &login);
     call.audit_events.push(authn_event(
         "login",

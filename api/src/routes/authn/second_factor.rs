@@ -151,7 +151,7 @@ pub(crate) async fn complete(
     ) {
         (Some(code), None, None, false) => {
             totp::redeem(call, user, &stored, code.0.as_bytes()).await?;
-            stored.totp().map(|(id, _)| id).unwrap_or_default()
+            stored.totp().map_or_default(|(id, _)| id)
         }
         (None, Some(assertion), None, false) => {
             let known = stored.factors().iter().map(|factor| &factor.kind);

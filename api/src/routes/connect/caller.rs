@@ -57,7 +57,7 @@ pub(super) fn authorize(
 }
 
 fn on_profile(profile: Option<&str>) -> String {
-    profile.map(|profile| format!(" on {profile:?}")).unwrap_or_default()
+    profile.map_or_default(|profile| format!(" on {profile:?}"))
 }
 
 /// Requires a privilege. The error names it as Consul does.

@@ -28,7 +28,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (_, ca) = connect(call)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
     let sent: Result<RevokeRequest, _> = call.parse_json(&body);
-    let text = sent.as_ref().map(|sent| sent.serial_number.clone()).unwrap_or_default();
+    let text = sent.as_ref().map_or_default(|sent| sent.serial_number.clone());
     add_event(call, "revoke", &text, "revoked the certificate");
     let sent = sent.map_err(|error| bad_request(format!("Request decode failed: {error}")))?;
     let serial = parse_serial(&text).ok_or_else(|| {

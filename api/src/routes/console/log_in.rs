@@ -271,7 +271,7 @@ fn read_provider_cookie(
     let cipher = call.services.cipher()?;
     let kept = read_cookie(&cipher, PROVIDER_COOKIE, &call.headers);
     let kept = kept.ok_or(ApiError::UNAUTHENTICATED)?;
-    let text = |name: &str| kept[name].as_str().map(str::to_owned).unwrap_or_default();
+    let text = |name: &str| kept[name].as_str().map_or_default(str::to_owned);
     if state != kept.get("state").and_then(Value::as_str) {
         return Err(ApiError::UNAUTHENTICATED);
     }

@@ -189,7 +189,7 @@ fn warnings(state: &State, plan: &Plan) -> Vec<String> {
     let names = |ids: &BTreeSet<ResourceId>| {
         let named: Vec<_> = ids.iter().take(NAMED_MAX).map(display).collect();
         let more = ids.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
-        let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
+        let more = more.map_or_default(|more| format!(" and {more} more"));
         (!ids.is_empty()).then(|| named.join(", ") + &more)
     };
     let left = names(&plan.permits_left).map(|names| {
@@ -216,7 +216,7 @@ fn warnings(state: &State, plan: &Plan) -> Vec<String> {
 
 /// The result of a request that the log has already applied, whose sources no longer exist.
 fn repeated(view: &View<'_>, id: &RequestId) -> Result<MoveResult, ApiError> {
-    let entry = view.state.stored_reply(id).map(|reply| reply.index).unwrap_or_default();
+    let entry = view.state.stored_reply(id).map_or_default(|reply| reply.index);
     let delta = view.journal().delta(entry).map_err(unreadable)?;
     Ok(MoveResult {
         secrets: secret_documents([], &delta.secrets),

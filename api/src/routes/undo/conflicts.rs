@@ -48,8 +48,7 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
     }
     let omitted = all
         .next()
-        .map(|_| format!("; only the first {CONFLICTS_MAX} conflicts are listed"))
-        .unwrap_or_default();
+        .map_or_default(|_| format!("; only the first {CONFLICTS_MAX} conflicts are listed"));
     Err(ApiError::UndoConflict {
         message: format!("change {entry} cannot be undone because of later changes{omitted}"),
         conflicts,

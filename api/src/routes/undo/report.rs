@@ -183,7 +183,7 @@ impl Report {
         {
             events.extend(items(moved, &self.passwords).into_iter().map(
                 |TrashItem { kind, id, .. }| {
-                    let of = id.as_ref().map(|id| format!(" of {id}")).unwrap_or_default();
+                    let of = id.as_ref().map_or_default(|id| format!(" of {id}"));
                     let subject = id.into_iter().map(|id| ("resource".into(), id)).collect();
                     policy_event(operation, user, subject, format!("{user} {verb} {kind}{of}"))
                 },

@@ -54,7 +54,7 @@ impl Shop {
         let headers = [&[("authorization", token.as_str())][..], headers].concat();
         let (records, index) = (server.spooled().len(), server.state.applied_index());
         let method = if body.is_some() { Method::POST } else { Method::GET };
-        let body = body.filter(|body| !body.is_null()).map(Value::to_string).unwrap_or_default();
+        let body = body.filter(|body| !body.is_null()).map_or_default(Value::to_string);
         let reply = server.send(&method, uri, &headers, body).await;
         let records = server.audit_records_after(records);
         assert!(!format!("{records:?}").contains("s3cret"), "{records:?}");

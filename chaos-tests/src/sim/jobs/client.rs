@@ -16,7 +16,7 @@ use crate::sim::client::{is_accepted, request_of};
 use crate::sim::load::Load;
 
 pub(super) async fn run(cluster: Rc<Cluster>, mut rng: Rng) {
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         // With long pauses, an entry with a wrong time is sometimes the oldest one.
         let pause_max_ms = if rng.chance(50) { 6_000 } else { 600 };
         sleep(Duration::from_millis(rng.between(1, pause_max_ms))).await;

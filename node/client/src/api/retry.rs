@@ -99,7 +99,7 @@ impl Backoff {
         }
         if is_first && io::stderr().is_terminal() {
             let seconds = self.window.as_secs();
-            let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+            let reason = reason.map_or_default(|reason| format!(" ({reason})"));
             print_note(format!(
                 "{url} is unavailable{reason}; retrying for up to {seconds} seconds"
             ));

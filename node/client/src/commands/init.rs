@@ -99,7 +99,7 @@ pub async fn init(args: InitArgs, output: OutputFormat) -> Result<(), Failure> {
     } else {
         // Later commands may take the CA from the environment or from /etc/conjur.conf.
         let settings = Settings::with_conjurrc(&environment, file.clone());
-        verify_server(&args, settings.map(|settings| settings.roots).unwrap_or_default()).await?;
+        verify_server(&args, settings.map_or_default(|settings| settings.roots)).await?;
         None
     };
     file.cert_file = cert_file.map(|path| path.to_string_lossy().into_owned());

@@ -234,7 +234,7 @@ async fn node_names(connection: &mut Connection, output: OutputFormat) -> NodeNa
     {
         return NodeNames::new();
     }
-    let members = connection.status().await.map(|status| status.members).unwrap_or_default();
+    let members = connection.status().await.map_or_default(|status| status.members);
     members.into_iter().map(|member| (member.id, member.name)).collect()
 }
 

@@ -140,7 +140,7 @@ pub(crate) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
     output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
         let from = if from.is_empty() { from } else { format!(" at {from}") };
         let (seed, role) = (args.out.display(), SeedRole::from(args.role).as_str());
-        let site = args.site.as_ref().map(|site| format!(" in site {site}")).unwrap_or_default();
+        let site = args.site.as_ref().map_or_default(|site| format!(" in site {site}"));
         let validity = label("a single-use seed, valid", "valid once,");
         Text::line(format_args!(
             "Wrote {seed}: {validity} for {} minutes, for the {role} {}{site}{from}.",

@@ -46,10 +46,7 @@ pub(crate) async fn show(
     output.show(&status, || {
         let jobs = if args.jobs { jobs_table(&status) } else { Text::default() };
         let clients = if args.clients { clients_table(&status) } else { Text::default() };
-        status_text(&status)
-            .then(jobs)
-            .then(clients)
-            .then(health.map(health_text).unwrap_or_default())
+        status_text(&status).then(jobs).then(clients).then(health.map_or_default(health_text))
     })?;
     if !args.check {
         return Ok(ExitCode::SUCCESS);

@@ -259,7 +259,7 @@ fn with_stored_secrets(
         restore(name, value, stored.get(name))?;
     }
     let mut known = stored.clone();
-    let known = auth_params_mut(&mut known).map(Value::take).unwrap_or_default();
+    let known = auth_params_mut(&mut known).map_or_default(Value::take);
     if let Some(Value::Object(params)) = auth_params_mut(&mut sent) {
         for (name, value) in params {
             restore(name, value, known.get(name))?;

@@ -122,7 +122,7 @@ fn audit_event(raft: &RaftHandle, refusal: &Refusal, unrecorded: u64) -> Cluster
             name.map_or_else(|| format!("node {id}"), |name| format!("{name} (node {id})"))
         }
     };
-    let origin = from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+    let origin = from.as_ref().map_or_default(|from| format!(" from {from}"));
     let more = match unrecorded {
         0 => String::new(),
         count => format!(" ({count} more since the last record)"),

@@ -300,7 +300,7 @@ impl JoinService {
         let mut subject = Vec::new();
         // The canonical form, as in CIDR ranges: a dual-stack socket reports IPv4 addresses as
         // IPv6.
-        let from = from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default();
+        let from = from.map_or_default(|from| from.ip().to_canonical().to_string());
         let answer = self.try_admit(node_key, &from, body, &mut subject).await;
         let field = |name| subject.iter().find(|(known, _)| *known == name);
         let name = field("name").map_or("a node", |(_, name)| name.as_str());

@@ -296,10 +296,7 @@ impl PeerService {
     /// The disk space of all members as the leader last sent it; empty if that is too old.
     pub fn cluster_disk_space(&self) -> ClusterDiskSpace {
         let received = self.disk_space.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        received
-            .filter(|(_, at)| at.elapsed() < DISK_SPACE_TTL)
-            .map(|(disks, _)| disks)
-            .unwrap_or_default()
+        received.filter(|(_, at)| at.elapsed() < DISK_SPACE_TTL).map_or_default(|(disks, _)| disks)
     }
 
     fn status(&self, caller: u64, body: &[u8]) -> Result<Vec<u8>, ServiceError> {

@@ -132,7 +132,7 @@ impl RetirementService {
     }
 
     fn report(&self, notice: &Notice, from: Option<SocketAddr>, objection: Objection) {
-        let at = from.map(|from| format!(" at {}", from.ip().to_canonical())).unwrap_or_default();
+        let at = from.map_or_default(|from| format!(" at {}", from.ip().to_canonical()));
         let problem = Problem::warning(
             "recovery-refused",
             format!(

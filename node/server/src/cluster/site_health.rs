@@ -53,7 +53,7 @@ pub(crate) fn conflict(raft: &RaftHandle) -> Option<Problem> {
 
 /// The text is the same on every member that sees the node, so that it is reported once.
 pub(crate) fn stray(Stray { id, name, address, is_fenced }: Stray) -> Problem {
-    let at = address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let at = address.map_or_default(|address| format!(" at {address}"));
     let node = if name.is_empty() { "A node".to_owned() } else { format!("Node {name}") };
     let condition = if is_fenced {
         "It is fenced, and cannot rejoin because it is not a member."

@@ -165,7 +165,7 @@ fn parse_endpoint(key: &'static str, url: &str) -> Result<String, InvalidValue> 
     let origin = url.trim_end_matches('/');
     let is_origin = origin.parse::<http::Uri>().is_ok_and(|uri| {
         let host = uri.host().unwrap_or_default();
-        let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let port = uri.port().map_or_default(|port| format!(":{port}"));
         origin == format!("{}://{host}{port}", uri.scheme_str().unwrap_or_default())
     });
     if is_origin && parse_server_url(origin).is_ok() {

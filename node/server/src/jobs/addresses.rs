@@ -81,7 +81,7 @@ fn current_addresses(node: &RunningNode) -> Vec<String> {
     let Some(port) = port.map(str::to_owned) else { return found };
     let names = node.core.state.read(|view| {
         let cluster = view.state.newest_certificate(CLUSTER_CERT);
-        cluster.map(|(_, record)| record.certificate.configured_names.clone()).unwrap_or_default()
+        cluster.map_or_default(|(_, record)| record.certificate.configured_names.clone())
     });
     found.extend(
         names.iter().filter(|name| !name.contains(':')).map(|name| format!("{name}:{port}")),

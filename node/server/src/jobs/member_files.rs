@@ -47,7 +47,7 @@ impl Job for MemberFiles {
             } else {
                 "each other"
             };
-            let variable = setting.variable.map(|name| format!(" (or {name})")).unwrap_or_default();
+            let variable = setting.variable.map_or_default(|name| format!(" (or {name})"));
             format!(
                 "The local values of {}{variable} on {} differ from {other}.",
                 setting.key,

@@ -137,9 +137,7 @@ impl Job for Reseal {
 }
 
 fn last_undo(node: &RunningNode) -> LogIndex {
-    node.core
-        .state
-        .read(|view| view.state.retention().map(|kept| kept.last_undo).unwrap_or_default())
+    node.core.state.read(|view| view.state.retention().map_or_default(|kept| kept.last_undo))
 }
 
 fn recovery_awaiting_last_pass(node: &RunningNode, generation: u32) -> Option<LogIndex> {

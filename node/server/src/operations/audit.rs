@@ -48,7 +48,7 @@ impl Perform for ResendAudit {
         let (oldest, newest) = (head.first, head.last);
         let (from, to) = (self.from, self.to.unwrap_or(newest));
         if from < oldest.max(1) || from > to || to > newest {
-            let end = self.to.map(|to| format!(" to {to}")).unwrap_or_default();
+            let end = self.to.map_or_default(|to| format!(" to {to}"));
             let text = format!(
                 "cannot send the records from {from}{end}; specify an ascending range within the chain, {oldest} to {newest}"
             );

@@ -106,7 +106,7 @@ impl<'a> Call<'a> {
             || Failure::new(Exit::Fault, "an operation without an audit description cannot commit");
         let record = self.record_of(adapt(self.description.clone().ok_or_else(unaudited)?), None);
         let removes_self = matches!(command, Command::RemoveMemberNode { node } if node == self.node.identity.node_id);
-        let client_ip = self.remote().map(|remote| remote.client_ip.clone()).unwrap_or_default();
+        let client_ip = self.remote().map_or_default(|remote| remote.client_ip.clone());
         let change = Change::from(command).by(Actor::Node, client_ip);
         let (index, _) =
             self.node.core.control.commit(change.audited(vec![record.clone()])).await?;
@@ -142,7 +142,7 @@ impl<'a> Call<'a> {
 
     fn record_of(&self, mut description: Description, error: Option<&Failure>) -> Record {
         if let Caller::Socket(LocalUser { uid, login_uid }) = self.caller {
-            let login_uid = login_uid.map(|uid| uid.to_string()).unwrap_or_default();
+            let login_uid = login_uid.map_or_default(|uid| uid.to_string());
             description = description.with("uid", uid.to_string()).with("login-uid", login_uid);
         }
         let Description { operation, action, subject } = description;
@@ -150,7 +150,7 @@ impl<'a> Call<'a> {
         let event = ClusterAuditEvent {
             operation,
             subject,
-            client_ip: self.remote().map(|remote| remote.client_ip.clone()).unwrap_or_default(),
+            client_ip: self.remote().map_or_default(|remote| remote.client_ip.clone()),
             message: format!("{} {action}", user.as_deref().unwrap_or("the operator")),
             error: error.map(|failure| failure.message.clone()),
         };

@@ -26,7 +26,7 @@ impl ProblemMetric {
         if let Some((text, _)) = last.as_ref().filter(|(_, at)| at.elapsed() < REUSED_FOR) {
             return text.clone();
         }
-        let text = render(&status(node).await.health.map(|one| one.problems).unwrap_or_default());
+        let text = render(&status(node).await.health.map_or_default(|one| one.problems));
         *last = Some((text.clone(), Instant::now()));
         text
     }

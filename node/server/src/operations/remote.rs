@@ -52,7 +52,7 @@ async fn forward(
     body: &[u8],
 ) -> Result<Bytes, Failure> {
     const INVALID: &str = "cannot forward the operation";
-    let deadline = find(&header.name).map(|entry| entry.spec.deadline).unwrap_or_default();
+    let deadline = find(&header.name).map_or_default(|entry| entry.spec.deadline);
     let message = [&to_bytes(header).context(Exit::Failed, INVALID)?, &b"\n"[..], body].concat();
     let response = match node.core.raft.call(id, SERVICE_OPERATE, message, deadline).await {
         Err(CallError::Refused { reason, .. }) if reason.starts_with("no service") => {

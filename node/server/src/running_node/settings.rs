@@ -40,7 +40,7 @@ impl SettingsView {
         control.state().read(|view| {
             let recorded = view.state.cluster_settings();
             let mut found = Self {
-                stored: recorded.map(|all| all.stored.clone()).unwrap_or_default(),
+                stored: recorded.map_or_default(|all| all.stored.clone()),
                 ..Self::default()
             };
             for (id, member) in view.state.cluster_members() {

@@ -9,6 +9,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::{env, fmt};
 
+// These are dependencies only for their features.
+use regex_syntax as _;
+use rustix as _;
+
 const DEFAULT_DIRECTORY: &str = "/opt/conclave-tools";
 
 /// A tool that is not installed.

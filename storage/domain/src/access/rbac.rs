@@ -345,7 +345,7 @@ pub fn sample_of_reach<'a>(
     count_max: usize,
 ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
     let roles: Vec<Handle> =
-        HeldRoles::of(state, subject).map(|roles| roles.iter().collect()).unwrap_or_default();
+        HeldRoles::of(state, subject).map_or_default(|roles| roles.iter().collect());
     let handles = roles
         .into_iter()
         .flat_map(move |role| state.slot(role).reach())

@@ -105,7 +105,7 @@ pub(crate) fn follow<A: Archive>(
         Some((*entry, id))
     });
     let restored: BTreeSet<(LogIndex, &ResourceId)> = restored.collect();
-    let expired = state.retention().map(|row| row.trash_after).unwrap_or_default();
+    let expired = state.retention().map_or_default(|row| row.trash_after);
     let unchanged = KvLifecycle::default();
     for path in paths {
         let Some(history) = state.kv_history(path) else { continue };

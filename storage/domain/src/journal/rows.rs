@@ -104,7 +104,7 @@ pub(super) fn anchor(row: &Row) -> Option<&Id> {
 /// For a folder permit, the policies whose secrets it covers. It does not pass to their next incarnations.
 pub(super) fn enclosing_policies(state: &State, row: &Row) -> Vec<ResourceId> {
     let folder = subject(row).filter(|id| id.kind() == ResourceKind::Folder);
-    folder.map(|folder| folder::enclosing_policies(state, folder)).unwrap_or_default()
+    folder.map_or_default(|folder| folder::enclosing_policies(state, folder))
 }
 
 /// The role to which a row gives access: an owner, a member, or the holder of a privilege.

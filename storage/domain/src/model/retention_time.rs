@@ -190,7 +190,7 @@ impl Cutoff {
         Self {
             at: corrections.rfold(at, |bound, correction| correction.revert(bound)),
             clocks,
-            marked: newest.map(|mark| mark.position).unwrap_or_default(),
+            marked: newest.map_or_default(|mark| mark.position),
             unmarked: row.map_or(everything, |row| row.unmarked),
         }
     }

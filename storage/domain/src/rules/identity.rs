@@ -142,8 +142,7 @@ fn not_a_delegate(actor: Subject<'_>, webservice: &ResourceId) -> Rejection {
 /// cannot tell created namesakes such as `alice` and `alice-2` apart.
 fn rebindable<'a>(state: &'a State, webservice: &'a ResourceId) -> Vec<(&'a RoleId, &'a Binding)> {
     let suffix = branch_for_users(state, webservice)
-        .map(|branch| user_suffix(branch.identifier()))
-        .unwrap_or_default();
+        .map_or_default(|branch| user_suffix(branch.identifier()));
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
     for (role, binding) in state.bindings_at(webservice) {
         let name = role.identifier().strip_suffix(&suffix).filter(|_| binding.is_creator);

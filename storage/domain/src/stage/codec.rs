@@ -68,7 +68,7 @@ pub fn split(envelope: &Envelope, at: Timestamp, part_bytes: usize) -> Result<St
     if frames.len() > CHANGE_BYTES_MAX {
         return Err(TooLarge(frames.len()));
     }
-    let content = lz4_flex::compress_prepend_size(&frames);
+    let content = lz4_flex::block::compress_prepend_size(&frames);
     let parts = content.chunks(part_bytes).map(|bytes| Part(bytes.to_vec())).collect();
     Ok(Stage { id: id_of(&content), parts })
 }
@@ -93,7 +93,8 @@ pub fn assemble(state: &State, stage_id: StageId) -> Result<Staged, Rejection> {
 
 fn decode(content: &[u8]) -> Option<Envelope> {
     let (length, block) = split_length(content)?;
-    let frames = lz4_flex::decompress(block, Some(length).filter(|n| *n <= CHANGE_BYTES_MAX)?);
+    let frames =
+        lz4_flex::block::decompress(block, Some(length).filter(|n| *n <= CHANGE_BYTES_MAX)?);
     let frames = frames.ok()?;
     let mut rest = &frames[..];
     let mut envelope = command::codec::decode(take_frame(&mut rest)?).ok()?;

@@ -50,7 +50,7 @@ pub(super) fn publish(cx: &Context<'_>, ca: CaId) -> Option<Proposal> {
 pub(super) fn activate(cx: &Context<'_>, ca: CaId) -> Option<Proposal> {
     let cas = cx.state.service_cas();
     let activate = cas.generations(&ca).last().map(|(newest, _)| newest).filter(|_| !cx.one_in(12));
-    let based_on = cas.ca(&ca).map(|present| present.modified).unwrap_or_default();
+    let based_on = cas.ca(&ca).map_or_default(|present| present.modified);
     let config = CaConfig {
         provider: "consul".into(),
         settings: "{}".into(),

@@ -77,7 +77,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 group.account() == user.account() || is_visible(state, subject, group)
             });
             page.webhooks_to_replace = groups.map(Id::to_text).collect();
-            let created_at = state.resource(&user).map(|row| row.created_at).unwrap_or_default();
+            let created_at = state.resource(&user).map_or_default(|row| row.created_at);
             page.has_gaps |= may_have_lost_records(view, created_at, budget)?;
         }
         for (factory, tokens) in &trail.tokens {

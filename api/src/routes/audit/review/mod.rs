@@ -134,7 +134,7 @@ struct Cursor {
 
 impl Cursor {
     fn to_text(&self) -> String {
-        let after = self.after.as_ref().map(Id::to_text).unwrap_or_default();
+        let after = self.after.as_ref().map_or_default(Id::to_text);
         format!("{}.{}.{}.{after}", self.began_at.0, self.last, self.late_members)
     }
 

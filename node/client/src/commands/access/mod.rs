@@ -158,7 +158,7 @@ fn rows(access: &RoleAccess, privilege: &str) -> Vec<Vec<String>> {
     let short = |id: &str| ids::without_account(id).to_owned();
     let steps = access.chain.iter().map(|step| {
         let why = describe(step, privilege);
-        vec![String::new(), why, step.policy.as_deref().map(short).unwrap_or_default()]
+        vec![String::new(), why, step.policy.as_deref().map_or_default(short)]
     });
     let notes = [
         (access.is_partly_hidden, "(by roles that you may not see)"),

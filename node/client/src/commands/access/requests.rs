@@ -327,7 +327,7 @@ fn details_text(
         ("Started:", request.started_at.clone().unwrap_or_default()),
         ("Closed:", request.closed_at.clone().unwrap_or_default()),
         ("Approved by:", approved_by(request)),
-        ("Can approve:", waits_for.map(approvers_text).unwrap_or_default()),
+        ("Can approve:", waits_for.map_or_default(approvers_text)),
         ("Reason:", request.reason.clone()),
     ];
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());

@@ -67,7 +67,7 @@ impl ChangeArgs {
                 warn_of_whitespace(name);
             }
             let Some(warning) = warning else { continue };
-            let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
+            let line = line.map_or_default(|line| format!(" (line {line})"));
             print_note(format_args!("Warning: {name}{line}: {warning}"));
         }
         let document = json!({

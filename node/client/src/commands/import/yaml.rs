@@ -67,7 +67,7 @@ pub(crate) fn parse(text: &str) -> Result<Option<YamlNode>, YamlError> {
             Event::Scalar(value, style, _, tag) => {
                 let plain = style == ScalarStyle::Plain && tag.is_none();
                 let is_null = plain && matches!(value.as_ref(), "" | "~" | "null");
-                let tag = tag.map(|tag| tag.suffix.clone()).unwrap_or_default();
+                let tag = tag.map_or_default(|tag| tag.suffix.clone());
                 let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
                 let text = Zeroizing::new(value.into_owned());
                 YamlNode { line, value: YamlValue::Scalar { text, is_null, tag, is_block } }

@@ -17,7 +17,7 @@ pub(crate) fn reverted(secrets: &[SecretChange]) -> Text {
 
 pub(crate) fn moves(secrets: &[SecretChange]) -> Text {
     let cells = |secret: &SecretChange| {
-        vec![secret.from.as_deref().map(identifier).unwrap_or_default(), identifier(&secret.id)]
+        vec![secret.from.as_deref().map_or_default(identifier), identifier(&secret.id)]
     };
     dry_run::table(&["FROM", "TO"], secrets.iter().map(cells).collect())
 }

@@ -92,7 +92,7 @@ fn parse_callback_address(
         invalid("the server returned a login URL that is not a valid https:// URL".to_owned())
     })?;
     let back = url.query_pairs().find(|(name, _)| name == "redirect_uri");
-    let back = back.map(|(_, value)| value.into_owned()).unwrap_or_default();
+    let back = back.map_or_default(|(_, value)| value.into_owned());
     let here = Url::parse(&back).ok().filter(|url| url.scheme() == "http").and_then(|url| {
         let ip = match url.host_str()? {
             "127.0.0.1" | "localhost" => IpAddr::from(Ipv4Addr::LOCALHOST),

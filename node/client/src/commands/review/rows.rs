@@ -76,7 +76,7 @@ pub(super) fn tables(roles: &[ReviewedRole]) -> Text {
             source(role),
             or_dash(role.factors.join(", ")),
             last_login(role, to_minute),
-            or_dash(role.last_request.as_deref().map(to_minute).unwrap_or_default()),
+            or_dash(role.last_request.as_deref().map_or_default(to_minute)),
             role.owned_count.to_string(),
             role.unused_permits.len().to_string(),
             role.unknown_permits.len().to_string(),

@@ -106,7 +106,11 @@ async fn fetch<'a>(
     }
     let secrets = StaticSecrets { server, batches, keys };
     secrets.publish(values);
-    let changes =
-        async move { if args.watch { secrets.watch(values).await } else { pending().await } };
+    let changes = async move {
+        if !args.watch {
+            pending::<()>().await;
+        }
+        secrets.watch(values).await
+    };
     Ok(async { join(changes, join_all(renewals)).await.0 })
 }

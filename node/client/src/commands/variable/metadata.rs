@@ -48,7 +48,7 @@ impl Secret {
     /// The number of the current version and its time.
     fn current(&self) -> [String; 2] {
         let Some(current) = self.secrets.last() else { return ["-", "-"].map(str::to_owned) };
-        let state = loss(current).map(|state| format!(" ({state})")).unwrap_or_default();
+        let state = loss(current).map_or_default(|state| format!(" ({state})"));
         [format!("{}{state}", current.version), time_cell(current.created_at.as_deref())]
     }
 }

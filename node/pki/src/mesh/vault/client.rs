@@ -138,7 +138,7 @@ impl VaultClient {
             method,
             url: format!("{}/v1/{path}", self.address),
             headers,
-            body: body.map(|body| Bytes::from(body.to_string())).unwrap_or_default(),
+            body: body.map_or_default(|body| Bytes::from(body.to_string())),
             ca_pem: self.ca_pem.clone(),
             client_certificate: self.client_certificate.clone(),
             server_name: self.server_name.clone(),

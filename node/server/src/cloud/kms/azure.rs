@@ -102,7 +102,7 @@ fn managed_identity(
     resource: &str,
     client_id: Option<&str>,
 ) -> io::Result<ServerCall> {
-    let client = client_id.map(|id| format!("&client_id={id}")).unwrap_or_default();
+    let client = client_id.map_or_default(|id| format!("&client_id={id}"));
     let url = format!(
         "/metadata/identity/oauth2/token?api-version=2018-02-01&resource={}{client}",
         escape(resource)

@@ -66,8 +66,7 @@ impl EffectWriter<'_> {
 }
 
 fn row_after(state: &State, event: &ClusterEvent) -> Option<Row> {
-    let mut settings =
-        state.cluster_settings().map(|row| ClusterSettings::clone(row)).unwrap_or_default();
+    let mut settings = state.cluster_settings().map_or_default(|row| ClusterSettings::clone(row));
     match event {
         ClusterEvent::SettingChanged { key, to: Some(value), .. } => {
             settings.stored.insert(key.clone(), value.clone());

@@ -104,7 +104,7 @@ fn name_site(state: &State, name: &str) -> Result<Sites, Rejection> {
     }
     let voters =
         state.cluster_members().iter().filter(|(_, member)| member.role == MemberRole::Voter);
-    let mut seeds = before.map(|sites| sites.seeds.clone()).unwrap_or_default();
+    let mut seeds = before.map_or_default(|sites| sites.seeds.clone());
     for site in seeds.values_mut() {
         if before.is_some_and(|sites| *site == sites.active) {
             name.clone_into(site);

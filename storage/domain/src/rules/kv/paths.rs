@@ -81,7 +81,7 @@ pub fn mount_settings(state: &State, path: &KvPath) -> KvSettings {
 
 /// The settings of a path, without those of its mount.
 pub fn own_settings(state: &State, path: &KvPath) -> KvSettings {
-    state.kv_lifecycle(path).map(|lifecycle| lifecycle.settings).unwrap_or_default()
+    state.kv_lifecycle(path).map_or_default(|lifecycle| lifecycle.settings)
 }
 
 /// Whether a path or its mount requires check-and-set.

@@ -56,7 +56,7 @@ pub(crate) async fn list(
     }
     if records.is_empty() {
         let matching = if args.search.is_some() { "matching " } else { "" };
-        let place = path.map(|path| format!(" in {path}/")).unwrap_or_default();
+        let place = path.map_or_default(|path| format!(" in {path}/"));
         print_note(format_args!("No {matching}{}s{place} are visible to you.", noun(kind)));
     }
     output.show(&records, || table(&records))

@@ -186,7 +186,7 @@ fn drop_unapproved_annotations(
     let allowed: BTreeMap<LocalId, String> = factories
         .map(|(id, factory)| {
             let list = factory.annotations.iter().find(|one| one.name == ALLOWED_ANNOTATIONS);
-            (id.clone(), list.map(|one| one.value.clone()).unwrap_or_default())
+            (id.clone(), list.map_or_default(|one| one.value.clone()))
         })
         .collect();
     for (id, host) in documents.iter_mut().filter(|(id, _)| id.kind == "host") {
@@ -276,7 +276,7 @@ pub(super) async fn read_versions(
 ) -> Result<Vec<Fetched>, Failure> {
     let paths: Vec<String> = requests
         .map(|(id, version)| {
-            let query = version.map(|number| format!("?version={number}")).unwrap_or_default();
+            let query = version.map_or_default(|number| format!("?version={number}"));
             format!("/{route}/{}{query}", id.in_account(session.api.account()).path())
         })
         .collect();
