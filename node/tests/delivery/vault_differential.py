@@ -42,7 +42,7 @@ class Difference(NamedTuple):
     reason: str
     applies: Callable[[Request], object]
     # Gets the expected answer, in place of sending the request to OpenBao as it is.
-    ask: Callable[["Server", Request, str], Answer] | None = None
+    ask: Callable[[Server, Request, str], Answer] | None = None
     # Removes the difference from the answers of both servers.
     level: Callable[[Answer], Answer] = lambda answer: answer
 

@@ -125,7 +125,7 @@ class Node:
     def memory(self, field: str) -> int:
         return int(re.findall(rf"{field}:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[0]) << 10
 
-    def restore(self, name: str, *options: str) -> "Node":
+    def restore(self, name: str, *options: str) -> Node:
         """A new node with its own master key."""
         node = Node(name, self.relay, self.prefix)
         node.api_key, node.store, node.service = self.api_key, self.store, self.service

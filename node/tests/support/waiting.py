@@ -2,12 +2,9 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def until(what: str | Callable[[], str], holds: Callable[[], T | None], seconds: float = 90) -> T:
+def until[T](what: str | Callable[[], str], holds: Callable[[], T | None], seconds: float = 90) -> T:
     """Returns the first true result of `holds`. `what` is the text for a timeout, or a function that returns it."""
     start = time.monotonic()
     while not (found := holds()):

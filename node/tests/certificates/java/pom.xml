@@ -9,7 +9,7 @@
     <dependency>
       <groupId>org.shredzone.acme4j</groupId>
       <artifactId>acme4j-client</artifactId>
-      <version>3.5.1</version>
+      <version>4.0.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -1,8 +1,6 @@
 module conclave.example/mesh
 
-go 1.26.7
-
-require github.com/hashicorp/consul/api v1.34.5
+go 1.27.0
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
@@ -24,6 +22,9 @@ require (
 	golang.org/x/sys v0.48.0 // indirect
 )
 
-require conclave.example/cases v0.0.0
+require (
+	conclave.example/cases v0.0.0
+	github.com/hashicorp/consul/api v1.35.0
+)
 
 replace conclave.example/cases => ../../support/cases-go

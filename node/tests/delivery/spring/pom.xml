@@ -10,7 +10,7 @@
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
-        <version>3.5.0</version>
+        <version>4.0.11</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
@@ -20,12 +20,12 @@
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-starter-vault-config</artifactId>
-      <version>4.3.0</version>
+      <version>5.0.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-vault-config-databases</artifactId>
-      <version>4.3.0</version>
+      <version>5.0.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -1,3 +1,3 @@
 module conclave.example/cases
 
-go 1.26.0
+go 1.27.0

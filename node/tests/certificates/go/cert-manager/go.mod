@@ -1,14 +1,6 @@
 module cert-manager
 
-go 1.26.0
-
-require (
-	github.com/cert-manager/cert-manager v1.21.3
-	github.com/go-jose/go-jose/v4 v4.1.4
-	k8s.io/api v0.36.2
-	k8s.io/apimachinery v0.36.2
-	k8s.io/client-go v0.36.2
-)
+go 1.27.0
 
 require (
 	cel.dev/expr v0.25.2 // indirect
@@ -153,6 +145,13 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-require conclave.example/cases v0.0.0
+require (
+	conclave.example/cases v0.0.0
+	github.com/cert-manager/cert-manager v1.21.3
+	github.com/go-jose/go-jose/v4 v4.1.4
+	k8s.io/api v0.36.2
+	k8s.io/apimachinery v0.36.2
+	k8s.io/client-go v0.36.2
+)
 
 replace conclave.example/cases => ../../../support/cases-go

@@ -1,18 +1,10 @@
 module clients
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/hashicorp/consul-template
 	github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv
-)
-
-require (
-	github.com/go-acme/lego/v5 v5.6.0
-	github.com/hashicorp/vault/api v1.20.0
-	github.com/spiffe/go-spiffe/v2 v2.9.0
-	github.com/zmap/zcrypto v0.0.0-20260906180147-3ed30b1e9340
-	github.com/zmap/zlint/v3 v3.7.3
 )
 
 require (
@@ -77,6 +69,13 @@ require (
 	software.sslmate.com/src/go-pkcs12 v0.7.4 // indirect
 )
 
-require conclave.example/cases v0.0.0
+require (
+	conclave.example/cases v0.0.0
+	github.com/go-acme/lego/v5 v5.6.0
+	github.com/hashicorp/vault/api v1.20.0
+	github.com/spiffe/go-spiffe/v2 v2.9.0
+	github.com/zmap/zcrypto v0.0.0-20260906180147-3ed30b1e9340
+	github.com/zmap/zlint/v3 v3.7.3
+)
 
 replace conclave.example/cases => ../../../support/cases-go
