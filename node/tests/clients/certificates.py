@@ -23,6 +23,11 @@ def certificates(work):
     ca = base.subject_name(name("authority")).public_key(ca_key.public_key())
     ca = ca.serial_number(x509.random_serial_number())
     ca = ca.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+    usage = x509.KeyUsage(digital_signature=True, content_commitment=False, key_encipherment=False,
+                          data_encipherment=False, key_agreement=False, key_cert_sign=True, crl_sign=True,
+                          encipher_only=False, decipher_only=False)
+    ca = ca.add_extension(usage, critical=True)
+    ca = ca.add_extension(x509.SubjectKeyIdentifier.from_public_key(ca_key.public_key()), critical=False)
     ca = ca.sign(ca_key, hashes.SHA256())
     pem = serialization.Encoding.PEM
 
@@ -45,4 +50,5 @@ def certificates(work):
         names = x509.SubjectAlternativeName([other_name])
         leaf = leaf.add_extension(names, critical=False)
         leaf = leaf.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
+        leaf = leaf.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
         write(file, leaf.sign(ca_key, hashes.SHA256()), key)

@@ -60,7 +60,9 @@ def install_haproxy(machine: Container) -> None:
     servers = toolbox.installed("servers", "system")
     for path in ("usr/sbin/haproxy", "lib/systemd/system/haproxy.service"):
         shutil.copy(servers / path, machine.root / path)
-    for library in re.findall(r"=> /(\S+)", run("ldd", servers / "usr/sbin/haproxy")):
+    # The loader's cache can name the libraries of another compiler, in directories that the machine does not search.
+    libraries = run("/usr/bin/ld.so", "--inhibit-cache", "--list", servers / "usr/sbin/haproxy")
+    for library in re.findall(r"=> /(\S+)", libraries):
         if not (machine.root / library).exists():
             shutil.copy(f"/{library}", machine.root / library)
     # The unit reloads with the `kill` of procps, which the minimal system lacks.

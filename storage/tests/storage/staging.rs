@@ -19,7 +19,7 @@ use conclave_domain::model::outcome::{self, Rejection, Reply, reason};
 use conclave_domain::model::records::{
     Annotation, Fingerprint, NewValue, PermissionKey, RequestId, Sealed, WrappedKeyring,
 };
-use conclave_domain::model::stage::{StageCommand, StageId};
+use conclave_domain::model::stage::{Part, StageCommand, StageId};
 use conclave_domain::stage::{self, Stage};
 use conclave_domain::state::ReadSet;
 use conclave_domain::types::digest::sha256;
@@ -35,7 +35,7 @@ use crate::fixtures::{
     account, api_key, create_account, membership, only_member, raise_level, real_datadir,
     simulated_datadir,
 };
-use crate::golden::{assert_golden, hex};
+use crate::golden::{assert_golden, hex, unhex};
 use crate::journal::id;
 
 const AT: Timestamp = Timestamp(1_700_000_001_000);
@@ -494,6 +494,20 @@ fn stage_encoding_matches_golden_file() {
     let change = envelope(0, Member::new().load(declaration("host:web")));
     let Stage { id, parts } = stage::split(&change, AT, usize::MAX).unwrap();
     assert_golden("stage_v1.txt", &format!("{} {}\n", hex(&id.0), hex(&parts[0].0)));
+}
+
+/// Only the proposer compresses a stage, so releases may compress the same change differently.
+#[test]
+fn stage_of_the_previous_release_is_committed() {
+    let member = Member::new();
+    let change = envelope(0, member.load(declaration("host:web")));
+    let (id, part) =
+        include_str!("../golden/stage_v1_of_0.2.0.txt").trim().split_once(' ').unwrap();
+    let id = StageId(unhex(id).try_into().unwrap());
+    for command in [StageCommand::Add(id, 0, Part(unhex(part))), StageCommand::Commit(id)] {
+        member.apply(&change.with_body(Command::Stage(command))).unwrap();
+    }
+    assert!(member.has("host:web"));
 }
 
 #[test]
