@@ -3,6 +3,7 @@
 //! Otherwise a member whose transfer takes longer than the interval between snapshots would need one after the other.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,9 +12,12 @@ use tokio::time::Instant;
 /// After a transfer, a member that makes no progress for this long is given up.
 const STALL_MAX: Duration = Duration::from_mins(1);
 
-/// By member.
 #[derive(Default)]
-pub(crate) struct CatchUps(Mutex<BTreeMap<u64, CatchUp>>);
+pub(crate) struct CatchUps {
+    by_member: Mutex<BTreeMap<u64, CatchUp>>,
+    /// The last entry of the latest purge.
+    purged: AtomicU64,
+}
 
 struct CatchUp {
     /// The last entry that the member has, or will get from the snapshot.
@@ -39,6 +43,16 @@ impl CatchUps {
         Transfer(self, member)
     }
 
+    pub(crate) fn note_purge(&self, last: u64) {
+        self.purged.store(last, Ordering::Relaxed);
+    }
+
+    /// Whether entries after this snapshot have been purged. Each purge is reported once, so it cannot prevent a
+    /// transfer for good.
+    pub(super) fn is_outdated(&self, snapshot: u64) -> bool {
+        self.purged.swap(0, Ordering::Relaxed) > snapshot
+    }
+
     /// The last entry of each member that is still catching up. `matched` is what a member has acknowledged, and one that
     /// has reached `in_sync` needs no more than the log keeps anyway.
     pub(crate) fn positions(&self, matched: impl Fn(u64) -> u64, in_sync: u64) -> Vec<u64> {
@@ -60,7 +74,7 @@ impl CatchUps {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, CatchUp>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_member.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -64,8 +64,12 @@ pub(crate) async fn send_snapshot(
     tracing::info!(peer = %peer, %meta, bytes = files.manifest().total_bytes(), "sending a snapshot");
     let pipe = with_timeout(stall, peer, fence.open(peer, Lane::Snapshot)).await??;
     let is_incremental = fence.state.supports_distant_members();
-    offer_snapshot(SnapshotSender { pipe, peer, stall }, vote, files, is_incremental, catch_ups)
-        .await
+    let sender = SnapshotSender { pipe, peer, stall };
+    // The engine then tries again with the newest snapshot, on the connection that is now open.
+    if catch_ups.is_outdated(files.mark().index) {
+        return Err(sender.broken("a newer snapshot was built while connecting".to_owned()));
+    }
+    offer_snapshot(sender, vote, files, is_incremental, catch_ups).await
 }
 
 /// As [`send_snapshot`], on a pipe that is open.

@@ -84,6 +84,7 @@ async fn purge(
     needed: Option<u64>,
 ) -> Result<(), Fatal<TypeConfig>> {
     let last = last_to_purge(node, snapshot).min(needed.unwrap_or(u64::MAX));
+    node.catch_ups.note_purge(last);
     // The engine counts from 0. It delays the purge while it sends these entries to a peer.
     match last.checked_sub(to_log_index(0)) {
         Some(last) => raft.trigger().purge_log(last).await,
