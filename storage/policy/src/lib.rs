@@ -19,12 +19,14 @@ mod error;
 pub mod limits;
 pub mod load;
 mod no_effect;
+mod node_type;
 mod parse;
 mod permit_warnings;
 mod plan;
 mod resolve;
 mod review;
 mod scalar;
+mod statement;
 mod syntax_location;
 mod warning_list;
 mod whitespace;
@@ -55,7 +57,7 @@ pub fn parent_branch<'b>(branch: &'b str, text: &[u8]) -> Option<&'b str> {
 fn single_policy_id(text: &str) -> Option<String> {
     let tree = yaml::YamlTree::read(text).ok()?;
     match parse::statements(&tree).ok()?.as_slice() {
-        [parse::Statement::Record(record)] if record.name.kind == ResourceKind::Policy => {
+        [statement::Statement::Record(record)] if record.name.kind == ResourceKind::Policy => {
             Some(record.name.id.clone())
         }
         _ => None,

@@ -6,11 +6,13 @@ use std::collections::{HashMap, HashSet};
 
 use conclave_domain::model::annotation;
 use conclave_domain::types::id::ResourceKind;
-use conclave_domain::types::text::{SourceLocation, excerpt};
+use conclave_domain::types::text::excerpt;
 use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError};
+use super::node_type::NodeType;
 use super::scalar::{ScalarType, infer_type};
+use super::statement::{GrantMember, RecordStatement, Reference, Statement};
 use super::warning_list::WarningList;
 use super::yaml::{YamlNodeId, YamlTree, YamlValue, reject};
 use super::{cidr, limits};
@@ -22,191 +24,6 @@ pub(super) const TTL_ANNOTATION: &str = annotation::DYNAMIC_TTL;
 /// user, because any branch could otherwise add a key for that user.
 const GENERIC_KINDS: [ResourceKind; 3] =
     [ResourceKind::Configuration, ResourceKind::Variable, ResourceKind::Webservice];
-
-/// The type of a node, given by its tag or by the attribute that contains it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NodeType {
-    Record(ResourceKind),
-    Folder,
-    Grant,
-    Revoke,
-    Permit,
-    Deny,
-    Delete,
-    Member,
-    Role,
-    Resource,
-    AutomaticRole,
-}
-
-impl NodeType {
-    /// The type of a tag. `!host-factory`, `!host_factory` and `!HostFactory` are the same.
-    fn from_tag(tag: &str) -> Option<Self> {
-        let mut name = String::with_capacity(tag.len() + 1);
-        for c in tag.strip_prefix('!')?.chars() {
-            match c {
-                '-' => name.push('_'),
-                c if c.is_ascii_uppercase() => {
-                    if !name.is_empty() && !name.ends_with('_') {
-                        name.push('_');
-                    }
-                    name.push(c.to_ascii_lowercase());
-                }
-                c => name.push(c),
-            }
-        }
-        Some(match name.as_str() {
-            "policy" => Self::Record(ResourceKind::Policy),
-            "user" => Self::Record(ResourceKind::User),
-            "host" => Self::Record(ResourceKind::Host),
-            "group" => Self::Record(ResourceKind::Group),
-            "layer" => Self::Record(ResourceKind::Layer),
-            "variable" => Self::Record(ResourceKind::Variable),
-            "webservice" => Self::Record(ResourceKind::Webservice),
-            "host_factory" => Self::Record(ResourceKind::HostFactory),
-            "folder" => Self::Folder,
-            "grant" => Self::Grant,
-            "revoke" => Self::Revoke,
-            "permit" => Self::Permit,
-            "deny" => Self::Deny,
-            "delete" => Self::Delete,
-            "member" => Self::Member,
-            "role" => Self::Role,
-            "resource" => Self::Resource,
-            "automatic_role" | "managed_role" => Self::AutomaticRole,
-            _ => return None,
-        })
-    }
-
-    /// The attributes without which a statement does nothing. Each also has a plural form.
-    const fn operands(self) -> &'static [&'static str] {
-        match self {
-            Self::Grant | Self::Revoke => &["role", "member"],
-            Self::Permit | Self::Deny => &["role", "privilege", "resource"],
-            Self::Record(_)
-            | Self::Folder
-            | Self::Delete
-            | Self::Member
-            | Self::Role
-            | Self::Resource
-            | Self::AutomaticRole => &[],
-        }
-    }
-
-    /// The type's name in error messages.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Record(kind) => match kind {
-                ResourceKind::Configuration => "Configuration",
-                ResourceKind::Folder => "Folder",
-                ResourceKind::Group => "Group",
-                ResourceKind::Host => "Host",
-                ResourceKind::HostFactory => "HostFactory",
-                ResourceKind::Layer => "Layer",
-                ResourceKind::Policy => "Policy",
-                ResourceKind::PublicKey => "PublicKey",
-                ResourceKind::User => "User",
-                ResourceKind::Variable => "Variable",
-                ResourceKind::Webservice => "Webservice",
-            },
-            Self::Folder => "Folder",
-            Self::Grant => "Grant",
-            Self::Revoke => "Revoke",
-            Self::Permit => "Permit",
-            Self::Deny => "Deny",
-            Self::Delete => "Delete",
-            Self::Member => "Member",
-            Self::Role => "Role",
-            Self::Resource => "Resource",
-            Self::AutomaticRole => "AutomaticRole",
-        }
-    }
-}
-
-/// A reference to a record, with its id as written.
-#[derive(Debug, Clone)]
-pub(super) struct Reference {
-    /// The node that it was read from. Aliases share a node.
-    pub(super) node: YamlNodeId,
-    /// Where it is.
-    pub(super) location: SourceLocation,
-    /// The kind of the record.
-    pub(super) kind: ResourceKind,
-    /// The id as written; blank means the id of the enclosing policy.
-    pub(super) id: String,
-    /// The account, if given.
-    pub(super) account: Option<String>,
-}
-
-/// The declaration of a record.
-#[derive(Debug)]
-pub(super) struct RecordStatement {
-    /// Its id.
-    pub(super) name: Reference,
-    /// Its owner, if given.
-    pub(super) owner: Option<Reference>,
-    /// Its annotations in the order of the text, including those derived from other attributes.
-    pub(super) annotations: Vec<(String, String)>,
-    /// Whether the annotation `dynamic/ttl` is an integer rather than a string.
-    pub(super) ttl_is_number: bool,
-    /// Addresses from which a user or host may authenticate.
-    pub(super) restricted_to: Vec<IpNet>,
-    /// SSH public keys of a user: the name at the end of the key, and the whole key.
-    pub(super) public_keys: Vec<(String, String)>,
-    /// Layers of a host factory.
-    pub(super) layers: Vec<Reference>,
-    /// Statements of a policy.
-    pub(super) body: Vec<Statement>,
-}
-
-/// A member in a `!grant`.
-#[derive(Debug)]
-pub(super) struct GrantMember {
-    /// The role.
-    pub(super) role: Reference,
-    /// Whether it may grant the role to others.
-    pub(super) admin: bool,
-}
-
-/// One entry of a policy.
-#[derive(Debug)]
-pub(super) enum Statement {
-    Record(Box<RecordStatement>),
-    Grant {
-        roles: Vec<Reference>,
-        members: Vec<GrantMember>,
-    },
-    Revoke {
-        roles: Vec<Reference>,
-        members: Vec<Reference>,
-    },
-    Permit {
-        roles: Vec<Reference>,
-        privileges: Vec<String>,
-        resources: Vec<Reference>,
-    },
-    Deny {
-        roles: Vec<Reference>,
-        privileges: Vec<String>,
-        resources: Vec<Reference>,
-    },
-    Delete {
-        record: Reference,
-    },
-    /// A scalar instead of a statement; rejected by `resolve`.
-    BareScalar(String),
-}
-
-impl Statement {
-    /// Whether the statement is or contains a deletion.
-    pub(super) fn has_deletions(&self) -> bool {
-        match self {
-            Self::Revoke { .. } | Self::Deny { .. } | Self::Delete { .. } => true,
-            Self::Record(record) => record.body.iter().any(Self::has_deletions),
-            Self::Grant { .. } | Self::Permit { .. } | Self::BareScalar(_) => false,
-        }
-    }
-}
 
 /// Parses all statements of a document.
 pub(super) fn statements(tree: &YamlTree<'_>) -> Result<Vec<Statement>, PolicyError> {

@@ -14,7 +14,7 @@ use ipnet::IpNet;
 use super::error::{ParseRejection, PolicyError, ResolveRejection};
 use super::limits;
 use super::load::API_KEY_ANNOTATION;
-use super::parse::{GrantMember, RecordStatement, Reference, Statement};
+use super::statement::{GrantMember, RecordStatement, Reference, Statement};
 use super::yaml::{YamlNodeId, reject};
 
 /// A record that the text declares.

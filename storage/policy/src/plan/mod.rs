@@ -40,6 +40,7 @@ use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 use super::no_effect::NoEffectWarnings;
 use super::resolve::{DesiredRecord, DesiredState, resolve};
 use super::review::Review;
+use super::statement::Statement;
 use super::warning_list::WarningList;
 use super::yaml::YamlTree;
 use super::{annotation_warnings, dynamic, parse, permit_warnings};
@@ -104,7 +105,7 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
     let tree = YamlTree::read(request.text).map_err(explain)?;
     let mut warnings = WarningList::default();
     let statements = parse::statements_with_warnings(&tree, &mut warnings).map_err(explain)?;
-    if request.mode == LoadMode::Append && statements.iter().any(parse::Statement::has_deletions) {
+    if request.mode == LoadMode::Append && statements.iter().any(Statement::has_deletions) {
         return Err(PolicyError::DeletionInAppend);
     }
     let desired = resolve(statements, target, owner, tree.has_aliases()).map_err(explain)?;
