@@ -70,12 +70,23 @@ impl Lifetime {
         if let Maximum::Seconds(maximum) = self.maximum { ttl.min(maximum) } else { ttl }
     }
 
-    /// The time that no renewal takes a Vault token beyond, if its role has a maximum.
+    /// The time that no renewal takes a Vault token beyond, if there is one.
     pub(crate) fn latest_expiry(self, token: &VerifiedToken) -> Option<i64> {
-        let Maximum::Seconds(maximum) = self.maximum else { return None };
-        token.login_id()?;
-        let renewed = token.extension_id().map(|_| token.issued_at.saturating_add(maximum));
-        renewed.max(Some(token.expires_at))
+        match (self.maximum, token.extension_id()) {
+            (Maximum::FirstTtl, _) | (_, None) => Some(token.expires_at),
+            (Maximum::Seconds(maximum), _) => {
+                Some(token.issued_at.saturating_add(maximum).max(token.expires_at))
+            }
+            (Maximum::Unlimited | Maximum::WhileLeased, _) => None,
+        }
+    }
+
+    /// Whether leases end with the token that requests them. An upgraded cluster applies this only to roles with a
+    /// maximum, which 0.2.0 did not have.
+    pub(crate) fn ends_leases(self, state: &State, settings: &Settings) -> bool {
+        state.feature_level() >= VAULT_SEMANTICS
+            && (matches!(self.maximum, Maximum::Seconds(_))
+                || !renewal_needs_lease(state, settings))
     }
 
     /// Whether the log accepts an extension of a token that has no lease.
@@ -85,6 +96,6 @@ impl Lifetime {
 }
 
 /// Whether leases keep their tokens alive, as in clusters that were upgraded from 0.2.0.
-pub(crate) fn renewal_needs_lease(state: &State, settings: &Settings) -> bool {
+fn renewal_needs_lease(state: &State, settings: &Settings) -> bool {
     settings.vault_renewal_needs_lease || is_preserved(state, RENEWAL_NEEDS_LEASE)
 }

@@ -8,12 +8,17 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::timeline;
 use conclave_domain::access::rbac::Permit;
-use conclave_domain::model::lease::{CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState};
+use conclave_domain::model::lease::{
+    CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState, LeaseToken, TokenId,
+};
 use conclave_domain::rules::lease::is_entitled;
+use conclave_domain::types::id::ResourceId;
+use conclave_domain::types::time::Timestamp;
 use conclave_outbound::client::Outage;
 use zeroize::Zeroizing;
 
-use super::{delivery, failure, log, token_limit};
+use super::{delivery, failure, log};
+use crate::token_lifetime::Lifetime;
 
 const DATABASE: &str = "the database";
 /// Leaves the leader time to record why it gave up.
@@ -49,9 +54,9 @@ pub(super) async fn request_users(
     for permit in permits {
         ids.push(commit_lease(call, permit).await?);
     }
-    let (mut pending, mut error) = (ids.clone(), None);
+    let mut error = None;
     let is_settled = log::wait_until(call, WAIT_MAX, |state| {
-        pending.retain(|id| match state.leases().get(*id).map(|lease| &lease.state) {
+        ids.retain(|id| match state.leases().get(*id).map(|lease| &lease.state) {
             Some(LeaseState::Creating) => true,
             Some(LeaseState::Failed { failure, .. }) => {
                 error = Some(error_of(failure));
@@ -59,45 +64,44 @@ pub(super) async fn request_users(
             }
             _ => false,
         });
-        pending.is_empty() || error.is_some()
+        ids.is_empty() || error.is_some()
     });
     if !is_settled.await? {
         return Err(error_of(&Failure::TimedOut));
     }
-    error.map_or(Ok(()), Err)?;
-    limit_to_token(call, &ids).await
-}
-
-/// A renewal also shortens a lease. If it is rejected, the lease has ended, which [`collect_user`] reports.
-async fn limit_to_token(call: &mut RequestContext, ids: &[LeaseId]) -> Result<(), ApiError> {
-    let Some(increment) = token_limit::seconds_left(call)? else { return Ok(()) };
-    let latest = call.services.lease_port()?.now().after(Duration::from_secs(increment.into()));
-    for &id in ids {
-        let expiry = call.version().view().state.leases().get(id).map(|lease| lease.expires_at);
-        if expiry.is_some_and(|expiry| expiry > latest) {
-            drop(log::commit(call, LeaseCommand::Renew { id, increment }).await?);
-        }
-    }
-    Ok(())
+    error.map_or(Ok(()), Err)
 }
 
 async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<LeaseId, ApiError> {
     let (id, variable) = (LeaseId(unique_id()?), permit.resource());
-    let level = call.version().view().state.feature_level();
-    let token = token_limit::token_of_lease(call)?;
-    let command = LeaseCommand::Create {
-        id,
-        variable: variable.clone(),
-        cluster: timeline::id(
-            call.services.lease_port()?.cluster_id(),
-            call.version().view().state,
-        ),
-        token,
-        key_check: call.services.cipher()?.lease_key_check(level),
-    };
+    let command = create_command(call, id, variable.clone())?;
     delivery::register(call, variable, id);
     log::commit(call, command).await?.inspect_err(|_| delivery::unregister(call))?;
     Ok(id)
+}
+
+fn create_command(
+    call: &mut RequestContext,
+    id: LeaseId,
+    variable: ResourceId,
+) -> Result<LeaseCommand, ApiError> {
+    let (services, now) = (call.services.clone(), call.now);
+    call.with_view(|view, caller| {
+        let (state, settings) = (view.state, services.settings());
+        let cluster = timeline::id(services.lease_port()?.cluster_id(), state);
+        let key_check = services.cipher()?.lease_key_check(state.feature_level());
+        let lifetime = Lifetime::of(state, &settings, caller.as_subject());
+        let Some(token) = caller.vault_id().filter(|_| lifetime.ends_leases(state, &settings))
+        else {
+            let token = caller.lease_token(now);
+            return Ok(LeaseCommand::Create { id, variable, cluster, token, key_check });
+        };
+        let time = |seconds: i64| Timestamp(seconds.saturating_mul(1000));
+        let parents = caller.parents.iter().flatten().map(|one| TokenId(one.value)).collect();
+        let token = (token, LeaseToken { parents, expires_at: time(caller.expires_at) });
+        let latest_expiry = lifetime.latest_expiry(caller).map(time);
+        Ok(LeaseCommand::CreateForToken { id, variable, cluster, token, key_check, latest_expiry })
+    })
 }
 
 /// Derives the password of the user that [`request_users`] has requested for the permitted variable.

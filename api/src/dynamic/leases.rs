@@ -15,7 +15,7 @@ use conclave_domain::state::State;
 use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::Timestamp;
 
-use super::{log, token_limit};
+use super::log;
 
 /// The lease with exactly this ID, whoever holds it.
 pub(super) fn find<'a>(
@@ -59,8 +59,12 @@ pub(crate) fn list<'a>(
         .filter(|(_, lease)| may_manage(state, caller.as_subject(), lease))
 }
 
+fn seconds_between(from: Timestamp, to: Timestamp) -> u32 {
+    to.since(from).as_secs().try_into().unwrap_or(u32::MAX)
+}
+
 pub(crate) fn describe(id: LeaseId, lease: &Lease, now: Timestamp) -> LeaseDocument {
-    let seconds_until = |at: Timestamp| at.since(now).as_secs().try_into().unwrap_or(u32::MAX);
+    let seconds_until = |at| seconds_between(now, at);
     LeaseDocument {
         id: id.to_text(&lease.variable),
         variable: lease.variable.to_text(),
@@ -104,13 +108,21 @@ pub(crate) async fn renew(
     let found = call.with_view(|view, caller| {
         let found = find(view.state, &caller.account, text)
             .filter(|(_, lease)| lease.holder == caller.role);
-        Ok(found
-            .and_then(|(id, lease)| Some((id, Terms::of(view.state, &lease.variable).ok()?.ttl))))
+        Ok(found.and_then(|(id, lease)| {
+            let terms = Terms::of(view.state, &lease.variable).ok()?;
+            let is_of_other_token = lease.token != caller.vault_id();
+            let token_expiry =
+                view.state.leases().token_expiry(lease).filter(|_| is_of_other_token);
+            Some((id, terms, token_expiry))
+        }))
     })?;
-    let Some((id, ttl)) = found else { return Ok(None) };
+    let Some((id, terms, token_expiry)) = found else { return Ok(None) };
     let requested =
-        if increment == 0 { ttl } else { Duration::from_secs(increment.into()) }.as_secs();
-    let token_left = token_limit::seconds_left(call)?.filter(|left| u64::from(*left) < requested);
+        if increment == 0 { terms.ttl } else { Duration::from_secs(increment.into()) }.as_secs();
+    // A client that has logged in again no longer renews the lease's token, and must learn when the lease really ends.
+    let now = call.services.lease_port()?.now();
+    let token_left = token_expiry.map(|at| seconds_between(now, at).max(1));
+    let token_left = token_left.filter(|left| u64::from(*left) < requested);
     let increment = token_left.unwrap_or(increment);
     match log::commit(call, LeaseCommand::Renew { id, increment }).await? {
         Err(Rejection::LeaseNotFound) => return Ok(None),
@@ -118,13 +130,17 @@ pub(crate) async fn renew(
     };
     let version = call.version();
     let lease = version.view().state.leases().get(id);
-    let renewed = lease.and_then(|lease| Some(describe(id, lease, lease.renewed_at?)));
-    let Some(renewed) = renewed.filter(|lease| lease.renewable) else { return Ok(None) };
+    let renewed = lease.and_then(|lease| Some((lease, describe(id, lease, lease.renewed_at?))));
+    let Some((lease, renewed)) = renewed.filter(|(_, one)| one.renewable) else { return Ok(None) };
     if u64::from(renewed.ttl) < requested {
         let limit = if token_left == Some(renewed.ttl) {
-            "the maximum TTL of the token"
+            "the expiry of the token that requested the lease"
         } else if renewed.ttl < renewed.max_ttl {
             annotation::DYNAMIC_TTL
+        } else if version.view().state.leases().token_expiry(lease).is_some()
+            && lease.max_expires_at < lease.issued_at.after(terms.max_ttl)
+        {
+            "the maximum TTL of the token that requested the lease"
         } else {
             annotation::DYNAMIC_MAX_TTL
         };

@@ -10,7 +10,6 @@ mod issue;
 pub(crate) mod leases;
 mod log;
 pub(crate) mod revoke;
-mod token_limit;
 pub(crate) mod variable;
 
 pub(crate) use self::issue::{Issued, issue_all, issue_aws, issue_one};

@@ -111,8 +111,12 @@ class Issuer:
             for kind, terms in TERMS.items()
         )
         (host,) = cluster.load(f"- !host {name}\n" + "".join(variables))["created_roles"].values()
+        self.api_key = host["api_key"]
+        self.log_in()
+
+    def log_in(self):
         self.token = ""
-        login = patiently(self.client().auth.approle.login, f"host/{name}", host["api_key"])
+        login = patiently(self.client().auth.approle.login, f"host/{self.name}", self.api_key)
         self.token = login["auth"]["client_token"]
 
     def set(self, variable, value):

@@ -129,11 +129,29 @@ def sweep_repairs_a_restored_database(cluster, database):
     assert all(database.accepts(*login) for login in [kept, neighbors, ("cv_reports", "password")])
 
 
-def lease_ends_with_the_holders_privileges_and_with_its_token(cluster, database):
-    survivor, revoked = Issuer(cluster, database, "survivor"), Issuer(cluster, database, "token")
-    surviving, ending = (database.connect(*issuer.take()[1]) for issuer in (survivor, revoked))
-    patiently(revoked.client().auth.token.revoke_self)
-    until("the connection of the revoked token is closed", lambda: not ending.is_open())
+def lease_ends_when_its_token_is_revoked_or_expires(cluster, database):
+    issuer = Issuer(cluster, database, "token")
+    parent, of_parent = issuer.client(), database.connect(*issuer.take()[1])
+    issuer.token = patiently(parent.auth.token.create)["auth"]["client_token"]
+    of_child = database.connect(*issuer.take()[1])
+    patiently(issuer.client().auth.token.revoke_self)
+    until("the connection of the revoked child is closed", lambda: not of_child.is_open())
+
+    cluster.load(f"- !host {{id: {issuer.name}, annotations: {{vault/token-ttl: 30}}}}")
+    issuer.log_in()
+    lease, login = issuer.take()
+    of_expiring = database.connect(*login)
+    assert patiently(issuer.client().sys.renew_lease, lease)["lease_duration"] == 3600
+    until("the connection of the expired token is closed", lambda: not of_expiring.is_open())
+    until("the audit record", lambda: login[0] in cluster.audited_users("expire"))
+
+    assert of_parent.is_open()
+    patiently(parent.auth.token.revoke_self)
+    until("the connection of the revoked parent is closed", lambda: not of_parent.is_open())
+
+
+def lease_ends_with_the_holders_privileges(cluster, database):
+    surviving = database.connect(*Issuer(cluster, database, "survivor").take()[1])
     changes = {
         "denied": "- !deny {role: !host NAME, privilege: execute, resource: !variable data/dynamic/NAME/long}",
         "deleted": "- !delete {record: !host NAME}",
@@ -206,7 +224,7 @@ def cases_of(cluster, database):
     return [case(function, cluster, database) for function in [
         sweep_repairs_a_restored_database,
         lease_cases.expiry_closes_connections_and_drops_the_user,
-        lease_ends_with_the_holders_privileges_and_with_its_token,
+        lease_ends_with_the_holders_privileges,
         wrong_password_of_the_issuer_is_reported_until_it_is_corrected,
         lease_cases.rejected_password_is_sent_again_only_on_request,
         rotation_cases.rejected_login_is_repeated_only_on_request,
@@ -251,6 +269,7 @@ def main():
             *started(other_queue, [
                 Case(users_work_until_their_maximum_ttl_after_a_restore),
                 case(outage, cluster, new, old),
+                case(lease_ends_when_its_token_is_revoked_or_expires, cluster, new),
                 case(role_that_can_create_a_login_is_not_granted, cluster, new),
                 case(role_that_can_log_in_is_not_granted, cluster, new),
                 case(role_inherits_the_tables_of_a_dropped_user, cluster, new),

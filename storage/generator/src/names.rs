@@ -101,7 +101,7 @@ named!(KeyCommand:
 );
 named!(JournalCommand: Undo, Destroy, DestroyDeleted, Expire, Reseal, Move, UndoMove);
 named!(KvCommand: Write, SetMetadata, Purge, Delete, ChangeVersions, ChangeMetadata, Configure);
-named!(LeaseCommand: Create, Renew, Revoke, Forget, Advance, ExtendToken);
+named!(LeaseCommand: Create, Renew, Revoke, Forget, Advance, ExtendToken, CreateForToken);
 named!(SiteCommand: Name, Switch, SetLease, ResumeLease, Promote);
 named!(Cause: Uptime, Downtime, Correction);
 named!(ClusterCommand: ChangeSettings, RecordFiles, MoveMember);

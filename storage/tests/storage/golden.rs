@@ -23,7 +23,9 @@ use conclave_domain::model::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnve
 use conclave_domain::model::kv::{
     KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash, KvTrashedValue, KvVersion,
 };
-use conclave_domain::model::lease::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
+use conclave_domain::model::lease::{
+    Lease, LeaseId, LeaseState, LeaseToken, RevocationReason, TokenId,
+};
 use conclave_domain::model::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, LoginKey, MemberRole, Membership,
@@ -395,7 +397,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.extend(identity_rows());
     rows.push((Row::AuditDelivered(300), RowKey::AuditDelivered));
     rows.extend(notification_rows());
-    rows.push(imported_key_row());
+    rows.extend([imported_key_row(), lease_token_row()]);
     rows
 }
 
@@ -432,6 +434,11 @@ fn notification_rows() -> [(Row, RowKey); 3] {
 fn imported_key_row() -> (Row, RowKey) {
     let (host, digest) = (|| "demo:host:web".parse().unwrap(), Digest([7; 32]));
     (Row::ImportedKey(host(), digest, Timestamp(8)), RowKey::ImportedKey(host(), digest))
+}
+
+fn lease_token_row() -> (Row, RowKey) {
+    let token = LeaseToken { parents: vec![TokenId([3; 16])], expires_at: Timestamp(8) };
+    (Row::LeaseToken(TokenId([2; 16]), token), RowKey::LeaseToken(TokenId([2; 16])))
 }
 
 fn identity_rows() -> [(Row, RowKey); 3] {

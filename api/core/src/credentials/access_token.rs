@@ -165,13 +165,12 @@ impl VerifiedToken {
 
     /// The id under which the log may extend it. Only a token from a login through Vault's API has one.
     pub fn extension_id(&self) -> Option<TokenId> {
-        let is_from_login = self.audience.is_some() && self.parents.is_none();
-        self.revocation_id.as_ref().filter(|_| is_from_login).map(|id| TokenId(id.value))
+        self.vault_id().filter(|_| self.parents.is_none())
     }
 
-    /// The id of a token from a login through Vault's API, or of the one from which a child token descends.
-    pub fn login_id(&self) -> Option<TokenId> {
-        self.revocation_ids().next().filter(|_| self.audience.is_some()).map(|id| TokenId(id.value))
+    /// The id of a token from a login through Vault's API, or of a child of one.
+    pub fn vault_id(&self) -> Option<TokenId> {
+        self.revocation_id.as_ref().filter(|_| self.audience.is_some()).map(|id| TokenId(id.value))
     }
 
     /// The token that a new lease keeps alive. Leases taken during an extension do not count, or a token could

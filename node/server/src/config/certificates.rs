@@ -31,8 +31,8 @@ section! {
         hides_forbidden_paths: bool = "hide_forbidden_paths".default(false).scope(Scope::Cluster), flag;
 
         /// If true, `host_token_max_ttl` is ignored, and the token of a role without `vault/token-max-ttl` or a period
-        /// is extended only while it has an active lease. An upgrade from 0.2.0 stores true, and while it is stored,
-        /// revoking a token does not revoke its leases.
+        /// is extended only while it has an active lease. Leases end with their token only if its role has a maximum
+        /// TTL. An upgrade from 0.2.0 stores true.
         renewal_needs_lease: bool = "renewal_needs_lease".default(false).scope(Scope::Cluster), flag;
     }
 }

@@ -69,7 +69,12 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
         fields: [(field.to_owned(), value.into())].into_iter().collect(),
     };
     match command {
-        Command::Lease { command: LeaseCommand::Create { id, variable, .. }, .. } => {
+        Command::Lease {
+            command:
+                LeaseCommand::Create { id, variable, .. }
+                | LeaseCommand::CreateForToken { id, variable, .. },
+            ..
+        } => {
             vec![event("lease-created", "lease", id.to_text(variable))]
         }
         Command::Lease {

@@ -17,7 +17,8 @@ pub(super) fn earlier_behavior(settings: &Settings) -> impl Iterator<Item = Advi
     });
     let renewal = settings.vault_renewal_needs_lease.then(|| Advice {
         code: "vault-renewal-by-lease".to_owned(),
-        message: "Unless its role has a maximum TTL or a period, a Vault token is renewed only while it has a lease."
+        message: "Unless its role has a maximum TTL or a period, a Vault token is renewed only while it has a lease. \
+                  Without a maximum TTL, its leases outlive it, even if it is revoked."
             .to_owned(),
         remedy: format!(
             "Review vault.host_token_max_ttl, set vault/token-max-ttl on the users that hold leases, and then run \

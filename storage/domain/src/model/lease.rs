@@ -45,6 +45,15 @@ impl LeaseId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenId(pub [u8; 16]);
 
+/// A Vault token whose leases end when it expires or is revoked. It is stored only while it has a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseToken {
+    /// The tokens that it descends from. Revoking one of them revokes it.
+    pub parents: Vec<TokenId>,
+    /// When it expires unless it is extended.
+    pub expires_at: Timestamp,
+}
+
 /// A database user that exists for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
@@ -58,8 +67,8 @@ pub struct Lease {
     pub holder: RoleId,
     /// The groups in the holder's token.
     pub groups: Vec<RoleId>,
-    /// The Vault token whose revocation revokes the lease. With `vault.renewal_needs_lease`, it is instead the token
-    /// that can be extended while the lease is active.
+    /// The Vault token that requested it. The lease ends with a token that has a [`LeaseToken`]. Any other token can be
+    /// extended while the lease is active.
     pub token: Option<TokenId>,
     /// The name of the database user.
     pub username: String,
@@ -86,6 +95,11 @@ impl Lease {
     /// Whether the lease is active and has not expired.
     pub fn is_valid(&self, now: Timestamp) -> bool {
         self.state == LeaseState::Active && now < self.expires_at
+    }
+
+    /// Whether the lease is being created or active, rather than ending.
+    pub const fn is_live(&self) -> bool {
+        matches!(self.state, LeaseState::Creating | LeaseState::Active)
     }
 
     /// The phase, and the time from which the leader has work to do in it.
@@ -149,6 +163,10 @@ pub enum RevocationReason {
     Deleted,
     /// [`crate::rules::lease::is_entitled`] no longer holds.
     Unauthorized,
+    /// Its [`LeaseToken`] expired.
+    TokenExpired,
+    /// Its [`LeaseToken`], or a parent of that token, was revoked.
+    TokenRevoked,
 }
 
 /// Why a user could not be created. Clients see this, so it contains no addresses.
@@ -202,6 +220,21 @@ pub enum LeaseCommand {
         /// Its new expiry.
         until: Timestamp,
     },
+    /// As [`Self::Create`], for a lease that ends with the Vault token that requests it.
+    CreateForToken {
+        /// Random bytes.
+        id: LeaseId,
+        /// The dynamic variable.
+        variable: ResourceId,
+        /// The ID of the cluster, for [`crate::rules::lease::UserName`].
+        cluster: String,
+        /// The token, as the proposer has seen it.
+        token: (TokenId, LeaseToken),
+        /// See [`Lease::key_check`].
+        key_check: [u8; 8],
+        /// The time that no renewal takes the token beyond, if it has one.
+        latest_expiry: Option<Timestamp>,
+    },
 }
 
 /// What the leader has done or found.
@@ -211,7 +244,7 @@ pub enum Step {
     Activate,
     /// The user of a new lease could not be created.
     Fail(Failure),
-    /// An active lease has expired.
+    /// An active lease or its [`LeaseToken`] has expired.
     Expire,
     /// The holder is no longer entitled to the lease.
     Withdraw,
@@ -234,4 +267,8 @@ pub enum LeaseEvent {
     TokenExpired(TokenId),
     /// An extended token counts against the limit of its role until it expires.
     TokenCounted(TokenId, RoleId),
+    /// A token has obtained a lease that ends with it, or has such a lease and was extended.
+    TokenStored(TokenId, LeaseToken),
+    /// A stored token has no lease left.
+    TokenRemoved(TokenId),
 }

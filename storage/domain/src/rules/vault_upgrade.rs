@@ -8,7 +8,7 @@ use crate::state::State;
 
 /// A path that the caller cannot see is reported as missing.
 pub const HIDE_FORBIDDEN_PATHS: &str = "vault.hide_forbidden_paths";
-/// Without a maximum TTL of its role, a token is extended only while it has a lease. No lease ends with its token.
+/// Without a maximum TTL of its role, a token is extended only while it has a lease, and no lease ends with it.
 pub const RENEWAL_NEEDS_LEASE: &str = "vault.renewal_needs_lease";
 const ON: &str = "true";
 

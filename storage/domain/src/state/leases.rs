@@ -1,7 +1,7 @@
-//! The leases and token extensions in memory, with their indexes.
+//! The leases, their tokens and the token extensions in memory, with their indexes.
 
 use crate::model::effect::Row;
-use crate::model::lease::{Lease, LeaseId, Phase, TokenId};
+use crate::model::lease::{Lease, LeaseId, LeaseToken, Phase, TokenId};
 use crate::model::records::IssuerKey;
 use crate::types::id::{ResourceId, RoleId};
 use crate::types::persistent::{InlineMap, Map, Set};
@@ -20,7 +20,11 @@ pub struct Leases {
     by_issuer: Map<IssuerKey, [Queue; Phase::ALL.len()]>,
     by_variable: InlineMap<ResourceId, Set<LeaseId>>,
     by_holder: Set<(RoleId, LeaseId)>,
+    /// Only the leases that are not ending yet.
     by_token: Set<(TokenId, LeaseId)>,
+    tokens: Map<TokenId, LeaseToken>,
+    tokens_by_parent: Set<(TokenId, TokenId)>,
+    tokens_by_expiry: Set<(Timestamp, TokenId)>,
     extensions: InlineMap<TokenId, Timestamp>,
     extensions_by_expiry: Set<(Timestamp, TokenId)>,
     counted: InlineMap<TokenId, RoleId>,
@@ -104,8 +108,40 @@ impl Leases {
         self.of_token(token).any(|(_, lease)| lease.holder == *holder && lease.is_valid(now))
     }
 
+    /// The leases of a token that are not ending yet.
     pub(crate) fn of_token(&self, token: TokenId) -> impl Iterator<Item = (LeaseId, &Lease)> {
         self.by_token.range((token, FIRST)..=(token, LAST)).filter_map(|(_, id)| self.entry(*id))
+    }
+
+    /// A token whose leases end with it.
+    pub fn token(&self, id: TokenId) -> Option<&LeaseToken> {
+        self.tokens.get(&id)
+    }
+
+    /// When the token expires that a lease ends with.
+    pub fn token_expiry(&self, lease: &Lease) -> Option<Timestamp> {
+        Some(self.token(lease.token?)?.expires_at)
+    }
+
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = (TokenId, &LeaseToken)> {
+        self.tokens.iter().map(|(id, token)| (*id, token))
+    }
+
+    /// The leases that end with a token or with one of its descendants.
+    pub(crate) fn of_token_tree(&self, root: TokenId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        let range = (root, TokenId(FIRST.0))..=(root, TokenId(LAST.0));
+        let descendants = self.tokens_by_parent.range(range).map(|(_, id)| *id);
+        self.token(root)
+            .map(|_| root)
+            .into_iter()
+            .chain(descendants)
+            .flat_map(|id| self.of_token(id))
+    }
+
+    /// The leases that are not ending yet, although the token that they end with has expired.
+    pub fn of_expired_tokens(&self, now: Timestamp) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        let expired = self.tokens_by_expiry.iter().take_while(move |(at, _)| *at <= now);
+        expired.flat_map(|(_, id)| self.of_token(*id))
     }
 
     /// The time until which a token was extended. It may be in the past.
@@ -147,6 +183,7 @@ impl Leases {
         leases
             .chain(self.extensions.iter().map(|(token, until)| Row::TokenExtension(*token, *until)))
             .chain(self.counted.iter().map(|(token, role)| Row::CountedToken(*token, role.clone())))
+            .chain(self.tokens().map(|(id, token)| Row::LeaseToken(id, token.clone())))
     }
 
     pub(super) fn put(&mut self, id: LeaseId, mut lease: Lease) {
@@ -162,7 +199,7 @@ impl Leases {
         self.by_issuer.get_or_default(lease.issuer_key())[phase as usize].insert((due, id));
         self.by_variable.get_or_default(lease.variable.clone()).insert(id);
         self.by_holder.insert((lease.holder.clone(), id));
-        if let Some(token) = lease.token {
+        if let Some(token) = lease.token.filter(|_| lease.is_live()) {
             self.by_token.insert((token, id));
         }
         self.by_id.insert(id, lease);
@@ -187,6 +224,23 @@ impl Leases {
         if let Some(token) = lease.token {
             self.by_token.remove(&(token, id));
         }
+    }
+
+    pub(super) fn put_token(&mut self, id: TokenId, token: LeaseToken) {
+        self.delete_token(id);
+        for parent in &token.parents {
+            self.tokens_by_parent.insert((*parent, id));
+        }
+        self.tokens_by_expiry.insert((token.expires_at, id));
+        self.tokens.insert(id, token);
+    }
+
+    pub(super) fn delete_token(&mut self, id: TokenId) {
+        let Some(token) = self.tokens.remove(&id) else { return };
+        for parent in &token.parents {
+            self.tokens_by_parent.remove(&(*parent, id));
+        }
+        self.tokens_by_expiry.remove(&(token.expires_at, id));
     }
 
     pub(super) fn put_counted(&mut self, token: TokenId, role: &RoleId) {

@@ -695,9 +695,14 @@ impl State {
         &self.service_cas
     }
 
-    /// The leases of database users, and the tokens that they keep valid.
+    /// The leases of database users, and the Vault tokens that have leases or were extended.
     pub fn leases(&self) -> &Leases {
-        self.note_tables(&[Table::Lease, Table::TokenExtension, Table::CountedToken]);
+        self.note_tables(&[
+            Table::Lease,
+            Table::TokenExtension,
+            Table::CountedToken,
+            Table::LeaseToken,
+        ]);
         &self.leases
     }
 

@@ -79,6 +79,7 @@ impl State {
             }
             Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
             Row::CountedToken(token, role) => self.leases.put_counted(*token, role),
+            Row::LeaseToken(id, token) => self.leases.put_token(*id, token.clone()),
             _ => row.put_into(&mut self.plain),
         }
     }
@@ -106,6 +107,7 @@ impl State {
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
             RowKey::CountedToken(token) => self.leases.delete_counted(*token),
+            RowKey::LeaseToken(id) => self.leases.delete_token(*id),
             _ => key.delete_from(&mut self.plain),
         }
     }

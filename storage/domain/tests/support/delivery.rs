@@ -6,7 +6,8 @@ use conclave_domain::model::kv::{
     FolderWrite, KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction,
 };
 use conclave_domain::model::lease::{
-    Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, RevocationReason, Step, TokenId,
+    Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, LeaseToken, RevocationReason,
+    Step, TokenId,
 };
 use conclave_domain::model::records::{Fingerprint, NewValue, RotatedValue, Sealed, Version};
 use conclave_domain::types::time::Timestamp;
@@ -73,6 +74,27 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
         .into_iter()
         .chain(leases.map(|command| Command::Lease { now: Timestamp(8), command }))
         .chain([Command::RotateSecrets([(id("variable:x"), rotated)].into())])
+}
+
+fn lease_token() -> LeaseToken {
+    LeaseToken { parents: vec![TokenId([4; 16])], expires_at: Timestamp(9) }
+}
+
+pub(super) fn lease_for_token() -> Command {
+    let command = LeaseCommand::CreateForToken {
+        id: LEASE,
+        variable: id("variable:x"),
+        cluster: "c".into(),
+        token: (TOKEN, lease_token()),
+        key_check: [3; 8],
+        latest_expiry: Some(Timestamp(10)),
+    };
+    Command::Lease { now: Timestamp(8), command }
+}
+
+pub(super) fn token_events() -> [Event; 2] {
+    [LeaseEvent::TokenStored(TOKEN, lease_token()), LeaseEvent::TokenRemoved(TOKEN)]
+        .map(Event::Lease)
 }
 
 pub(super) fn folder_write(description: Option<&str>) -> Command {

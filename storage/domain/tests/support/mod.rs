@@ -106,10 +106,10 @@ variants!(KV_EVENTS, kv_event_name, KvEvent, "Kv":
     Written, MetadataSet, Purged, WrittenEmpty, VersionsChanged, SettingsSet, Configured,
 );
 variants!(LEASE_COMMANDS, lease_command_name, LeaseCommand, "Lease":
-    Create, Renew, Revoke, Forget, Advance, ExtendToken,
+    Create, Renew, Revoke, Forget, Advance, ExtendToken, CreateForToken,
 );
 variants!(LEASE_EVENTS, lease_event_name, LeaseEvent, "Lease":
-    Changed, Removed, TokenExtended, TokenExpired, TokenCounted,
+    Changed, Removed, TokenExtended, TokenExpired, TokenCounted, TokenStored, TokenRemoved,
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
@@ -459,6 +459,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([delivery::folder_write(Some("text"))])
         .chain(access::notifications())
         .chain(import_commands())
+        .chain([delivery::lease_for_token()])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -627,6 +628,7 @@ pub(crate) fn events() -> Vec<Event> {
         values: vec![ResealedValue { location, sealed: Sealed(vec![1]) }],
     });
     events.extend(identities::events());
+    events.extend(delivery::token_events());
     events
 }
 

@@ -2,7 +2,9 @@
 
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::SECRET_DELIVERY;
-use conclave_domain::model::lease::{Failure, Lease, LeaseCommand, LeaseId, Phase, Step, TokenId};
+use conclave_domain::model::lease::{
+    Failure, Lease, LeaseCommand, LeaseId, LeaseToken, Phase, Step, TokenId,
+};
 use conclave_domain::model::pki::acme::command::AcmeCommand;
 use conclave_domain::model::pki::acme::records::SpentId;
 use conclave_domain::model::pki::command::CaCommand;
@@ -23,6 +25,8 @@ pub(super) const WORKLOAD: Workload = Workload {
         (1, &[revoke]),
         (2, &[forget]),
         (2, &[create, activate, extend_token, revoke_token, extend_token]),
+        (2, &[create_for_token, activate, extend_token, renew, revoke_token]),
+        (1, &[create_for_token, activate, advance]),
         (1, &[extend_token, rotate_key]),
         (3, &[create, remove_entitlement, withdraw, undo_last]),
     ],
@@ -87,6 +91,22 @@ pub(super) fn create(cx: &Context<'_>) -> Option<Proposal> {
         cluster: "cluster".into(),
         token: (!cx.one_in(5)).then(|| TokenId(cx.recurring_bytes())),
         key_check: [0; 8],
+    };
+    cx.by(holder(cx), timed(cx, command))
+}
+
+fn create_for_token(cx: &Context<'_>) -> Option<Proposal> {
+    let (recurring, is_child) = (TokenId(cx.recurring_bytes()), cx.one_in(2));
+    let (token, parents) =
+        if is_child { (TokenId(cx.bytes()), vec![recurring]) } else { (recurring, Vec::new()) };
+    let expires_at = cx.expiry();
+    let command = LeaseCommand::CreateForToken {
+        id: LeaseId(cx.bytes()),
+        variable: cx.id("variable:data/dynamic/db"),
+        cluster: "cluster".into(),
+        token: (token, LeaseToken { parents, expires_at }),
+        key_check: [0; 8],
+        latest_expiry: is_child.then_some(expires_at),
     };
     cx.by(holder(cx), timed(cx, command))
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use conclave_domain::model::effect::CaRow;
 use conclave_domain::model::effect::Row;
-use conclave_domain::model::lease::LeaseState;
 use conclave_domain::model::records::{MembershipKey, SecretVersion};
 use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceKind};
@@ -127,11 +126,12 @@ fn assert_no_dangling_references(state: &State) {
                 resource(&key.subject);
                 resource(&key.webservice);
             }
-            Row::Lease(_, lease)
-                if matches!(lease.state, LeaseState::Creating | LeaseState::Active) =>
-            {
+            Row::Lease(_, lease) if lease.is_live() => {
                 role(&lease.holder);
                 resource(&lease.variable);
+            }
+            Row::LeaseToken(id, _) => {
+                assert!(state.leases().all().any(|(_, lease)| lease.token == Some(id)), "{id:?}");
             }
             Row::ServiceCa(CaRow::AcmeAccount(_, account)) => role(&account.host),
             Row::ServiceCa(CaRow::AcmeBinding(_, binding)) => role(&binding.host),

@@ -1,4 +1,5 @@
-//! Revokes the leases whose holders are no longer entitled to them, and those that a fast clock has dated.
+//! Revokes the leases whose holders are no longer entitled to them, those whose tokens have expired, and those that a
+//! fast clock has dated.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::model::lease::{LeaseId, LeaseState, Step};
+use conclave_domain::model::lease::{LeaseId, Step};
 use conclave_domain::model::records::Revision;
 use conclave_domain::rules::lease::{is_entitled, is_exposed};
 use conclave_domain::state::State;
@@ -63,6 +64,8 @@ impl Job for Entitlements {
             Some(last) if last.is_postdated(now) => self.checked = None,
             Some(_) => {}
         }
+        let expired = state.leases().of_expired_tokens(now).map(|(id, _)| (id, Step::Expire));
+        log.commit(&expired.collect::<Vec<_>>()).await;
         let revisions = state.accounts().map(|(_, account)| account.revision).collect();
         let inputs = Some((revisions, state.compromise().map(|compromise| compromise.at)));
         if state.leases().is_empty() || inputs == self.checked && uptime < self.recheck_at {
@@ -79,10 +82,7 @@ impl Job for Entitlements {
 fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {
     // The replicas of an application hold many leases on the same grounds.
     let mut verdicts = HashMap::new();
-    let live = state
-        .leases()
-        .all()
-        .filter(|(_, lease)| matches!(lease.state, LeaseState::Creating | LeaseState::Active));
+    let live = state.leases().all().filter(|(_, lease)| lease.is_live());
     live.filter(|(_, lease)| {
         let grounds = (
             &lease.holder,

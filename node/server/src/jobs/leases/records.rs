@@ -16,11 +16,14 @@ pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) ->
             Outcome::Failure,
             format!("conclave failed to create {user}: {}", describe_failure(failure)),
         ),
-        Step::Expire => (
-            "expire",
-            Outcome::Success,
-            revoking(lease, describe_reason(RevocationReason::Expired)),
-        ),
+        Step::Expire => {
+            let reason = if lease.is_valid(at) {
+                RevocationReason::TokenExpired
+            } else {
+                RevocationReason::Expired
+            };
+            ("expire", Outcome::Success, revoking(lease, describe_reason(reason)))
+        }
         Step::Withdraw => {
             return Some(of_withdrawal(
                 id,
@@ -89,6 +92,8 @@ const fn describe_reason(reason: RevocationReason) -> &'static str {
         RevocationReason::Requested => "the lease was revoked",
         RevocationReason::Deleted => "the holder or the variable was deleted",
         RevocationReason::Unauthorized => "the lease is no longer authorized",
+        RevocationReason::TokenExpired => "the Vault token that requested the lease expired",
+        RevocationReason::TokenRevoked => "the Vault token that requested the lease was revoked",
     }
 }
 

@@ -554,6 +554,10 @@ variants! {
                 level: SECRET_DELIVERY, journal: None, ends_logins: false, stores_reply: true,
                 site_lease: true, staging: false, reauthentication: Always,
             },
+            LeaseCommand::CreateForToken { .. } => {
+                level: VAULT_SEMANTICS, journal: None, ends_logins: false, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
         },
         /// As [`Command::RotateSecret`], for several variables: all of them are set, or none.
         41: RotateSecrets(values: BTreeMap<ResourceId, RotatedValue>) => {
@@ -1133,7 +1137,8 @@ variants! {
         47: Lease(event: LeaseEvent) => match event {
             // Leases are in the audit trail. A lost revocation of one is recognized by its command.
             LeaseEvent::Changed(..) | LeaseEvent::Removed(_) | LeaseEvent::TokenExtended(..)
-            | LeaseEvent::TokenExpired(_) | LeaseEvent::TokenCounted(..) => {
+            | LeaseEvent::TokenExpired(_) | LeaseEvent::TokenCounted(..)
+            | LeaseEvent::TokenStored(..) | LeaseEvent::TokenRemoved(_) => {
                 name: "lease-changed", history: false, revokes: false, scope: Cluster, shows: [],
             },
         },

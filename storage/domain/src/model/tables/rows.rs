@@ -28,7 +28,7 @@ use crate::model::identity::{BindingTable, Bindings, CredentialIssuers, Holds};
 use crate::model::journal::Retention;
 use crate::model::keys::RootKeys;
 use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
-use crate::model::lease::{Lease, LeaseId, TokenId};
+use crate::model::lease::{Lease, LeaseId, LeaseToken, TokenId};
 use crate::model::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, SpentId};
 use crate::model::pki::issuance::{Declaration, Issuance, JwtKey, JwtKeyId, SigningRequest};
 use crate::model::pki::records::{
@@ -335,6 +335,11 @@ rows! {
         /// When an API key was imported. It outlasts its role, so that no later import brings the key back.
         0x66 ImportedKey(role: RoleId, digest: Digest) -> Timestamp {
             format: derived, memory: Plain(imported_keys: Map<(RoleId, Digest), Timestamp>),
+            revision: [], journal: No, facets: [], log_index: None,
+        }
+        /// A Vault token whose leases end with it.
+        0x67 LeaseToken(token: TokenId) -> LeaseToken {
+            format: derived, memory: Indexed,
             revision: [], journal: No, facets: [], log_index: None,
         }
     }

@@ -2,6 +2,7 @@
 
 use super::decide::revoke;
 use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
+use super::token;
 use crate::model::effect::{CaRow, Effect, Row, RowKey};
 use crate::model::event::Event;
 use crate::model::feature_level::DISABLED_USERS;
@@ -9,7 +10,6 @@ use crate::model::issuer::issuer_variable;
 use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason, TokenId};
 use crate::model::outcome::Rejection;
 use crate::model::pki::acme::records::SpentId;
-use crate::rules::vault_upgrade::{RENEWAL_NEEDS_LEASE, is_preserved};
 use crate::state::State;
 use crate::types::id::RoleId;
 use crate::types::time::Timestamp;
@@ -39,6 +39,8 @@ fn effect_of(event: LeaseEvent) -> Effect {
         LeaseEvent::TokenExtended(token, until) => Effect::put(Row::TokenExtension(token, until)),
         LeaseEvent::TokenExpired(token) => Effect::Delete(RowKey::TokenExtension(token)),
         LeaseEvent::TokenCounted(token, role) => Effect::put(Row::CountedToken(token, role)),
+        LeaseEvent::TokenStored(id, token) => Effect::put(Row::LeaseToken(id, token)),
+        LeaseEvent::TokenRemoved(id) => Effect::Delete(RowKey::LeaseToken(id)),
     }
 }
 
@@ -49,12 +51,8 @@ pub(crate) fn effects_of_entry(
     events: &[Event],
     effects: &[Effect],
 ) -> Vec<Effect> {
-    // A new timeline has lost the latest renewals, so it assumes that every lease was renewed.
     if events.first().is_some_and(Event::starts_timeline) {
-        let active = state.leases().all().filter(|(_, lease)| lease.state == LeaseState::Active);
-        let renewed =
-            |lease: &Lease| Box::new(Lease { expires_at: lease.max_expires_at, ..lease.clone() });
-        return active.map(|(id, lease)| Effect::put(Row::Lease(id, renewed(lease)))).collect();
+        return assume_renewals(state).map(effect_of).collect();
     }
     let ended = effects.iter().filter_map(|effect| match effect {
         Effect::Delete(RowKey::Resource(id)) => Some((id, RevocationReason::Deleted)),
@@ -76,6 +74,20 @@ pub(crate) fn effects_of_entry(
         .collect()
 }
 
+/// A new timeline has lost the latest renewals, so it assumes that every lease and its token were renewed. That does
+/// not extend the token itself.
+fn assume_renewals(state: &State) -> impl Iterator<Item = LeaseEvent> {
+    let leases = state.leases();
+    let active = leases.all().filter(|(_, lease)| lease.state == LeaseState::Active);
+    let renewed = active.map(|(id, lease)| {
+        let lease = Lease { expires_at: lease.max_expires_at, ..lease.clone() };
+        LeaseEvent::Changed(id, Box::new(lease))
+    });
+    renewed.chain(leases.tokens().filter_map(move |(id, _)| {
+        token::extend(state, id, leases.of_token(id).map(|(_, lease)| lease.max_expires_at).max()?)
+    }))
+}
+
 fn revoked_token(effect: &Effect) -> Option<&SpentId> {
     let Effect::Put(row) = effect else { return None };
     let Row::ServiceCa(CaRow::Spent(id, _)) = &**row else { return None };
@@ -83,13 +95,10 @@ fn revoked_token(effect: &Effect) -> Option<&SpentId> {
 }
 
 fn end_with_token(state: &State, token: &SpentId, at: Timestamp) -> Vec<LeaseEvent> {
-    if is_preserved(state, RENEWAL_NEEDS_LEASE) {
-        return Vec::new();
-    }
-    let leases = state.leases().of_token(TokenId(token.value));
+    let leases = state.leases().of_token_tree(TokenId(token.value));
     leases
         .filter(|(_, lease)| *lease.holder.account() == token.account)
-        .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::Requested))
+        .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::TokenRevoked))
         .collect()
 }
 

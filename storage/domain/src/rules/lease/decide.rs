@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::policy::{DatabaseIssuer, Terms, is_dynamic};
+use super::token;
 use super::token_extension::{has_room_for_extension, token_period};
 use super::user_name::UserName;
 use crate::access::rbac::{Subject, is_allowed, is_visible};
@@ -15,7 +16,6 @@ use crate::model::lease::{
     Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, Phase, RevocationReason, Step, TokenId,
 };
 use crate::model::outcome::{Rejection, reason};
-use crate::model::pki::acme::records::SpentId;
 use crate::model::records::{Credential, IssuerKey};
 use crate::rules::context::{Decision, DecisionContext, done};
 use crate::state::State;
@@ -69,7 +69,8 @@ pub fn may_forget(state: &State, subject: Subject<'_>, lease: &Lease) -> bool {
 impl DecisionContext<'_> {
     pub(crate) fn change_leases(&self, now: Timestamp, command: &LeaseCommand) -> Decision {
         let events = decide(self.state, self.caller(), now, command)?;
-        Ok(done(events.into_iter().map(Event::Lease).collect()))
+        let unused = token::remove_unused(self.state, &events);
+        Ok(done(events.into_iter().chain(unused).map(Event::Lease).collect()))
     }
 }
 
@@ -82,26 +83,22 @@ fn decide(
 ) -> Result<Vec<LeaseEvent>, Rejection> {
     match (command, actor) {
         (LeaseCommand::Create { id, variable, cluster, token, key_check }, Some(holder)) => {
-            let terms = admit(state, holder, *id, variable)?;
-            let issuer = IssuerKey { account: variable.account().clone(), issuer: terms.issuer };
-            let max_expires_at = now.after(terms.max_ttl);
-            let lease = Lease {
-                variable: variable.clone(),
-                username: UserName { mark: &UserName::mark(cluster, &issuer), max_expires_at }
-                    .to_text(*id),
-                issuer: issuer.issuer,
-                database_role: terms.role,
-                holder: holder.role.clone(),
-                groups: holder.groups.to_vec(),
-                token: *token,
+            let new = NewLease { id: *id, variable, cluster, token: *token, key_check: *key_check };
+            Ok(vec![create(state, holder, now, &new, None)?])
+        }
+        (
+            LeaseCommand::CreateForToken { id, variable, cluster, token, key_check, latest_expiry },
+            Some(holder),
+        ) => {
+            let stored = token::store(state, holder.role, token.0, &token.1)?;
+            let new = NewLease {
+                id: *id,
+                variable,
+                cluster,
+                token: Some(token.0),
                 key_check: *key_check,
-                issued_at: now,
-                renewed_at: None,
-                expires_at: now.after(terms.ttl),
-                max_expires_at,
-                state: LeaseState::Creating,
             };
-            Ok(vec![changed(*id, lease)])
+            Ok(vec![create(state, holder, now, &new, *latest_expiry)?, stored])
         }
         (LeaseCommand::Renew { id, increment }, Some(holder)) => {
             Ok(vec![renew(state, holder, now, *id, *increment).ok_or(Rejection::LeaseNotFound)?])
@@ -129,6 +126,43 @@ fn decide(
         }
         (LeaseCommand::Advance(_), Some(_)) | (_, None) => Err(Rejection::Unauthenticated),
     }
+}
+
+struct NewLease<'a> {
+    id: LeaseId,
+    variable: &'a ResourceId,
+    cluster: &'a str,
+    token: Option<TokenId>,
+    key_check: [u8; 8],
+}
+
+fn create(
+    state: &State,
+    holder: Subject<'_>,
+    now: Timestamp,
+    &NewLease { id, variable, cluster, token, key_check }: &NewLease<'_>,
+    latest_expiry: Option<Timestamp>,
+) -> Result<LeaseEvent, Rejection> {
+    let terms = admit(state, holder, id, variable)?;
+    let issuer = IssuerKey { account: variable.account().clone(), issuer: terms.issuer };
+    let after = |ttl| latest_expiry.into_iter().fold(now.after(ttl), Timestamp::min);
+    let max_expires_at = after(terms.max_ttl);
+    let lease = Lease {
+        variable: variable.clone(),
+        username: UserName { mark: &UserName::mark(cluster, &issuer), max_expires_at }.to_text(id),
+        issuer: issuer.issuer,
+        database_role: terms.role,
+        holder: holder.role.clone(),
+        groups: holder.groups.to_vec(),
+        token,
+        key_check,
+        issued_at: now,
+        renewed_at: None,
+        expires_at: after(terms.ttl),
+        max_expires_at,
+        state: LeaseState::Creating,
+    };
+    Ok(changed(id, lease))
 }
 
 /// The terms of a new lease, if the holder may have one.
@@ -168,7 +202,8 @@ fn renew(
     let lease = state
         .leases()
         .get(id)
-        .filter(|lease| lease.holder == *holder.role && lease.is_valid(now))?;
+        .filter(|lease| lease.holder == *holder.role && lease.is_valid(now))
+        .filter(|lease| !token::has_expired(state, lease, now))?;
     let ttl = Terms::of(state, &lease.variable).ok()?.ttl;
     let duration =
         if increment == 0 { ttl } else { ttl.min(Duration::from_secs(increment.into())) };
@@ -201,9 +236,8 @@ fn extend_token(
         return Err(Rejection::LeaseNotFound);
     }
     // The token would be valid again once its revocation has expired.
-    let id = SpentId { account: holder.role.account().clone(), value: token.0 };
     if state.feature_level() >= feature_level::VAULT_MIGRATION
-        && state.service_cas().acme().is_spent(&id)
+        && token::is_revoked(state, holder.role, token)
     {
         return Err(Rejection::Unauthenticated);
     }
@@ -211,7 +245,8 @@ fn extend_token(
     let expired =
         leases.expired_extensions(now).take(EXPIRED_EXTENSIONS_MAX).map(LeaseEvent::TokenExpired);
     let counted = is_counted.then(|| LeaseEvent::TokenCounted(token, holder.role.clone()));
-    Ok(expired.chain([LeaseEvent::TokenExtended(token, until)]).chain(counted).collect())
+    let extended = expired.chain([LeaseEvent::TokenExtended(token, until)]).chain(counted);
+    Ok(extended.chain(token::extend(state, token, until)).collect())
 }
 
 /// The leases that still exist, if the actor is permitted to change all of them.
@@ -254,6 +289,9 @@ fn advance(state: &State, now: Timestamp, id: LeaseId, step: &Step) -> Option<Le
         (Step::Expire, Phase::Active) if !lease.is_valid(now) => {
             revoke(id, lease, now, RevocationReason::Expired)
         }
+        (Step::Expire, Phase::Active) if token::has_expired(state, lease, now) => {
+            revoke(id, lease, now, RevocationReason::TokenExpired)
+        }
         (Step::Withdraw, _) if !is_entitled(state, lease) => {
             revoke(id, lease, now, RevocationReason::Unauthorized)
         }
@@ -271,7 +309,7 @@ pub(super) fn revoke(
     since: Timestamp,
     reason: RevocationReason,
 ) -> Option<LeaseEvent> {
-    matches!(lease.state, LeaseState::Creating | LeaseState::Active).then(|| {
+    lease.is_live().then(|| {
         changed(id, Lease { state: LeaseState::Revoking { since, reason }, ..lease.clone() })
     })
 }

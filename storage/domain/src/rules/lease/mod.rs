@@ -4,6 +4,7 @@
 mod consequences;
 mod decide;
 mod policy;
+mod token;
 mod token_extension;
 mod user_name;
 

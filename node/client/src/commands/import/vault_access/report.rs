@@ -18,7 +18,7 @@ pub(super) const GENERAL: [&str; 9] = [
     "Login MFA and Sentinel policies are neither read nor enforced.",
     "Conclave names, renews and drops database users in its own way. The users of one role share \
      the objects that they create.",
-    "A renewal never shortens a token, and a lease outlives a token that expires before its maximum TTL.",
+    "A renewal never shortens a token.",
     "Certificates need their own CAs and permits.",
 ];
 

@@ -1,0 +1,175 @@
+//! A lease ends with the token that has requested it.
+
+use std::time::Duration;
+
+use conclave_domain::model::command::{Actor, Command};
+use conclave_domain::model::effect::Row;
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step};
+use conclave_domain::model::pki::acme::command::AcmeCommand;
+use conclave_domain::model::pki::acme::records::SpentId;
+use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::types::digest::hex;
+use conclave_domain::types::time::Clock;
+use http::Method;
+use serde_json::json;
+
+use super::fixture::{Fixture, client_token};
+
+impl Fixture {
+    /// Which of the leases are still valid once the leader has ended those of expired tokens.
+    fn active<const N: usize>(&self, ids: [LeaseId; N]) -> [bool; N] {
+        let now = self.0.clock.now();
+        let steps = self.0.state.read(|view| {
+            view.state.leases().of_expired_tokens(now).map(|(id, _)| (id, Step::Expire)).collect()
+        });
+        self.0.propose(Actor::Node, self.lease_command(LeaseCommand::Advance(steps)));
+        self.0.state.read(|view| ids.map(|id| view.state.leases().get(id).unwrap().is_valid(now)))
+    }
+
+    fn wait(&self, seconds: u64) {
+        self.0.clock.advance(Duration::from_secs(seconds));
+    }
+
+    /// The lease's new TTL; `None` if the renewal is refused.
+    async fn renew_lease(&self, token: &str, id: LeaseId) -> Option<u64> {
+        let path = format!("sys/leases/renew/db/creds/rw/{}", hex(&id.0));
+        self.send(&Method::PUT, token, &path, "{}".to_owned()).await.json()["lease_duration"]
+            .as_u64()
+    }
+
+    fn stored_tokens(&self) -> usize {
+        let rows = self.0.state.read(|view| view.state.rows());
+        rows.iter().filter(|row| matches!(row, Row::LeaseToken(..))).count()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoking_a_token_revokes_its_leases_and_those_of_its_descendants() {
+    let fixture = Fixture::new().await;
+    let mut chain = vec![fixture.log_in().await];
+    for parent in 0..3 {
+        chain.push(fixture.child(&chain[parent], json!({})).await);
+    }
+    let sibling = fixture.child(&chain[0], json!({})).await;
+    // The token in the middle has no lease of its own.
+    let leases = [
+        fixture.lease(&chain[0]).await,
+        fixture.lease(&chain[2]).await,
+        fixture.lease(&chain[3]).await,
+        fixture.lease(&sibling).await,
+        fixture.lease(&fixture.log_in().await).await,
+    ];
+    for (revoked, expected) in [
+        (3, [true, true, false, true, true]),
+        (1, [true, false, false, true, true]),
+        (0, [false, false, false, false, true]),
+    ] {
+        fixture.revoke(&chain[revoked]).await;
+        assert_eq!(fixture.active(leases), expected, "{revoked}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_lasts_while_its_token_is_renewed() {
+    let fixture = Fixture::new().await;
+    let (token, idle) = (fixture.log_in().await, fixture.log_in().await);
+    let (first, of_idle) = (fixture.lease(&token).await, fixture.lease(&idle).await);
+    for _ in 0..2 {
+        assert_eq!(fixture.renew_after(500, &token).await, Some(600));
+    }
+    let later = fixture.lease(&token).await;
+    assert_eq!(fixture.renew_lease(&token, first).await, Some(85_400));
+    assert_eq!(fixture.renew_lease(&token, of_idle).await, None);
+    fixture.wait(599);
+    assert_eq!(fixture.active([first, later, of_idle]), [true, true, false]);
+    fixture.wait(1);
+    assert_eq!(fixture.active([first, later]), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_token_renews_a_lease_beyond_the_maximum_of_its_own() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.annotate("vault/token-ttl: 50, vault/token-max-ttl: 60").await, 201);
+    let token = fixture.log_in().await;
+    let (idle, renewed) = (fixture.lease(&token).await, fixture.lease(&token).await);
+    let of_child = fixture.lease(&fixture.child(&token, json!({"ttl": 30})).await).await;
+    assert_eq!(fixture.renew_after(40, &token).await, Some(20));
+    assert_eq!(fixture.active([idle, of_child]), [true, false]);
+    for token in [token.clone(), fixture.log_in().await] {
+        assert_eq!(fixture.renew_lease(&token, renewed).await, Some(20));
+    }
+    assert_eq!(fixture.renew_after(20, &token).await, None);
+    assert_eq!(fixture.active([idle, renewed]), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewal_with_another_token_reports_when_the_leases_own_expires() {
+    let fixture = Fixture::new().await;
+    let lease = fixture.lease(&fixture.log_in().await).await;
+    let rotate = "/authn/demo/api_key?role=host:web";
+    let key = fixture.0.send_as("demo/admin", &Method::PUT, rotate, "").await;
+    fixture.wait(100);
+    let login = json!({"role_id": "host/web", "secret_id": key.text()});
+    let token = client_token(&fixture.post("", "approle/login", login).await);
+    assert_eq!(fixture.renew_lease(&token, lease).await, Some(500));
+    assert_eq!(fixture.active([lease]), [true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_an_upgrade_leases_end_with_their_token_only_if_its_role_has_a_maximum() {
+    let fixture = Fixture::upgraded().await;
+    for (maximum, outlives) in [("none", true), ("100000", false)] {
+        assert_eq!(fixture.annotate(&format!("vault/token-max-ttl: {maximum}")).await, 201);
+        let (revoked, expired) = (fixture.log_in().await, fixture.log_in().await);
+        let leases = [fixture.lease(&revoked).await, fixture.lease(&expired).await];
+        fixture.revoke(&revoked).await;
+        assert_eq!(fixture.active(leases), [outlives, true]);
+        fixture.wait(600);
+        assert_eq!(fixture.active(leases), [outlives; 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_assumes_lost_renewals_only_up_to_the_maximum_of_the_token() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.annotate("vault/token-max-ttl: 1000").await, 201);
+    let token = fixture.log_in().await;
+    let child = fixture.child(&token, json!({})).await;
+    let leases = [fixture.lease(&token).await, fixture.lease(&child).await];
+    fixture.0.refound(7);
+    fixture.wait(999);
+    assert_eq!((fixture.ttl(&token).await, fixture.active(leases)), (None, [true, false]));
+    fixture.wait(1);
+    assert_eq!(fixture.active(leases), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_gets_no_lease_if_a_parent_is_revoked_before_it_commits() {
+    let fixture = Fixture::new().await;
+    let (server, parent) = (&fixture.0, fixture.log_in().await);
+    let (lease, child) = (fixture.lease(&parent).await, fixture.child(&parent, json!({})).await);
+    let lease = server.state.read(|view| view.state.leases().get(lease).cloned()).unwrap();
+    let id = SpentId { account: lease.holder.account().clone(), value: lease.token.unwrap().0 };
+    let revocation = AcmeCommand::SpendToken { id, expires_at: lease.max_expires_at };
+    let revocation = Command::ServiceCa(CaCommand::Acme(Box::new(revocation)));
+    let revocation = server.envelope(Actor::Role(lease.holder), revocation);
+    server.consensus.commit_first.lock().unwrap().push(revocation);
+    let reply = fixture.send(&Method::GET, &child, "db/creds/rw", String::new()).await;
+    assert_eq!(reply.status, 403, "{}", reply.text());
+    assert_eq!(server.state.read(|view| view.state.leases().all().count()), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_is_stored_until_its_last_lease_is_removed() {
+    let fixture = Fixture::new().await;
+    let token = fixture.log_in().await;
+    let mut leases = Vec::new();
+    for _ in 0..3 {
+        leases.push(fixture.lease(&token).await);
+    }
+    for (removed, stored) in [(&leases[..1], 1), (&leases[1..], 0)] {
+        let forget = LeaseCommand::Forget(removed.to_vec());
+        fixture.0.propose(Actor::Node, fixture.lease_command(forget));
+        assert_eq!(fixture.stored_tokens(), stored);
+    }
+}
