@@ -220,12 +220,8 @@ def rejected_password_is_sent_again_only_on_request(cluster, database):
     until("the reason", lambda: "conclave lease sweep" in (issuer.status()["last_error"] or ""))
     issuer.set("password", "also wrong")
     until("another login", lambda: proxy.connections == 2)
-
-    def sweep_logs_in():
-        url = f"{cluster.nodes[-1].url}/lease-issuers/{ACCOUNT}/{issuer.name}/sweep"
-        assert not requests.post(url, headers=cluster.headers, verify=cluster.root, timeout=PATIENCE_S).ok
-        return proxy.connections == 3
-
-    until("the login of a sweep", sweep_logs_in)
+    url = f"{cluster.nodes[-1].url}/lease-issuers/{ACCOUNT}/{issuer.name}/sweep"
+    response = requests.post(url, headers=cluster.headers, verify=cluster.root, timeout=PATIENCE_S)
+    assert not response.ok and proxy.connections == 3, (response.text, proxy.connections)
     issuer.set("password", databases.ISSUER_PASSWORD)
     until("the revocation", lambda: not database.accepts(*login))

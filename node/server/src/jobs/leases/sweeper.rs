@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_api_core::leases::LeaseJobError;
 use conclave_api_types::issuer_status::SweepResult;
 use conclave_control::Backoff;
-use conclave_databases::DatabaseError;
+use conclave_databases::{DatabaseError, ErrorKind};
 use conclave_domain::rules::lease::UserName;
 use conclave_domain::types::time::Timestamp;
 use tokio::time::Instant;
@@ -26,6 +26,8 @@ pub(super) struct Sweeper {
     next_at: Instant,
     backoff: Backoff,
     current: Option<Sweep>,
+    /// The requests that were waiting when the last probe of an outage began.
+    probed: Vec<SweepRequest>,
     queue: VecDeque<Removal>,
     /// The users in the queue, and those that are being dropped.
     removing: HashSet<String>,
@@ -64,6 +66,7 @@ impl Sweeper {
             next_at: Instant::now() + FIRST_SWEEP_AFTER,
             backoff: Backoff::default(),
             current: None,
+            probed: Vec::new(),
             queue: VecDeque::new(),
             removing: HashSet::new(),
         }
@@ -81,12 +84,29 @@ impl Sweeper {
         self.backoff.has_failed()
     }
 
+    /// Whether a request is waiting for the next sweep.
+    pub(super) fn is_requested(&self) -> bool {
+        !self.probed.is_empty() || !self.handle.requests().is_empty()
+    }
+
+    /// Whether the current sweep was requested.
+    pub(super) fn serves_request(&self) -> bool {
+        self.current.as_ref().is_some_and(|sweep| !sweep.requests.is_empty())
+    }
+
+    /// Returns whether the probe is made for a request.
+    pub(super) fn begin_probe(&mut self) -> bool {
+        self.probed.append(&mut self.handle.requests());
+        !self.probed.is_empty()
+    }
+
     /// Begins a sweep if one is due or requested. The caller then runs the survey.
     pub(super) fn begin(&mut self) -> bool {
         if self.current.is_some() {
             return false;
         }
-        let requests = std::mem::take(&mut *self.handle.requests());
+        let mut requests = std::mem::take(&mut self.probed);
+        requests.append(&mut self.handle.requests());
         let is_due = self.next_at <= Instant::now() || self.is_failing() && self.backoff.is_due();
         if is_due || !requests.is_empty() {
             self.next_at = Instant::now() + SWEEP_INTERVAL;
@@ -105,13 +125,23 @@ impl Sweeper {
 
     pub(super) fn survey_failed(&mut self, error: &DatabaseError) {
         self.backoff.fail();
-        self.refuse_requests(error);
-        self.current = None;
+        let requests = self.current.take().map_or_default(|sweep| sweep.requests);
+        self.refuse(requests, error);
     }
 
-    pub(super) fn refuse_requests(&mut self, error: &DatabaseError) {
-        let current = self.current.iter_mut().flat_map(|sweep| sweep.requests.drain(..));
-        for request in current.chain(self.handle.requests().drain(..)) {
+    pub(super) fn probe_failed(&mut self, error: &DatabaseError) {
+        let mut requests = std::mem::take(&mut self.probed);
+        requests.extend(self.current.iter_mut().flat_map(|sweep| sweep.requests.drain(..)));
+        self.refuse(requests, error);
+    }
+
+    /// A request that has arrived during the attempt gets its own login if the password was rejected, because its
+    /// sender may have repaired the account. After a timeout, it would not wait long enough for another attempt.
+    fn refuse(&self, mut requests: Vec<SweepRequest>, error: &DatabaseError) {
+        if error.kind() != ErrorKind::Credentials {
+            requests.append(&mut self.handle.requests());
+        }
+        for request in requests {
             request.reply.send(Err(LeaseJobError::Database(error.to_string()))).ok();
         }
     }
@@ -189,7 +219,6 @@ impl Sweeper {
 
 #[cfg(test)]
 mod tests {
-    use conclave_databases::ErrorKind;
     use tokio::sync::oneshot;
 
     use super::*;
@@ -199,12 +228,16 @@ mod tests {
     const EXPIRED: &str = "cv_bbbbbbbb_00000005_00000000000";
     const UNEXPIRED: &str = "cv_bbbbbbbb_00000006_00000000000";
 
-    fn begin(
-        sweeper: &mut Sweeper,
-        all: bool,
-    ) -> oneshot::Receiver<Result<SweepResult, LeaseJobError>> {
+    type Response = oneshot::Receiver<Result<SweepResult, LeaseJobError>>;
+
+    fn request(sweeper: &Sweeper, all: bool) -> Response {
         let (reply, result) = oneshot::channel();
         sweeper.handle.requests().push(SweepRequest { all, reply });
+        result
+    }
+
+    fn begin(sweeper: &mut Sweeper, all: bool) -> Response {
+        let result = request(sweeper, all);
         assert!(sweeper.begin());
         result
     }
@@ -249,6 +282,33 @@ mod tests {
         let mut result = begin(&mut sweeper, false);
         find(&mut sweeper, &[]);
         assert_eq!(result.try_recv().unwrap(), Ok(SweepResult::default()));
+    }
+
+    #[test]
+    fn request_is_not_refused_with_the_rejection_of_an_earlier_login() {
+        let rejected = DatabaseError::new(ErrorKind::Credentials, "rejected");
+        let mut sweeper = Sweeper::new(Arc::default());
+        let mut first = begin(&mut sweeper, false);
+        let mut second = request(&sweeper, false);
+        assert!(sweeper.begin_probe());
+        let mut third = request(&sweeper, false);
+        sweeper.survey_failed(&rejected);
+        assert!(first.try_recv().unwrap().is_err() && second.try_recv().is_err());
+        sweeper.probe_failed(&rejected);
+        assert!(second.try_recv().unwrap().is_err() && third.try_recv().is_err());
+
+        assert!(sweeper.begin_probe() && sweeper.begin() && sweeper.serves_request());
+        find(&mut sweeper, &[]);
+        assert_eq!(third.try_recv().unwrap(), Ok(SweepResult::default()));
+    }
+
+    #[test]
+    fn request_does_not_wait_for_a_second_timeout() {
+        let mut sweeper = Sweeper::new(Arc::default());
+        assert!(!sweeper.begin_probe());
+        let mut result = request(&sweeper, false);
+        sweeper.probe_failed(&DatabaseError::new(ErrorKind::Unavailable, "timed out"));
+        assert!(result.try_recv().unwrap().is_err());
     }
 
     #[test]

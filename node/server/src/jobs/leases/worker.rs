@@ -153,7 +153,7 @@ impl Worker {
         // An issuer whose variables are still to be set is not a problem until it is used.
         let is_unused = !self.connector.is_configured()
             && !state.leases().has_issuer(&self.key)
-            && self.handle.requests().is_empty();
+            && !self.sweeper.is_requested();
         if self.outage.is_some() {
             self.start_probe(state);
         } else if !is_unused {
@@ -278,9 +278,8 @@ impl Worker {
     }
 
     fn start_sweeping(&mut self) {
-        let is_requested = !self.handle.requests().is_empty();
         if self.sweeper.begin() {
-            if is_requested {
+            if self.sweeper.serves_request() {
                 self.connector.resume_logins();
             }
             let (log, connector) = (self.log.clone(), self.connector.clone());
@@ -314,11 +313,10 @@ impl Worker {
         };
         let [creating, revoking] = [Phase::Creating, Phase::Revoking]
             .map(|phase| state.leases().count_of_issuer(&self.key, phase));
-        let is_sweep_requested = !self.handle.requests().is_empty();
-        let has_request = creating > 0 || revoking > outage.revoking || is_sweep_requested;
+        let has_request = creating > 0 || revoking > outage.revoking || self.sweeper.is_requested();
         if outage.backoff.is_due() || has_request && outage.backoff.is_due_for_request() {
             outage.revoking = revoking;
-            if is_sweep_requested {
+            if self.sweeper.begin_probe() {
                 self.connector.resume_logins();
             } else if revoking > 0 {
                 self.connector.expedite_logins();
@@ -423,7 +421,7 @@ impl Worker {
             Ok(()) => self.outage = None,
             Err(error) => {
                 self.report("connect", &error);
-                self.sweeper.refuse_requests(&error);
+                self.sweeper.probe_failed(&error);
                 let outage = self.outage.get_or_insert_default();
                 outage.backoff.fail();
                 outage.error = Some(error);
