@@ -2,8 +2,7 @@
 //!
 //! Otherwise a member whose transfer takes longer than the interval between snapshots would need one after the other.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,8 +14,8 @@ const STALL_MAX: Duration = Duration::from_mins(1);
 #[derive(Default)]
 pub(crate) struct CatchUps {
     by_member: Mutex<BTreeMap<u64, CatchUp>>,
-    /// The last entry of the latest purge.
-    purged: AtomicU64,
+    /// The last entry of the latest purge, and the members whose transfer it has stopped.
+    purged: Mutex<(u64, BTreeSet<u64>)>,
 }
 
 struct CatchUp {
@@ -44,13 +43,14 @@ impl CatchUps {
     }
 
     pub(crate) fn note_purge(&self, last: u64) {
-        self.purged.store(last, Ordering::Relaxed);
+        *self.purged.lock().unwrap_or_else(PoisonError::into_inner) = (last, BTreeSet::new());
     }
 
-    /// Whether entries after this snapshot have been purged. Each purge is reported once, so it cannot prevent a
-    /// transfer for good.
-    pub(super) fn is_outdated(&self, snapshot: u64) -> bool {
-        self.purged.swap(0, Ordering::Relaxed) > snapshot
+    /// Whether entries after this snapshot have been purged. Each purge is reported once for each member, so it cannot
+    /// prevent a transfer for good.
+    pub(super) fn is_outdated(&self, member: u64, snapshot: u64) -> bool {
+        let (last, stopped) = &mut *self.purged.lock().unwrap_or_else(PoisonError::into_inner);
+        *last > snapshot && stopped.insert(member)
     }
 
     /// The last entry of each member that is still catching up. `matched` is what a member has acknowledged, and one that
@@ -83,6 +83,19 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[test]
+    fn purge_stops_one_transfer_of_an_older_snapshot_to_each_member() {
+        let all = CatchUps::default();
+        for _ in 0..2 {
+            all.note_purge(100);
+            assert!(!all.is_outdated(2, 100));
+            assert_eq!(
+                [2, 3, 2, 3].map(|member| all.is_outdated(member, 99)),
+                [true, true, false, false]
+            );
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn member_is_tracked_until_it_is_in_sync_or_stalls() {

@@ -66,7 +66,7 @@ pub(crate) async fn send_snapshot(
     let is_incremental = fence.state.supports_distant_members();
     let sender = SnapshotSender { pipe, peer, stall };
     // The engine then tries again with the newest snapshot, on the connection that is now open.
-    if catch_ups.is_outdated(files.mark().index) {
+    if catch_ups.is_outdated(peer.id, files.mark().index) {
         return Err(sender.broken("a newer snapshot was built while connecting".to_owned()));
     }
     offer_snapshot(sender, vote, files, is_incremental, catch_ups).await
