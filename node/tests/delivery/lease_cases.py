@@ -221,7 +221,11 @@ def rejected_password_is_sent_again_only_on_request(cluster, database):
     issuer.set("password", "also wrong")
     until("another login", lambda: proxy.connections == 2)
     url = f"{cluster.nodes[-1].url}/lease-issuers/{ACCOUNT}/{issuer.name}/sweep"
-    response = requests.post(url, headers=cluster.headers, verify=cluster.root, timeout=PATIENCE_S)
-    assert not response.ok and proxy.connections == 3, (response.text, proxy.connections)
+
+    def status_of_a_sweep():
+        status = requests.post(url, headers=cluster.headers, verify=cluster.root, timeout=PATIENCE_S).status_code
+        return status != 503 and status
+
+    assert until("a sweep", status_of_a_sweep) == 502 and proxy.connections == 3, proxy.connections
     issuer.set("password", databases.ISSUER_PASSWORD)
     until("the revocation", lambda: not database.accepts(*login))
