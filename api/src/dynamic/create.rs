@@ -98,9 +98,10 @@ fn create_command(
         };
         let time = |seconds: i64| Timestamp(seconds.saturating_mul(1000));
         let parents = caller.parents.iter().flatten().map(|one| TokenId(one.value)).collect();
-        let token = (token, LeaseToken { parents, expires_at: time(caller.expires_at) });
-        let latest_expiry = lifetime.latest_expiry(caller).map(time);
-        Ok(LeaseCommand::CreateForToken { id, variable, cluster, token, key_check, latest_expiry })
+        let (expires_at, max_expires_at) =
+            (time(caller.expires_at), lifetime.latest_expiry(caller).map(time));
+        let token = (token, LeaseToken { parents, expires_at, max_expires_at });
+        Ok(LeaseCommand::CreateForToken { id, variable, cluster, token, key_check })
     })
 }
 

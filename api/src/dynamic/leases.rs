@@ -59,12 +59,8 @@ pub(crate) fn list<'a>(
         .filter(|(_, lease)| may_manage(state, caller.as_subject(), lease))
 }
 
-fn seconds_between(from: Timestamp, to: Timestamp) -> u32 {
-    to.since(from).as_secs().try_into().unwrap_or(u32::MAX)
-}
-
-pub(crate) fn describe(id: LeaseId, lease: &Lease, now: Timestamp) -> LeaseDocument {
-    let seconds_until = |at| seconds_between(now, at);
+pub(crate) fn describe(state: &State, id: LeaseId, lease: &Lease, now: Timestamp) -> LeaseDocument {
+    let seconds_until = |at: Timestamp| at.since(now).as_secs().try_into().unwrap_or(u32::MAX);
     LeaseDocument {
         id: id.to_text(&lease.variable),
         variable: lease.variable.to_text(),
@@ -77,6 +73,7 @@ pub(crate) fn describe(id: LeaseId, lease: &Lease, now: Timestamp) -> LeaseDocum
         renewed_at: lease.renewed_at.map(whole_seconds),
         expires_at: whole_seconds(lease.expires_at),
         max_expires_at: whole_seconds(lease.max_expires_at),
+        token_expires_at: state.leases().token_expiry(lease).map(whole_seconds),
         ttl: if lease.is_valid(now) { seconds_until(lease.expires_at) } else { 0 },
         max_ttl: seconds_until(lease.max_expires_at),
         renewable: lease.is_valid(now),
@@ -93,7 +90,9 @@ pub(crate) fn look_up(
     call.with_view(|view, caller| {
         let found = find(view.state, &caller.account, text);
         let found = found.filter(|(_, lease)| may_manage(view.state, caller.as_subject(), lease));
-        found.map(|(id, lease)| Ok(describe(id, lease, services.lease_port()?.now()))).transpose()
+        found
+            .map(|(id, lease)| Ok(describe(view.state, id, lease, services.lease_port()?.now())))
+            .transpose()
     })
 }
 
@@ -108,39 +107,37 @@ pub(crate) async fn renew(
     let found = call.with_view(|view, caller| {
         let found = find(view.state, &caller.account, text)
             .filter(|(_, lease)| lease.holder == caller.role);
-        Ok(found.and_then(|(id, lease)| {
-            let terms = Terms::of(view.state, &lease.variable).ok()?;
-            let is_of_other_token = lease.token != caller.vault_id();
-            let token_expiry =
-                view.state.leases().token_expiry(lease).filter(|_| is_of_other_token);
-            Some((id, terms, token_expiry))
-        }))
+        Ok(found
+            .and_then(|(id, lease)| Some((id, Terms::of(view.state, &lease.variable).ok()?.ttl))))
     })?;
-    let Some((id, terms, token_expiry)) = found else { return Ok(None) };
-    let requested =
-        if increment == 0 { terms.ttl } else { Duration::from_secs(increment.into()) }.as_secs();
-    // A client that has logged in again no longer renews the lease's token, and must learn when the lease really ends.
-    let now = call.services.lease_port()?.now();
-    let token_left = token_expiry.map(|at| seconds_between(now, at).max(1));
-    let token_left = token_left.filter(|left| u64::from(*left) < requested);
-    let increment = token_left.unwrap_or(increment);
+    let Some((id, ttl)) = found else { return Ok(None) };
     match log::commit(call, LeaseCommand::Renew { id, increment }).await? {
         Err(Rejection::LeaseNotFound) => return Ok(None),
         reply => reply?,
     };
-    let version = call.version();
-    let lease = version.view().state.leases().get(id);
-    let renewed = lease.and_then(|lease| Some((lease, describe(id, lease, lease.renewed_at?))));
-    let Some((lease, renewed)) = renewed.filter(|(_, one)| one.renewable) else { return Ok(None) };
+    let (own_token, version) = (call.caller()?.vault_id(), call.version());
+    let state = version.view().state;
+    let found = state.leases().get(id).and_then(|lease| Some((lease, lease.renewed_at?)));
+    let Some((lease, now)) = found.filter(|(lease, now)| lease.is_valid(*now)) else {
+        return Ok(None);
+    };
+    // A client that has logged in again no longer renews the lease's token, and must learn when the lease will end.
+    let token_expiry = state.leases().token_expiry(lease).filter(|_| lease.token != own_token);
+    if let Some(expires_at) = token_expiry.filter(|at| *at < lease.expires_at) {
+        let renewed = describe(state, id, &Lease { expires_at, ..lease.clone() }, now);
+        call.warn(format!(
+            "the lease ends in {}s unless the token that requested it is renewed; if you no longer use that token, \
+             request new credentials",
+            renewed.ttl
+        ));
+        return Ok(Some(renewed));
+    }
+    let renewed = describe(state, id, lease, now);
+    let requested =
+        if increment == 0 { ttl } else { Duration::from_secs(increment.into()) }.as_secs();
     if u64::from(renewed.ttl) < requested {
-        let limit = if token_left == Some(renewed.ttl) {
-            "the expiry of the token that requested the lease"
-        } else if renewed.ttl < renewed.max_ttl {
+        let limit = if renewed.ttl < renewed.max_ttl {
             annotation::DYNAMIC_TTL
-        } else if version.view().state.leases().token_expiry(lease).is_some()
-            && lease.max_expires_at < lease.issued_at.after(terms.max_ttl)
-        {
-            "the maximum TTL of the token that requested the lease"
         } else {
             annotation::DYNAMIC_MAX_TTL
         };

@@ -42,7 +42,7 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                     variable.as_ref().is_none_or(|id| matches_id(&lease.variable.to_text(), id))
                 })
                 .filter(|(_, lease)| issuer.as_ref().is_none_or(|name| *name == lease.issuer))
-                .map(|(id, lease)| leases::describe(id, lease, now));
+                .map(|(id, lease)| leases::describe(view.state, id, lease, now));
         let leases: Vec<_> = found.by_ref().take(limit).collect();
         let next = found.next().and(leases.last()).map(|last| last.id.clone());
         Ok(ApiResponse::json(&LeaseList { leases, next }))

@@ -40,6 +40,9 @@ pub struct Lease {
     pub expires_at: String,
     /// The time beyond which the lease cannot be renewed.
     pub max_expires_at: String,
+    /// The current expiry of the Vault token that requested the lease, if the lease ends with that token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_expires_at: Option<String>,
     /// The number of seconds until `expires_at`.
     pub ttl: u32,
     /// The number of seconds until `max_expires_at`.

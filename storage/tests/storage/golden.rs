@@ -437,7 +437,11 @@ fn imported_key_row() -> (Row, RowKey) {
 }
 
 fn lease_token_row() -> (Row, RowKey) {
-    let token = LeaseToken { parents: vec![TokenId([3; 16])], expires_at: Timestamp(8) };
+    let token = LeaseToken {
+        parents: vec![TokenId([3; 16])],
+        expires_at: Timestamp(8),
+        max_expires_at: Some(Timestamp(9)),
+    };
     (Row::LeaseToken(TokenId([2; 16]), token), RowKey::LeaseToken(TokenId([2; 16])))
 }
 

@@ -97,7 +97,11 @@ fn plan(
     let until = wanted.min(latest);
     let gain_min = if until == latest { 1 } else { (requested / 10).clamp(1, SLACK_SECONDS) };
     let is_due = until - caller.expires_at >= gain_min;
-    if is_due && !has_room_for_extension(state, &caller.role, token, now) {
+    // The limits must not end the leases of a token.
+    if is_due
+        && !has_room_for_extension(state, &caller.role, token, now)
+        && !state.leases().sustains(token, &caller.role, now)
+    {
         return Plan::refused(&format!(
             "its role has {EXTENSIONS_PER_ROLE_MAX} extended tokens, or the cluster has {EXTENSIONS_MAX}; log in \
              again before it expires"

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::effect::Row;
-use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step, TokenId};
 use conclave_domain::model::pki::acme::command::AcmeCommand;
 use conclave_domain::model::pki::acme::records::SpentId;
 use conclave_domain::model::pki::command::CaCommand;
+use conclave_domain::rules::lease::EXTENSIONS_PER_ROLE_MAX;
 use conclave_domain::types::digest::hex;
 use conclave_domain::types::time::Clock;
 use http::Method;
@@ -87,7 +89,7 @@ async fn lease_lasts_while_its_token_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_token_renews_a_lease_beyond_the_maximum_of_its_own() {
+async fn lease_ends_when_its_token_reaches_the_current_maximum() {
     let fixture = Fixture::new().await;
     assert_eq!(fixture.annotate("vault/token-ttl: 50, vault/token-max-ttl: 60").await, 201);
     let token = fixture.log_in().await;
@@ -95,15 +97,53 @@ async fn no_token_renews_a_lease_beyond_the_maximum_of_its_own() {
     let of_child = fixture.lease(&fixture.child(&token, json!({"ttl": 30})).await).await;
     assert_eq!(fixture.renew_after(40, &token).await, Some(20));
     assert_eq!(fixture.active([idle, of_child]), [true, false]);
-    for token in [token.clone(), fixture.log_in().await] {
-        assert_eq!(fixture.renew_lease(&token, renewed).await, Some(20));
-    }
-    assert_eq!(fixture.renew_after(20, &token).await, None);
+    assert_eq!(fixture.annotate("vault/token-max-ttl: 80").await, 201);
+    assert_eq!(fixture.renew_after(0, &token).await, Some(40));
+    assert_eq!(fixture.renew_lease(&token, renewed).await, Some(86_360));
+    assert_eq!(fixture.renew_after(39, &token).await, Some(1));
+    assert_eq!(fixture.active([idle, renewed]), [true, true]);
+    assert_eq!(fixture.renew_after(1, &token).await, None);
     assert_eq!(fixture.active([idle, renewed]), [false, false]);
+    assert_eq!(fixture.stored_tokens(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn renewal_with_another_token_reports_when_the_leases_own_expires() {
+async fn renewal_with_another_token_neither_prolongs_nor_shortens_a_lease() {
+    let fixture = Fixture::new().await;
+    let (token, idle) = (fixture.log_in().await, fixture.log_in().await);
+    let leases = [fixture.lease(&token).await, fixture.lease(&idle).await];
+    fixture.wait(100);
+    let other = fixture.log_in().await;
+    for lease in leases {
+        assert_eq!(fixture.renew_lease(&other, lease).await, Some(500));
+    }
+    let listed = fixture.0.send_as("demo/admin", &Method::GET, "/leases/demo", "").await.json();
+    let expiry = whole_seconds(fixture.0.clock.now().after(Duration::from_secs(500)));
+    assert_eq!(listed["leases"][0]["token_expires_at"], expiry);
+    assert_eq!(fixture.renew_after(400, &token).await, Some(600));
+    fixture.wait(100);
+    assert_eq!(fixture.active(leases), [true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_with_a_lease_is_extended_although_its_role_is_at_the_limit() {
+    let fixture = Fixture::new().await;
+    let (token, idle) = (fixture.log_in().await, fixture.log_in().await);
+    fixture.lease(&token).await;
+    let until = fixture.0.clock.now().after(Duration::from_hours(1));
+    for number in 0..u128::try_from(EXTENSIONS_PER_ROLE_MAX).unwrap() {
+        let extension = LeaseCommand::ExtendToken { token: TokenId(number.to_be_bytes()), until };
+        fixture.0.propose(
+            Actor::Role("demo:host:web".parse().unwrap()),
+            fixture.lease_command(extension),
+        );
+    }
+    assert_eq!(fixture.renew_after(400, &idle).await, Some(200));
+    assert_eq!(fixture.renew_after(0, &token).await, Some(600));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_outlives_a_rotated_api_key_until_its_token_would_have_expired() {
     let fixture = Fixture::new().await;
     let lease = fixture.lease(&fixture.log_in().await).await;
     let rotate = "/authn/demo/api_key?role=host:web";
@@ -113,6 +153,8 @@ async fn renewal_with_another_token_reports_when_the_leases_own_expires() {
     let token = client_token(&fixture.post("", "approle/login", login).await);
     assert_eq!(fixture.renew_lease(&token, lease).await, Some(500));
     assert_eq!(fixture.active([lease]), [true]);
+    fixture.wait(500);
+    assert_eq!(fixture.active([lease]), [false]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,6 +183,17 @@ async fn restore_assumes_lost_renewals_only_up_to_the_maximum_of_the_token() {
     assert_eq!((fixture.ttl(&token).await, fixture.active(leases)), (None, [true, false]));
     fixture.wait(1);
     assert_eq!(fixture.active(leases), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_from_after_a_restore_ends_with_its_token() {
+    let fixture = Fixture::new().await;
+    let token = fixture.log_in().await;
+    fixture.lease(&token).await;
+    fixture.0.refound(7);
+    let lease = fixture.lease(&token).await;
+    fixture.wait(600);
+    assert_eq!(fixture.active([lease]), [false]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

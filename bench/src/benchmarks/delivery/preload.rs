@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_domain::model::command::{Actor, Command, Envelope, codec};
-use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step, TokenId};
+use conclave_domain::model::lease::{LeaseCommand, LeaseId, LeaseToken, Step, TokenId};
 use conclave_domain::model::records::IssuerKey;
 use conclave_domain::rules::lease::{BATCH_MAX, UserName};
 use conclave_domain::types::digest::sha256;
@@ -83,11 +83,14 @@ impl Preload {
     }
 
     fn create(&self, id: LeaseId) -> LeaseCommand {
-        LeaseCommand::Create {
+        let expires_at = self.now.after(MAX_TTL);
+        let token =
+            LeaseToken { parents: Vec::new(), expires_at, max_expires_at: Some(expires_at) };
+        LeaseCommand::CreateForToken {
             id,
             variable: self.variable.clone(),
             cluster: self.cluster.clone(),
-            token: Some(TokenId(id.0)),
+            token: (TokenId(id.0), token),
             key_check: [0; 8],
         }
     }

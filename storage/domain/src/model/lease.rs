@@ -45,13 +45,15 @@ impl LeaseId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenId(pub [u8; 16]);
 
-/// A Vault token whose leases end when it expires or is revoked. It is stored only while it has a lease.
+/// A Vault token whose leases end when it expires or is revoked. It is removed with its last lease at the latest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseToken {
     /// The tokens that it descends from. Revoking one of them revokes it.
     pub parents: Vec<TokenId>,
     /// When it expires unless it is extended.
     pub expires_at: Timestamp,
+    /// The time that no extension takes it beyond, if it had one when it last requested a lease.
+    pub max_expires_at: Option<Timestamp>,
 }
 
 /// A database user that exists for a limited time.
@@ -232,8 +234,6 @@ pub enum LeaseCommand {
         token: (TokenId, LeaseToken),
         /// See [`Lease::key_check`].
         key_check: [u8; 8],
-        /// The time that no renewal takes the token beyond, if it has one.
-        latest_expiry: Option<Timestamp>,
     },
 }
 
@@ -269,6 +269,6 @@ pub enum LeaseEvent {
     TokenCounted(TokenId, RoleId),
     /// A token has obtained a lease that ends with it, or has such a lease and was extended.
     TokenStored(TokenId, LeaseToken),
-    /// A stored token has no lease left.
+    /// A stored token has no live lease left.
     TokenRemoved(TokenId),
 }

@@ -77,7 +77,11 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
 }
 
 fn lease_token() -> LeaseToken {
-    LeaseToken { parents: vec![TokenId([4; 16])], expires_at: Timestamp(9) }
+    LeaseToken {
+        parents: vec![TokenId([4; 16])],
+        expires_at: Timestamp(9),
+        max_expires_at: Some(Timestamp(10)),
+    }
 }
 
 pub(super) fn lease_for_token() -> Command {
@@ -87,7 +91,6 @@ pub(super) fn lease_for_token() -> Command {
         cluster: "c".into(),
         token: (TOKEN, lease_token()),
         key_check: [3; 8],
-        latest_expiry: Some(Timestamp(10)),
     };
     Command::Lease { now: Timestamp(8), command }
 }

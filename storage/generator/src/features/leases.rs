@@ -104,9 +104,11 @@ fn create_for_token(cx: &Context<'_>) -> Option<Proposal> {
         id: LeaseId(cx.bytes()),
         variable: cx.id("variable:data/dynamic/db"),
         cluster: "cluster".into(),
-        token: (token, LeaseToken { parents, expires_at }),
+        token: (
+            token,
+            LeaseToken { parents, expires_at, max_expires_at: is_child.then_some(expires_at) },
+        ),
         key_check: [0; 8],
-        latest_expiry: is_child.then_some(expires_at),
     };
     cx.by(holder(cx), timed(cx, command))
 }

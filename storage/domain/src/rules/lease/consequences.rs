@@ -83,8 +83,9 @@ fn assume_renewals(state: &State) -> impl Iterator<Item = LeaseEvent> {
         let lease = Lease { expires_at: lease.max_expires_at, ..lease.clone() };
         LeaseEvent::Changed(id, Box::new(lease))
     });
-    renewed.chain(leases.tokens().filter_map(move |(id, _)| {
-        token::extend(state, id, leases.of_token(id).map(|(_, lease)| lease.max_expires_at).max()?)
+    renewed.chain(leases.tokens().filter_map(move |(id, token)| {
+        let needed = leases.of_token(id).map(|(_, lease)| lease.max_expires_at).max()?;
+        token::extend(state, id, token.max_expires_at.map_or(needed, |latest| latest.min(needed)))
     }))
 }
 

@@ -83,22 +83,16 @@ fn decide(
 ) -> Result<Vec<LeaseEvent>, Rejection> {
     match (command, actor) {
         (LeaseCommand::Create { id, variable, cluster, token, key_check }, Some(holder)) => {
-            let new = NewLease { id: *id, variable, cluster, token: *token, key_check: *key_check };
-            Ok(vec![create(state, holder, now, &new, None)?])
+            let lease = new_lease(state, holder, now, (*id, variable), cluster, *key_check)?;
+            Ok(vec![changed(*id, Lease { token: *token, ..lease })])
         }
         (
-            LeaseCommand::CreateForToken { id, variable, cluster, token, key_check, latest_expiry },
+            LeaseCommand::CreateForToken { id, variable, cluster, token, key_check },
             Some(holder),
         ) => {
-            let stored = token::store(state, holder.role, token.0, &token.1)?;
-            let new = NewLease {
-                id: *id,
-                variable,
-                cluster,
-                token: Some(token.0),
-                key_check: *key_check,
-            };
-            Ok(vec![create(state, holder, now, &new, *latest_expiry)?, stored])
+            let stored = token::store(state, holder.role, now, token.0, &token.1)?;
+            let lease = new_lease(state, holder, now, (*id, variable), cluster, *key_check)?;
+            Ok(vec![changed(*id, Lease { token: Some(token.0), ..lease }), stored])
         }
         (LeaseCommand::Renew { id, increment }, Some(holder)) => {
             Ok(vec![renew(state, holder, now, *id, *increment).ok_or(Rejection::LeaseNotFound)?])
@@ -128,41 +122,32 @@ fn decide(
     }
 }
 
-struct NewLease<'a> {
-    id: LeaseId,
-    variable: &'a ResourceId,
-    cluster: &'a str,
-    token: Option<TokenId>,
-    key_check: [u8; 8],
-}
-
-fn create(
+fn new_lease(
     state: &State,
     holder: Subject<'_>,
     now: Timestamp,
-    &NewLease { id, variable, cluster, token, key_check }: &NewLease<'_>,
-    latest_expiry: Option<Timestamp>,
-) -> Result<LeaseEvent, Rejection> {
+    (id, variable): (LeaseId, &ResourceId),
+    cluster: &str,
+    key_check: [u8; 8],
+) -> Result<Lease, Rejection> {
     let terms = admit(state, holder, id, variable)?;
     let issuer = IssuerKey { account: variable.account().clone(), issuer: terms.issuer };
-    let after = |ttl| latest_expiry.into_iter().fold(now.after(ttl), Timestamp::min);
-    let max_expires_at = after(terms.max_ttl);
-    let lease = Lease {
+    let max_expires_at = now.after(terms.max_ttl);
+    Ok(Lease {
         variable: variable.clone(),
         username: UserName { mark: &UserName::mark(cluster, &issuer), max_expires_at }.to_text(id),
         issuer: issuer.issuer,
         database_role: terms.role,
         holder: holder.role.clone(),
         groups: holder.groups.to_vec(),
-        token,
+        token: None,
         key_check,
         issued_at: now,
         renewed_at: None,
-        expires_at: after(terms.ttl),
+        expires_at: now.after(terms.ttl),
         max_expires_at,
         state: LeaseState::Creating,
-    };
-    Ok(changed(id, lease))
+    })
 }
 
 /// The terms of a new lease, if the holder may have one.

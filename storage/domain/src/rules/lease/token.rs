@@ -22,15 +22,15 @@ pub(super) fn has_expired(state: &State, lease: &Lease, now: Timestamp) -> bool 
 pub(super) fn store(
     state: &State,
     holder: &RoleId,
+    now: Timestamp,
     id: TokenId,
     token: &LeaseToken,
 ) -> Result<LeaseEvent, Rejection> {
-    if token.parents.iter().chain([&id]).any(|one| is_revoked(state, holder, *one)) {
+    let expires_at = state.leases().token_extension(id).unwrap_or_default().max(token.expires_at);
+    let mut lineage = token.parents.iter().chain([&id]);
+    if expires_at <= now || lineage.any(|one| is_revoked(state, holder, *one)) {
         return Err(Rejection::Unauthenticated);
     }
-    let leases = state.leases();
-    let known = [leases.token(id).map(|stored| stored.expires_at), leases.token_extension(id)];
-    let expires_at = known.into_iter().flatten().fold(token.expires_at, Timestamp::max);
     Ok(LeaseEvent::TokenStored(id, LeaseToken { expires_at, ..token.clone() }))
 }
 
@@ -42,15 +42,19 @@ pub(super) fn extend(state: &State, id: TokenId, until: Timestamp) -> Option<Lea
 
 /// Removes the tokens that these events leave without a live lease.
 pub(super) fn remove_unused(state: &State, events: &[LeaseEvent]) -> Vec<LeaseEvent> {
-    let removed = events.iter().filter_map(|event| {
-        let LeaseEvent::Removed(id) = event else { return None };
-        Some(*id)
+    let ended = events.iter().filter_map(|event| match event {
+        LeaseEvent::Changed(id, lease) => (!lease.is_live()).then_some(*id),
+        LeaseEvent::Removed(id) => Some(*id),
+        LeaseEvent::TokenExtended(..)
+        | LeaseEvent::TokenExpired(_)
+        | LeaseEvent::TokenCounted(..)
+        | LeaseEvent::TokenStored(..)
+        | LeaseEvent::TokenRemoved(_) => None,
     });
-    let (leases, removed) = (state.leases(), removed.collect::<BTreeSet<LeaseId>>());
-    let tokens: BTreeSet<_> = removed.iter().filter_map(|id| leases.get(*id)?.token).collect();
+    let (leases, ended) = (state.leases(), ended.collect::<BTreeSet<LeaseId>>());
+    let tokens: BTreeSet<_> = ended.iter().filter_map(|id| leases.get(*id)?.token).collect();
     let is_unused = |token: &TokenId| {
-        leases.token(*token).is_some()
-            && leases.of_token(*token).all(|(id, _)| removed.contains(&id))
+        leases.token(*token).is_some() && leases.of_token(*token).all(|(id, _)| ended.contains(&id))
     };
     tokens.into_iter().filter(is_unused).map(LeaseEvent::TokenRemoved).collect()
 }
