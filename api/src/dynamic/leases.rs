@@ -124,6 +124,8 @@ pub(crate) async fn renew(
     // A client that has logged in again no longer renews the lease's token, and must learn when the lease will end.
     let token_expiry = state.leases().token_expiry(lease).filter(|_| lease.token != own_token);
     if let Some(expires_at) = token_expiry.filter(|at| *at < lease.expires_at) {
+        // Clients take a TTL of 0 to mean no expiry.
+        let expires_at = expires_at.max(now.after(Duration::from_secs(1)));
         let renewed = describe(state, id, &Lease { expires_at, ..lease.clone() }, now);
         call.warn(format!(
             "the lease ends in {}s unless the token that requested it is renewed; if you no longer use that token, \

@@ -152,8 +152,10 @@ async fn lease_outlives_a_rotated_api_key_until_its_token_would_have_expired() {
     let login = json!({"role_id": "host/web", "secret_id": key.text()});
     let token = client_token(&fixture.post("", "approle/login", login).await);
     assert_eq!(fixture.renew_lease(&token, lease).await, Some(500));
+    fixture.0.clock.advance(Duration::from_millis(499_001));
+    assert_eq!(fixture.renew_lease(&token, lease).await, Some(1));
     assert_eq!(fixture.active([lease]), [true]);
-    fixture.wait(500);
+    fixture.wait(1);
     assert_eq!(fixture.active([lease]), [false]);
 }
 
@@ -183,6 +185,19 @@ async fn restore_assumes_lost_renewals_only_up_to_the_maximum_of_the_token() {
     assert_eq!((fixture.ttl(&token).await, fixture.active(leases)), (None, [true, false]));
     fixture.wait(1);
     assert_eq!(fixture.active(leases), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_ignores_a_maximum_that_the_token_has_passed() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.annotate("vault/token-max-ttl: 600").await, 201);
+    let token = fixture.log_in().await;
+    let lease = fixture.lease(&token).await;
+    assert_eq!(fixture.annotate("vault/token-max-ttl: 9000").await, 201);
+    assert_eq!(fixture.renew_after(100, &token).await, Some(600));
+    fixture.0.refound(7);
+    fixture.wait(1000);
+    assert_eq!(fixture.active([lease]), [true]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

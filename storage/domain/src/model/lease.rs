@@ -52,7 +52,7 @@ pub struct LeaseToken {
     pub parents: Vec<TokenId>,
     /// When it expires unless it is extended.
     pub expires_at: Timestamp,
-    /// The time that no extension takes it beyond, if it had one when it last requested a lease.
+    /// The time that no extension takes it beyond, if one is known.
     pub max_expires_at: Option<Timestamp>,
 }
 

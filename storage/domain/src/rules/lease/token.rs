@@ -37,7 +37,12 @@ pub(super) fn store(
 /// `None` if the token is not stored, or does not expire earlier.
 pub(super) fn extend(state: &State, id: TokenId, until: Timestamp) -> Option<LeaseEvent> {
     let token = state.leases().token(id).filter(|token| token.expires_at < until)?;
-    Some(LeaseEvent::TokenStored(id, LeaseToken { expires_at: until, ..token.clone() }))
+    // An extension beyond the maximum shows that the role's maximum was raised, to an unknown value.
+    let max_expires_at = token.max_expires_at.filter(|latest| until <= *latest);
+    Some(LeaseEvent::TokenStored(
+        id,
+        LeaseToken { expires_at: until, max_expires_at, ..token.clone() },
+    ))
 }
 
 /// Removes the tokens that these events leave without a live lease.
