@@ -683,7 +683,7 @@ variants! {
         },
         /// Records that the cluster's collector has received the audit chain up to this record.
         57: MarkAuditDelivered(last: u64) => {
-            level: AUDIT_COLLECTOR, journal: None, ends_logins: false, stores_reply: false,
+            level: AUDIT_COLLECTOR, journal: None, ends_logins: false, stores_reply: true,
             site_lease: true, staging: false, reauthentication: Always,
         },
         /// Changes the webhook of a group, or records an attempt to send one of its messages.
