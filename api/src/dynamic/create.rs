@@ -100,7 +100,8 @@ fn create_command(
         let parents = caller.parents.iter().flatten().map(|one| TokenId(one.value)).collect();
         let (expires_at, max_expires_at) =
             (time(caller.expires_at), lifetime.latest_expiry(caller).map(time));
-        let token = (token, LeaseToken { parents, expires_at, max_expires_at });
+        let login = caller.login(state);
+        let token = (token, LeaseToken { parents, expires_at, max_expires_at, login });
         Ok(LeaseCommand::CreateForToken { id, variable, cluster, token, key_check })
     })
 }

@@ -12,6 +12,7 @@ import replica_cases
 import rotation_cases
 from lease_cases import refusal, roles_are_refused
 from lease_cluster import (
+    ACCOUNT,
     PATIENCE_S,
     Case,
     Cluster,
@@ -148,6 +149,11 @@ def lease_ends_when_its_token_is_revoked_or_expires(cluster, database):
     assert of_parent.is_open()
     patiently(parent.auth.token.revoke_self)
     until("the connection of the revoked parent is closed", lambda: not of_parent.is_open())
+
+    rotated = Issuer(cluster, database, "rotated-key")
+    of_old_key = database.connect(*rotated.take()[1])
+    cluster.request("PUT", f"/authn/{ACCOUNT}/api_key?role=host:{rotated.name}")
+    until("the connection of the replaced API key is closed", lambda: not of_old_key.is_open())
 
 
 def lease_ends_with_the_holders_privileges(cluster, database):

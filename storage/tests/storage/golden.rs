@@ -24,7 +24,7 @@ use conclave_domain::model::kv::{
     KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash, KvTrashedValue, KvVersion,
 };
 use conclave_domain::model::lease::{
-    Lease, LeaseId, LeaseState, LeaseToken, RevocationReason, TokenId,
+    Lease, LeaseId, LeaseState, LeaseToken, LoginMethod, RevocationReason, TokenId, TokenLogin,
 };
 use conclave_domain::model::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
@@ -441,6 +441,11 @@ fn lease_token_row() -> (Row, RowKey) {
         parents: vec![TokenId([3; 16])],
         expires_at: Timestamp(8),
         max_expires_at: Some(Timestamp(9)),
+        login: TokenLogin {
+            method: LoginMethod::SecretId(Accessor([4; 16])),
+            has_second_factor: false,
+            basis: [5; 8],
+        },
     };
     (Row::LeaseToken(TokenId([2; 16]), token), RowKey::LeaseToken(TokenId([2; 16])))
 }

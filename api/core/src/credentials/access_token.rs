@@ -27,7 +27,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::{ParsedPublicKey, RSA_PKCS1_SHA256};
 use conclave_domain::access::rbac::Subject;
-use conclave_domain::model::lease::TokenId;
+use conclave_domain::model::lease::{LoginMethod, TokenId, TokenLogin};
 use conclave_domain::model::pki::acme::records::SpentId;
 use conclave_domain::model::records::Credential;
 use conclave_domain::model::secret_id::{Accessor, SecretIdKey};
@@ -177,6 +177,19 @@ impl VerifiedToken {
     /// live forever.
     pub fn lease_token(&self, now: Timestamp) -> Option<TokenId> {
         self.extension_id().filter(|_| now.seconds() < self.signed_expires_at)
+    }
+
+    /// Its login, for the leases that end with it. The token must be valid in this state.
+    pub fn login(&self, state: &State) -> TokenLogin {
+        let method = match (self.secret_id, &self.source) {
+            (Some(accessor), _) => LoginMethod::SecretId(accessor),
+            (None, Some(LoginSource::Authenticator { webservice, .. })) => {
+                LoginMethod::Authenticator(Box::new(webservice.clone()))
+            }
+            (None, Some(LoginSource::Password(_))) => LoginMethod::Password,
+            (None, Some(LoginSource::Key) | None) => LoginMethod::ApiKey,
+        };
+        TokenLogin::new(state, &self.role, method, self.has_second_factor)
     }
 
     /// When it expires in a state that has extended it, in seconds.

@@ -2,27 +2,37 @@
 
 use std::time::Duration;
 
+use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_domain::model::cluster::ClusterCommand;
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::effect::Row;
+use conclave_domain::model::keys::KeyCommand;
 use conclave_domain::model::lease::{LeaseCommand, LeaseId, Step, TokenId};
 use conclave_domain::model::pki::acme::command::AcmeCommand;
 use conclave_domain::model::pki::acme::records::SpentId;
 use conclave_domain::model::pki::command::CaCommand;
-use conclave_domain::rules::lease::EXTENSIONS_PER_ROLE_MAX;
+use conclave_domain::rules::lease::{EXTENSIONS_PER_ROLE_MAX, is_entitled};
+use conclave_domain::rules::vault_upgrade::RENEWAL_NEEDS_LEASE;
 use conclave_domain::types::digest::hex;
+use conclave_domain::types::id::AccountName;
 use conclave_domain::types::time::Clock;
 use http::Method;
 use serde_json::json;
 
 use super::fixture::{Fixture, client_token};
+use crate::harness::basic_header;
 
 impl Fixture {
-    /// Which of the leases are still valid once the leader has ended those of expired tokens.
+    /// Which of the leases are still valid once the leader has ended those of expired and revoked tokens.
     fn active<const N: usize>(&self, ids: [LeaseId; N]) -> [bool; N] {
         let now = self.0.clock.now();
         let steps = self.0.state.read(|view| {
-            view.state.leases().of_expired_tokens(now).map(|(id, _)| (id, Step::Expire)).collect()
+            let leases = view.state.leases();
+            let revoked =
+                leases.all().filter(|(_, one)| one.is_live() && !is_entitled(view.state, one));
+            let expired = leases.of_expired_tokens(now).map(|(id, _)| (id, Step::Expire));
+            expired.chain(revoked.map(|(id, _)| (id, Step::Withdraw))).collect()
         });
         self.0.propose(Actor::Node, self.lease_command(LeaseCommand::Advance(steps)));
         self.0.state.read(|view| ids.map(|id| view.state.leases().get(id).unwrap().is_valid(now)))
@@ -143,19 +153,113 @@ async fn token_with_a_lease_is_extended_although_its_role_is_at_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lease_outlives_a_rotated_api_key_until_its_token_would_have_expired() {
-    let fixture = Fixture::new().await;
-    let lease = fixture.lease(&fixture.log_in().await).await;
-    let rotate = "/authn/demo/api_key?role=host:web";
-    let key = fixture.0.send_as("demo/admin", &Method::PUT, rotate, "").await;
-    fixture.wait(100);
-    let login = json!({"role_id": "host/web", "secret_id": key.text()});
-    let token = client_token(&fixture.post("", "approle/login", login).await);
-    assert_eq!(fixture.renew_lease(&token, lease).await, Some(500));
-    fixture.0.clock.advance(Duration::from_millis(499_001));
-    assert_eq!(fixture.renew_lease(&token, lease).await, Some(1));
-    assert_eq!(fixture.active([lease]), [true]);
-    fixture.wait(1);
+async fn lease_ends_exactly_if_an_administrator_revokes_its_token() {
+    for (change, expected) in [
+        ("annotation", [true, true, true, true]),
+        ("secret ID", [true, false, true, true]),
+        ("authenticator", [true, true, false, false]),
+        ("privilege", [true, true, false, false]),
+        ("API key", [false; 4]),
+        ("signing key", [false; 4]),
+    ] {
+        let fixture = Fixture::with_jwt_service().await;
+        let server = &fixture.0;
+        let (secret_ids, secret_id) = ("/secret-ids/demo/host/web", "a-registered-secret-id");
+        let body = json!({"secret_ids": [secret_id]}).to_string();
+        let created = server.send_as("demo/admin", &Method::POST, secret_ids, body).await.json();
+        let login = json!({"role_id": "host/web", "secret_id": secret_id});
+        let by_jwt = fixture.log_in_with_jwt().await;
+        let tokens = [
+            fixture.log_in().await,
+            client_token(&fixture.post("", "approle/login", login).await),
+            fixture.child(&by_jwt, json!({})).await,
+            by_jwt,
+        ];
+        let mut leases = [LeaseId([0; 16]); 4];
+        for (lease, token) in leases.iter_mut().zip(&tokens) {
+            *lease = fixture.lease(token).await;
+        }
+        let seen = || {
+            server.state.read(|view| {
+                let account = view.state.account(&AccountName::new("demo").unwrap()).unwrap();
+                (account.revision, view.state.login_changes())
+            })
+        };
+        let before = seen();
+        match change {
+            "annotation" => assert_eq!(fixture.annotate("team: shop").await, 201),
+            "secret ID" => {
+                let uri =
+                    format!("{secret_ids}?accessor={}", created[0]["accessor"].as_str().unwrap());
+                assert!(
+                    server
+                        .send_as("demo/admin", &Method::DELETE, &uri, "")
+                        .await
+                        .status
+                        .is_success()
+                );
+            }
+            "authenticator" => {
+                fixture.set_enabled(false).await;
+                fixture.set_enabled(true).await;
+            }
+            "privilege" => fixture.change_privilege("deny").await,
+            "API key" => {
+                let uri = "/authn/demo/api_key?role=host:web";
+                assert_eq!(server.send_as("demo/admin", &Method::PUT, uri, "").await.status, 200);
+            }
+            _ => {
+                let account = AccountName::new("demo").unwrap();
+                let key = new_signing_key(&server.cipher.load_full().unwrap(), &account).unwrap();
+                let rotation = KeyCommand::RotateSigningKeys(vec![(account, key)]);
+                server.propose(Actor::Node, Command::Keys(rotation));
+            }
+        }
+        assert_ne!(seen(), before, "the leader would not notice the {change}");
+        assert_eq!(fixture.active(leases), expected, "{change}");
+        for (token, is_valid) in tokens.iter().zip(expected) {
+            assert_eq!(fixture.ttl(token).await.is_some(), is_valid, "{change}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_of_a_user_ends_with_the_password_or_once_a_second_factor_is_required() {
+    for is_password_changed in [true, false] {
+        let fixture = Fixture::new().await;
+        let permit = "- !permit {role: !user alice, privilege: execute, resource: !variable data/dynamic/db/rw}";
+        assert_eq!(fixture.update_policy(permit.into()).await, 201);
+        let basic = basic_header("alice", &fixture.0.api_key("demo/alice"));
+        let set_password = async |password: &'static str| {
+            let headers = [("authorization", &*basic)];
+            let reply =
+                fixture.0.send(&Method::PUT, "/authn/demo/password", &headers, password).await;
+            assert_eq!(reply.status, 204);
+        };
+        set_password("Correct-Horse-99-Battery").await;
+        let login = json!({"password": "Correct-Horse-99-Battery"});
+        let token = client_token(&fixture.post("", "userpass/login/alice", login).await);
+        let lease = fixture.lease(&token).await;
+        assert_eq!(fixture.active([lease]), [true]);
+        if is_password_changed {
+            set_password("Another-Horse-77-Battery").await;
+        } else {
+            let required = "- !group conjur/mfa/required\n- !grant {role: !group conjur/mfa/required, member: !user alice}";
+            assert_eq!(fixture.update_policy(required.into()).await, 201);
+        }
+        assert_eq!(fixture.active([lease]), [false], "{is_password_changed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn once_the_setting_of_an_upgrade_is_removed_revoking_a_token_ends_its_earlier_leases() {
+    let fixture = Fixture::upgraded().await;
+    let token = fixture.log_in().await;
+    let lease = fixture.lease(&token).await;
+    let changes = [(RENEWAL_NEEDS_LEASE.to_owned(), None)].into();
+    let removal = ClusterCommand::ChangeSettings { changes, by: None };
+    fixture.0.propose(Actor::Node, Command::Cluster(removal));
+    fixture.revoke(&token).await;
     assert_eq!(fixture.active([lease]), [false]);
 }
 

@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_domain::model::command::{Actor, Command, Envelope, codec};
-use conclave_domain::model::lease::{LeaseCommand, LeaseId, LeaseToken, Step, TokenId};
+use conclave_domain::model::lease::{
+    LeaseCommand, LeaseId, LeaseToken, LoginMethod, Step, TokenId, TokenLogin,
+};
 use conclave_domain::model::records::IssuerKey;
 use conclave_domain::rules::lease::{BATCH_MAX, UserName};
 use conclave_domain::types::digest::sha256;
 use conclave_domain::types::id::{AccountName, Id, IdError, ResourceKind};
 use conclave_domain::types::time::{Clock, Timestamp};
-use conclave_storage::{Datadir, FailPoints, LogRecord, LogStore, StorageError};
+use conclave_storage::{Datadir, FailPoints, LogRecord, LogStore, StateStore, StorageError};
 
 use crate::benchmarks::fixture::envelope;
 use crate::error::BenchError;
@@ -62,12 +64,16 @@ impl Preload {
     }
 
     pub(super) fn append_to_log(&self, data: &Path) -> Result<(), StorageError> {
-        let (log, _) = LogStore::open(&Datadir::open(data, FailPoints::new())?)?;
+        let datadir = Datadir::open(data, FailPoints::new())?;
+        let login = StateStore::open(&datadir)?
+            .read(|view| TokenLogin::new(view.state, &self.holder, LoginMethod::ApiKey, false));
+        let (log, _) = LogStore::open(&datadir)?;
         for ids in self.ids.chunks(BATCH_MAX) {
             let activate =
                 LeaseCommand::Advance(ids.iter().map(|id| (*id, Step::Activate)).collect());
-            let creations =
-                ids.iter().map(|id| (Actor::Role(self.holder.clone()), self.create(*id)));
+            let creations = ids
+                .iter()
+                .map(|id| (Actor::Role(self.holder.clone()), self.create(*id, login.clone())));
             for (actor, command) in creations.chain([(Actor::Node, activate)]) {
                 let (index, log_id) = log.last().unwrap_or_default();
                 let body = Command::Lease { now: self.now, command };
@@ -82,10 +88,10 @@ impl Preload {
         log.close()
     }
 
-    fn create(&self, id: LeaseId) -> LeaseCommand {
+    fn create(&self, id: LeaseId, login: TokenLogin) -> LeaseCommand {
         let expires_at = self.now.after(MAX_TTL);
         let token =
-            LeaseToken { parents: Vec::new(), expires_at, max_expires_at: Some(expires_at) };
+            LeaseToken { parents: Vec::new(), expires_at, max_expires_at: Some(expires_at), login };
         LeaseCommand::CreateForToken {
             id,
             variable: self.variable.clone(),

@@ -32,7 +32,7 @@ pub enum Kind {
     AssignedAcmeAccount,
     /// The join token and certificate of a new node. Its role is the one that requested it, if any.
     Seed,
-    /// A temporary database user.
+    /// A temporary database user. If a Vault token has requested it, it also ends with that token.
     Lease,
     /// A certificate that was issued to a role.
     Certificate,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::issuer::DYNAMIC_PREFIX;
 use crate::model::records::IssuerKey;
+use crate::model::secret_id::Accessor;
 use crate::types::id::{ResourceId, RoleId};
 use crate::types::time::Timestamp;
 
@@ -54,6 +55,32 @@ pub struct LeaseToken {
     pub expires_at: Timestamp,
     /// The time that no extension takes it beyond, if one is known.
     pub max_expires_at: Option<Timestamp>,
+    /// The login that returned it, or its first ancestor.
+    pub login: TokenLogin,
+}
+
+/// What the validity of a token depends on, apart from its expiry and its own revocation.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenLogin {
+    /// What the role logged in with.
+    pub method: LoginMethod,
+    /// Whether the login had a second factor.
+    pub has_second_factor: bool,
+    /// A digest of the records whose change revokes the token, from a state in which it was valid.
+    pub basis: [u8; 8],
+}
+
+/// What a role has logged in with.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum LoginMethod {
+    /// Its API key.
+    ApiKey,
+    /// A password that Conclave stores.
+    Password,
+    /// One of its secret IDs.
+    SecretId(Accessor),
+    /// The authenticator with this webservice.
+    Authenticator(Box<ResourceId>),
 }
 
 /// A database user that exists for a limited time.
@@ -167,7 +194,7 @@ pub enum RevocationReason {
     Unauthorized,
     /// Its [`LeaseToken`] expired.
     TokenExpired,
-    /// Its [`LeaseToken`], or a parent of that token, was revoked.
+    /// Its [`LeaseToken`], a parent of that token, or their [`TokenLogin`] was revoked.
     TokenRevoked,
 }
 

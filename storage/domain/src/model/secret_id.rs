@@ -23,7 +23,7 @@ pub const SECRET_ID_CHARS_MIN: usize = 16;
 pub const SECRET_ID_CHARS_MAX: usize = 256;
 
 /// Names a secret ID without revealing it. It is random, so registering a revoked value again revives no token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Accessor(pub [u8; 16]);
 
 impl Accessor {

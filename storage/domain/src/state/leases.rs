@@ -118,24 +118,24 @@ impl Leases {
         self.tokens.get(&id)
     }
 
+    /// The token that a lease ends with.
+    pub fn token_of(&self, lease: &Lease) -> Option<&LeaseToken> {
+        self.token(lease.token?)
+    }
+
     /// When the token expires that a lease ends with.
     pub fn token_expiry(&self, lease: &Lease) -> Option<Timestamp> {
-        Some(self.token(lease.token?)?.expires_at)
+        Some(self.token_of(lease)?.expires_at)
     }
 
     pub(crate) fn tokens(&self) -> impl Iterator<Item = (TokenId, &LeaseToken)> {
         self.tokens.iter().map(|(id, token)| (*id, token))
     }
 
-    /// The leases that end with a token or with one of its descendants.
-    pub(crate) fn of_token_tree(&self, root: TokenId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+    /// The stored tokens that descend from a token.
+    pub(crate) fn descendants(&self, root: TokenId) -> impl Iterator<Item = TokenId> {
         let range = (root, TokenId(FIRST.0))..=(root, TokenId(LAST.0));
-        let descendants = self.tokens_by_parent.range(range).map(|(_, id)| *id);
-        self.token(root)
-            .map(|_| root)
-            .into_iter()
-            .chain(descendants)
-            .flat_map(|id| self.of_token(id))
+        self.tokens_by_parent.range(range).map(|(_, id)| *id)
     }
 
     /// The leases that are not ending yet, although the token that they end with has expired.

@@ -17,6 +17,12 @@ impl State {
         of(webservice).unwrap_or(0).wrapping_add(of(role).unwrap_or(0))
     }
 
+    /// A number that changes with each write that can revoke a login without changing the revision of its account. It
+    /// is not replicated, so no decision may depend on it.
+    pub const fn login_changes(&self) -> u64 {
+        self.login_changes
+    }
+
     /// When the logins of a subject at an authenticator were last revoked, as by the loss of `authenticate`.
     pub fn login_revocation(&self, key: &LoginKey) -> Option<i64> {
         self.note_facet(Facet::Settings, &key.subject);
@@ -39,6 +45,7 @@ impl State {
     pub(super) fn put_login_revocation(&mut self, key: &LoginKey, stamp: i64) {
         let services = self.login_revocations.get_or_default(key.subject.clone());
         services.insert(key.webservice.clone(), stamp);
+        self.login_changes += 1;
     }
 
     pub(super) fn delete_login_revocation(&mut self, key: &LoginKey) {

@@ -128,6 +128,8 @@ pub struct State {
     access_requests: Arc<AccessRequests>,
     /// By subject and webservice.
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
+    /// See [`Self::login_changes`].
+    login_changes: u64,
     /// See [`Self::recording`].
     reads: Option<Arc<Mutex<ReadSet>>>,
 }

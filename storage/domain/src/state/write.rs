@@ -102,7 +102,10 @@ impl State {
             RowKey::TemporaryMembership(key) => self.set_temporary_membership(key, None),
             RowKey::ServiceCa(key) => self.service_cas.delete(key),
             RowKey::Lease(id) => self.leases.delete(*id),
-            RowKey::SecretId(key) => self.secret_ids.delete(key),
+            RowKey::SecretId(key) => {
+                self.login_changes += 1;
+                self.secret_ids.delete(key);
+            }
             RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
@@ -138,6 +141,7 @@ impl State {
     }
 
     fn delete_account(&mut self, name: &AccountName) {
+        self.login_changes += 1;
         if let Some(before) = self.accounts.remove(name) {
             self.accounts_by_key_id.remove(&before.signing_key.id.as_str().into());
         }
@@ -453,6 +457,7 @@ impl State {
     }
 
     fn delete_credential(&mut self, role: &RoleId) {
+        self.login_changes += 1;
         let Some(handle) = self.slots.find(role) else { return };
         let side = self.slots[handle].role_data.as_mut();
         if side.and_then(|side| side.credential.take()).is_some() {

@@ -6,8 +6,8 @@ use conclave_domain::model::kv::{
     FolderWrite, KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction,
 };
 use conclave_domain::model::lease::{
-    Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, LeaseToken, RevocationReason,
-    Step, TokenId,
+    Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, LeaseToken, LoginMethod,
+    RevocationReason, Step, TokenId, TokenLogin,
 };
 use conclave_domain::model::records::{Fingerprint, NewValue, RotatedValue, Sealed, Version};
 use conclave_domain::types::time::Timestamp;
@@ -81,6 +81,11 @@ fn lease_token() -> LeaseToken {
         parents: vec![TokenId([4; 16])],
         expires_at: Timestamp(9),
         max_expires_at: Some(Timestamp(10)),
+        login: TokenLogin {
+            method: LoginMethod::Authenticator(Box::new(id("webservice:x"))),
+            has_second_factor: true,
+            basis: [5; 8],
+        },
     }
 }
 

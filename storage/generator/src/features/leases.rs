@@ -3,7 +3,8 @@
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::SECRET_DELIVERY;
 use conclave_domain::model::lease::{
-    Failure, Lease, LeaseCommand, LeaseId, LeaseToken, Phase, Step, TokenId,
+    Failure, Lease, LeaseCommand, LeaseId, LeaseToken, LoginMethod, Phase, Step, TokenId,
+    TokenLogin,
 };
 use conclave_domain::model::pki::acme::command::AcmeCommand;
 use conclave_domain::model::pki::acme::records::SpentId;
@@ -27,6 +28,7 @@ pub(super) const WORKLOAD: Workload = Workload {
         (2, &[create, activate, extend_token, revoke_token, extend_token]),
         (2, &[create_for_token, activate, extend_token, renew, revoke_token]),
         (1, &[create_for_token, activate, advance]),
+        (1, &[create_for_token, activate, rotate_key, withdraw]),
         (1, &[extend_token, rotate_key]),
         (3, &[create, remove_entitlement, withdraw, undo_last]),
     ],
@@ -100,14 +102,13 @@ fn create_for_token(cx: &Context<'_>) -> Option<Proposal> {
     let (token, parents) =
         if is_child { (TokenId(cx.bytes()), vec![recurring]) } else { (recurring, Vec::new()) };
     let expires_at = cx.expiry();
+    let max_expires_at = is_child.then_some(expires_at);
+    let login = TokenLogin::new(cx.state, &cx.id(holder(cx)), LoginMethod::ApiKey, false);
     let command = LeaseCommand::CreateForToken {
         id: LeaseId(cx.bytes()),
         variable: cx.id("variable:data/dynamic/db"),
         cluster: "cluster".into(),
-        token: (
-            token,
-            LeaseToken { parents, expires_at, max_expires_at: is_child.then_some(expires_at) },
-        ),
+        token: (token, LeaseToken { parents, expires_at, max_expires_at, login }),
         key_check: [0; 8],
     };
     cx.by(holder(cx), timed(cx, command))

@@ -127,6 +127,9 @@ fn print_derived_credentials(is_host: bool) {
     };
     output::print_note(format_args!("Revoked with the old key: {}.", names(true)));
     output::print_note(format_args!("Not revoked: {}.", names(false)));
+    output::print_note(format_args!(
+        "Database leases that end with their Vault token are revoked with that token."
+    ));
 }
 
 /// The login of the role itself. A name in a directory can differ from it.

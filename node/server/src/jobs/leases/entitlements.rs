@@ -26,8 +26,8 @@ pub(in crate::jobs) struct Entitlements {
     node: Arc<RunningNode>,
     /// The time of the last round; `None` before the first.
     last_round: Option<Timestamp>,
-    /// The revisions of the accounts and the time of the last theft, at the last check.
-    checked: Option<(Vec<Revision>, Option<Timestamp>)>,
+    /// The revisions of the accounts, the changes of logins and the time of the last theft, at the last check.
+    checked: Option<(Vec<Revision>, u64, Option<Timestamp>)>,
     /// The uptime of the next check, even if these have not changed.
     recheck_at: Duration,
     postdated: Postdated,
@@ -67,7 +67,8 @@ impl Job for Entitlements {
         let expired = state.leases().of_expired_tokens(now).map(|(id, _)| (id, Step::Expire));
         log.commit(&expired.collect::<Vec<_>>()).await;
         let revisions = state.accounts().map(|(_, account)| account.revision).collect();
-        let inputs = Some((revisions, state.compromise().map(|compromise| compromise.at)));
+        let theft = state.compromise().map(|compromise| compromise.at);
+        let inputs = Some((revisions, state.login_changes(), theft));
         if state.leases().is_empty() || inputs == self.checked && uptime < self.recheck_at {
             return Ok(Next::Idle);
         }
@@ -91,6 +92,7 @@ fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {
             &lease.issuer,
             &lease.database_role,
             is_exposed(state, lease),
+            state.leases().token_of(lease).map(|token| &token.login),
         );
         !*verdicts.entry(grounds).or_insert_with(|| is_entitled(state, lease))
     })

@@ -10,6 +10,7 @@ use crate::model::issuer::issuer_variable;
 use crate::model::lease::{Lease, LeaseEvent, LeaseState, RevocationReason, TokenId};
 use crate::model::outcome::Rejection;
 use crate::model::pki::acme::records::SpentId;
+use crate::rules::vault_upgrade::{RENEWAL_NEEDS_LEASE, is_preserved};
 use crate::state::State;
 use crate::types::id::RoleId;
 use crate::types::time::Timestamp;
@@ -96,8 +97,12 @@ fn revoked_token(effect: &Effect) -> Option<&SpentId> {
 }
 
 fn end_with_token(state: &State, token: &SpentId, at: Timestamp) -> Vec<LeaseEvent> {
-    let leases = state.leases().of_token_tree(TokenId(token.value));
-    leases
+    let (leases, root) = (state.leases(), TokenId(token.value));
+    // The leases from before the setting was removed have no stored token.
+    let ends_own = leases.token(root).is_some() || !is_preserved(state, RENEWAL_NEEDS_LEASE);
+    let tokens = ends_own.then_some(root).into_iter().chain(leases.descendants(root));
+    tokens
+        .flat_map(|id| leases.of_token(id))
         .filter(|(_, lease)| *lease.holder.account() == token.account)
         .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::TokenRevoked))
         .collect()

@@ -36,6 +36,7 @@ pub fn is_entitled(state: &State, lease: &Lease) -> bool {
         && DatabaseIssuer::of(state, &lease.issuer_key())
             .is_some_and(|issuer| issuer.roles.contains(&lease.database_role))
         && !is_exposed(state, lease)
+        && !token::has_revoked_login(state, lease)
 }
 
 /// Whether a lease is older than the latest recovery from a stolen root key.
@@ -90,7 +91,7 @@ fn decide(
             LeaseCommand::CreateForToken { id, variable, cluster, token, key_check },
             Some(holder),
         ) => {
-            let stored = token::store(state, holder.role, now, token.0, &token.1)?;
+            let stored = token::store(state, holder, now, token.0, &token.1)?;
             let lease = new_lease(state, holder, now, (*id, variable), cluster, *key_check)?;
             Ok(vec![changed(*id, Lease { token: Some(token.0), ..lease }), stored])
         }
@@ -276,6 +277,9 @@ fn advance(state: &State, now: Timestamp, id: LeaseId, step: &Step) -> Option<Le
         }
         (Step::Expire, Phase::Active) if token::has_expired(state, lease, now) => {
             revoke(id, lease, now, RevocationReason::TokenExpired)
+        }
+        (Step::Withdraw, _) if token::has_revoked_login(state, lease) => {
+            revoke(id, lease, now, RevocationReason::TokenRevoked)
         }
         (Step::Withdraw, _) if !is_entitled(state, lease) => {
             revoke(id, lease, now, RevocationReason::Unauthorized)

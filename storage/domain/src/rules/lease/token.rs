@@ -2,12 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::lease::{Lease, LeaseEvent, LeaseId, LeaseToken, TokenId};
+use crate::access::rbac::Subject;
+use crate::model::lease::{
+    Lease, LeaseEvent, LeaseId, LeaseToken, LoginMethod, TokenId, TokenLogin,
+};
 use crate::model::outcome::Rejection;
 use crate::model::pki::acme::records::SpentId;
+use crate::model::secret_id::SecretIdKey;
+use crate::rules::mfa;
 use crate::state::State;
+use crate::types::digest::sha256;
 use crate::types::id::RoleId;
 use crate::types::time::Timestamp;
+
+impl TokenLogin {
+    /// The login of a token that is valid in this state.
+    pub fn new(state: &State, role: &RoleId, method: LoginMethod, has_second_factor: bool) -> Self {
+        Self { basis: basis(state, role, &method), method, has_second_factor }
+    }
+
+    fn is_revoked(&self, state: &State, holder: Subject<'_>) -> bool {
+        self.basis != basis(state, holder.role, &self.method)
+            || !self.has_second_factor && mfa::is_required(state, holder)
+    }
+}
+
+fn basis(state: &State, role: &RoleId, method: &LoginMethod) -> [u8; 8] {
+    let (mut input, credential) = (Vec::with_capacity(256), state.credential(role));
+    input.extend(state.incarnation(role).unwrap_or_default().0.to_be_bytes());
+    input.extend(credential.map_or([0; 32], |stored| stored.api_key_digest.0));
+    input.extend(state.account(role.account()).map_or("", |one| &one.signing_key.id).bytes());
+    match method {
+        LoginMethod::ApiKey => {}
+        LoginMethod::Password => {
+            let hash = credential.and_then(|stored| stored.password_hash.as_deref());
+            input.extend(hash.unwrap_or_default().bytes());
+        }
+        LoginMethod::SecretId(accessor) => {
+            let key = SecretIdKey { host: role.clone(), accessor: *accessor };
+            input.push(state.secret_ids().get(&key).is_some().into());
+        }
+        LoginMethod::Authenticator(webservice) => {
+            let created_at = state.resource(webservice).map_or(0, |found| found.created_at.0);
+            input.extend(created_at.to_be_bytes());
+            input.extend(state.login_epoch(role, webservice).to_be_bytes());
+        }
+    }
+    let digest = sha256(&input);
+    std::array::from_fn(|at| digest[at])
+}
+
+/// Whether a lease ends with a token whose login has been revoked.
+pub(super) fn has_revoked_login(state: &State, lease: &Lease) -> bool {
+    let holder = Subject { role: &lease.holder, groups: &lease.groups };
+    state.leases().token_of(lease).is_some_and(|token| token.login.is_revoked(state, holder))
+}
 
 pub(super) fn is_revoked(state: &State, holder: &RoleId, token: TokenId) -> bool {
     let id = SpentId { account: holder.account().clone(), value: token.0 };
@@ -21,14 +70,17 @@ pub(super) fn has_expired(state: &State, lease: &Lease, now: Timestamp) -> bool 
 /// Stores the token of a new lease. It may have been revoked or extended since the proposer saw it.
 pub(super) fn store(
     state: &State,
-    holder: &RoleId,
+    holder: Subject<'_>,
     now: Timestamp,
     id: TokenId,
     token: &LeaseToken,
 ) -> Result<LeaseEvent, Rejection> {
     let expires_at = state.leases().token_extension(id).unwrap_or_default().max(token.expires_at);
     let mut lineage = token.parents.iter().chain([&id]);
-    if expires_at <= now || lineage.any(|one| is_revoked(state, holder, *one)) {
+    if expires_at <= now
+        || lineage.any(|one| is_revoked(state, holder.role, *one))
+        || token.login.is_revoked(state, holder)
+    {
         return Err(Rejection::Unauthenticated);
     }
     Ok(LeaseEvent::TokenStored(id, LeaseToken { expires_at, ..token.clone() }))
