@@ -100,6 +100,7 @@ fn create_command(
         let parents = caller.parents.iter().flatten().map(|one| TokenId(one.value)).collect();
         let (expires_at, max_expires_at) =
             (time(caller.expires_at), lifetime.latest_expiry(caller).map(time));
+        caller.check_password_is_current(state)?;
         let login = caller.login(state);
         let token = (token, LeaseToken { parents, expires_at, max_expires_at, login });
         Ok(LeaseCommand::CreateForToken { id, variable, cluster, token, key_check })

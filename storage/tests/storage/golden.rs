@@ -443,6 +443,7 @@ fn lease_token_row() -> (Row, RowKey) {
         max_expires_at: Some(Timestamp(9)),
         login: TokenLogin {
             method: LoginMethod::SecretId(Accessor([4; 16])),
+            groups: Box::default(),
             has_second_factor: false,
             basis: [5; 8],
         },

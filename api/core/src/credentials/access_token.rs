@@ -179,7 +179,21 @@ impl VerifiedToken {
         self.extension_id().filter(|_| now.seconds() < self.signed_expires_at)
     }
 
-    /// Its login, for the leases that end with it. The token must be valid in this state.
+    /// Refuses to derive a lease or a child from a token whose password has been replaced. The token itself may remain
+    /// valid until it expires.
+    pub fn check_password_is_current(&self, state: &State) -> Result<(), ApiError> {
+        match &self.source {
+            Some(source @ LoginSource::Password(_))
+                if *source != LoginSource::password(state, &self.role) =>
+            {
+                let reason = "the password has changed since the login";
+                Err(ApiError::credential(ApiError::UNAUTHENTICATED, reason))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Its login, for the leases that end with it. The token and its password must be valid in this state.
     pub fn login(&self, state: &State) -> TokenLogin {
         let method = match (self.secret_id, &self.source) {
             (Some(accessor), _) => LoginMethod::SecretId(accessor),
@@ -189,7 +203,7 @@ impl VerifiedToken {
             (None, Some(LoginSource::Password(_))) => LoginMethod::Password,
             (None, Some(LoginSource::Key) | None) => LoginMethod::ApiKey,
         };
-        TokenLogin::new(state, &self.role, method, self.has_second_factor)
+        TokenLogin::new(state, self.as_subject(), method, self.has_second_factor)
     }
 
     /// When it expires in a state that has extended it, in seconds.

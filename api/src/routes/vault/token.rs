@@ -98,6 +98,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
              the field, or log in as a role with fewer privileges",
         ));
     }
+    call.with_view(|view, caller| caller.check_password_is_current(view.state))?;
     let parent = call.caller()?.clone();
     let parents: Vec<_> = parent.revocation_ids().cloned().collect();
     if parents.len() > PARENTS_MAX {

@@ -247,6 +247,9 @@ async fn lease_of_a_user_ends_with_the_password_or_once_a_second_factor_is_requi
             let required = "- !group conjur/mfa/required\n- !grant {role: !group conjur/mfa/required, member: !user alice}";
             assert_eq!(fixture.update_policy(required.into()).await, 201);
         }
+        let again = fixture.send(&Method::GET, &token, "db/creds/rw", String::new()).await;
+        assert_eq!(again.status, 403, "{is_password_changed}");
+        assert_eq!(fixture.post(&token, "token/create", json!({})).await.status, 403);
         assert_eq!(fixture.active([lease]), [false], "{is_password_changed}");
     }
 }

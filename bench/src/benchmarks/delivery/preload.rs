@@ -65,8 +65,9 @@ impl Preload {
 
     pub(super) fn append_to_log(&self, data: &Path) -> Result<(), StorageError> {
         let datadir = Datadir::open(data, FailPoints::new())?;
-        let login = StateStore::open(&datadir)?
-            .read(|view| TokenLogin::new(view.state, &self.holder, LoginMethod::ApiKey, false));
+        let login = StateStore::open(&datadir)?.read(|view| {
+            TokenLogin::new(view.state, (&self.holder).into(), LoginMethod::ApiKey, false)
+        });
         let (log, _) = LogStore::open(&datadir)?;
         for ids in self.ids.chunks(BATCH_MAX) {
             let activate =

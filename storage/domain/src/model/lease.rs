@@ -64,6 +64,8 @@ pub struct LeaseToken {
 pub struct TokenLogin {
     /// What the role logged in with.
     pub method: LoginMethod,
+    /// The groups in the token. Those of a lease change when another token renews it.
+    pub groups: Box<[RoleId]>,
     /// Whether the login had a second factor.
     pub has_second_factor: bool,
     /// A digest of the records whose change revokes the token, from a state in which it was valid.

@@ -83,6 +83,7 @@ fn lease_token() -> LeaseToken {
         max_expires_at: Some(Timestamp(10)),
         login: TokenLogin {
             method: LoginMethod::Authenticator(Box::new(id("webservice:x"))),
+            groups: [id("group:g")].into(),
             has_second_factor: true,
             basis: [5; 8],
         },

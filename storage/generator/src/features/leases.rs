@@ -103,7 +103,7 @@ fn create_for_token(cx: &Context<'_>) -> Option<Proposal> {
         if is_child { (TokenId(cx.bytes()), vec![recurring]) } else { (recurring, Vec::new()) };
     let expires_at = cx.expiry();
     let max_expires_at = is_child.then_some(expires_at);
-    let login = TokenLogin::new(cx.state, &cx.id(holder(cx)), LoginMethod::ApiKey, false);
+    let login = TokenLogin::new(cx.state, (&cx.id(holder(cx))).into(), LoginMethod::ApiKey, false);
     let command = LeaseCommand::CreateForToken {
         id: LeaseId(cx.bytes()),
         variable: cx.id("variable:data/dynamic/db"),

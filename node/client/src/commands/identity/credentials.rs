@@ -128,7 +128,7 @@ fn print_derived_credentials(is_host: bool) {
     output::print_note(format_args!("Revoked with the old key: {}.", names(true)));
     output::print_note(format_args!("Not revoked: {}.", names(false)));
     output::print_note(format_args!(
-        "Database leases that end with their Vault token are revoked with that token."
+        "Exception: a database lease that ends with its Vault token is revoked too."
     ));
 }
 

@@ -103,10 +103,8 @@ impl LeaseLog {
 fn advance(state: &State, now: Timestamp, steps: &[(LeaseId, Step)]) -> Plan {
     let mut steps = steps.to_vec();
     steps.retain(|(id, step)| lease::step_applies(state, now, *id, step));
-    let records = steps
-        .iter()
-        .filter_map(|(id, step)| records::of_step(*id, state.leases().get(*id)?, step, now))
-        .collect();
+    let records =
+        steps.iter().filter_map(|(id, step)| records::of_step(state, *id, step, now)).collect();
     (steps.len(), LeaseCommand::Advance(steps), records)
 }
 

@@ -4,10 +4,13 @@ use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_domain::model::issuer::issuer_policy;
 use conclave_domain::model::lease::{Failure, Lease, LeaseId, LeaseState, RevocationReason, Step};
 use conclave_domain::model::records::IssuerKey;
+use conclave_domain::rules::lease::has_revoked_login;
+use conclave_domain::state::State;
 use conclave_domain::types::time::Timestamp;
 
 /// `None` for the removal of a failed lease, whose failure is already recorded.
-pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) -> Option<Record> {
+pub(super) fn of_step(state: &State, id: LeaseId, step: &Step, at: Timestamp) -> Option<Record> {
+    let lease = state.leases().get(id)?;
     let user = describe_user(lease);
     let (operation, outcome, message) = match step {
         Step::Activate => ("create-user", Outcome::Success, format!("conclave created {user}")),
@@ -25,12 +28,12 @@ pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) ->
             ("expire", Outcome::Success, revoking(lease, describe_reason(reason)))
         }
         Step::Withdraw => {
-            return Some(of_withdrawal(
-                id,
-                lease,
-                describe_reason(RevocationReason::Unauthorized),
-                at,
-            ));
+            let reason = if has_revoked_login(state, lease) {
+                RevocationReason::TokenRevoked
+            } else {
+                RevocationReason::Unauthorized
+            };
+            return Some(of_withdrawal(id, lease, describe_reason(reason), at));
         }
         Step::Remove => {
             let LeaseState::Revoking { reason, .. } = lease.state else { return None };
@@ -93,7 +96,9 @@ const fn describe_reason(reason: RevocationReason) -> &'static str {
         RevocationReason::Deleted => "the holder or the variable was deleted",
         RevocationReason::Unauthorized => "the lease is no longer authorized",
         RevocationReason::TokenExpired => "the Vault token that requested the lease expired",
-        RevocationReason::TokenRevoked => "the Vault token that requested the lease was revoked",
+        RevocationReason::TokenRevoked => {
+            "the Vault token that requested the lease, or its login, was revoked"
+        }
     }
 }
 

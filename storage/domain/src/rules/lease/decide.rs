@@ -91,7 +91,7 @@ fn decide(
             LeaseCommand::CreateForToken { id, variable, cluster, token, key_check },
             Some(holder),
         ) => {
-            let stored = token::store(state, holder, now, token.0, &token.1)?;
+            let stored = token::store(state, holder.role, now, token.0, &token.1)?;
             let lease = new_lease(state, holder, now, (*id, variable), cluster, *key_check)?;
             Ok(vec![changed(*id, Lease { token: Some(token.0), ..lease }), stored])
         }

@@ -17,6 +17,7 @@ pub use policy::{
     DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION,
     STORED_CODE_ANNOTATION, TYPE_ANNOTATION, Terms, is_dynamic,
 };
+pub use token::has_revoked_login;
 pub use token_extension::{
     EXTENSIONS_MAX, EXTENSIONS_PER_ROLE_MAX, EXTENSIONS_RESERVED, NO_PERIOD, PERIOD_ANNOTATION,
     PERIOD_SECONDS_MAX, has_room_for_extension, parse_token_period, token_period,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::admission::is_admitted;
 use crate::access::rbac::Subject;
 use crate::model::lease::{
     Lease, LeaseEvent, LeaseId, LeaseToken, LoginMethod, TokenId, TokenLogin,
@@ -17,13 +18,21 @@ use crate::types::time::Timestamp;
 
 impl TokenLogin {
     /// The login of a token that is valid in this state.
-    pub fn new(state: &State, role: &RoleId, method: LoginMethod, has_second_factor: bool) -> Self {
-        Self { basis: basis(state, role, &method), method, has_second_factor }
+    pub fn new(
+        state: &State,
+        holder: Subject<'_>,
+        method: LoginMethod,
+        has_second_factor: bool,
+    ) -> Self {
+        let (basis, groups) = (basis(state, holder.role, &method), holder.groups.into());
+        Self { method, groups, has_second_factor, basis }
     }
 
-    fn is_revoked(&self, state: &State, holder: Subject<'_>) -> bool {
-        self.basis != basis(state, holder.role, &self.method)
+    fn is_revoked(&self, state: &State, role: &RoleId) -> bool {
+        let holder = Subject { role, groups: &self.groups };
+        self.basis != basis(state, role, &self.method)
             || !self.has_second_factor && mfa::is_required(state, holder)
+            || matches!(&self.method, LoginMethod::Authenticator(one) if !is_admitted(state, holder, one))
     }
 }
 
@@ -53,9 +62,8 @@ fn basis(state: &State, role: &RoleId, method: &LoginMethod) -> [u8; 8] {
 }
 
 /// Whether a lease ends with a token whose login has been revoked.
-pub(super) fn has_revoked_login(state: &State, lease: &Lease) -> bool {
-    let holder = Subject { role: &lease.holder, groups: &lease.groups };
-    state.leases().token_of(lease).is_some_and(|token| token.login.is_revoked(state, holder))
+pub fn has_revoked_login(state: &State, lease: &Lease) -> bool {
+    state.leases().token_of(lease).is_some_and(|token| token.login.is_revoked(state, &lease.holder))
 }
 
 pub(super) fn is_revoked(state: &State, holder: &RoleId, token: TokenId) -> bool {
@@ -70,7 +78,7 @@ pub(super) fn has_expired(state: &State, lease: &Lease, now: Timestamp) -> bool 
 /// Stores the token of a new lease. It may have been revoked or extended since the proposer saw it.
 pub(super) fn store(
     state: &State,
-    holder: Subject<'_>,
+    holder: &RoleId,
     now: Timestamp,
     id: TokenId,
     token: &LeaseToken,
@@ -78,7 +86,7 @@ pub(super) fn store(
     let expires_at = state.leases().token_extension(id).unwrap_or_default().max(token.expires_at);
     let mut lineage = token.parents.iter().chain([&id]);
     if expires_at <= now
-        || lineage.any(|one| is_revoked(state, holder.role, *one))
+        || lineage.any(|one| is_revoked(state, holder, *one))
         || token.login.is_revoked(state, holder)
     {
         return Err(Rejection::Unauthenticated);
