@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -37,7 +38,7 @@ use crate::router::{self, Offer, ROUTES, redact_path};
 pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Names the cluster whose log an `X-Conclave-Index` refers to.
-const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-conclave-cluster");
+pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-conclave-cluster");
 
 /// Anybody can send a long path, so the log has only its beginning.
 const LOGGED_PATH_BYTES_MAX: usize = 512;
@@ -48,7 +49,7 @@ pub struct App {
     authenticators: Arc<Registry>,
     events: Arc<Hub>,
     /// The value of [`CLUSTER_HEADER`].
-    cluster: Option<HeaderValue>,
+    cluster: ArcSwapOption<HeaderValue>,
 }
 
 /// The services are available on the application directly.
@@ -81,8 +82,15 @@ impl App {
         let logins = Registry::new(&settings.authenticators, &services.lookups, &settings.clouds);
         drop(settings);
         let events = Arc::new(Hub::new(cluster_id.to_owned()));
-        let cluster = HeaderValue::from_str(&timeline_id(cluster_id)).ok();
-        Ok(Arc::new(Self { services, authenticators: Arc::new(logins), events, cluster }))
+        let (authenticators, cluster) = (Arc::new(logins), ArcSwapOption::empty());
+        let app = Self { services, authenticators, events, cluster };
+        app.set_cluster(cluster_id);
+        Ok(Arc::new(app))
+    }
+
+    /// Sets the cluster whose log indexes this node reports. That of an edge changes with a restore.
+    pub fn set_cluster(&self, cluster_id: &str) {
+        self.cluster.store(HeaderValue::from_str(&timeline_id(cluster_id)).ok().map(Arc::new));
     }
 
     /// Applies new settings to requests that start from now on. Settings that are used only at
@@ -138,7 +146,8 @@ impl App {
         }
         let (method, uri) = (parts.method.clone(), parts.uri);
         let request_id = request_id(parts.headers.get(REQUEST_ID_HEADER));
-        let cluster = self.cluster.as_ref().filter(|_| parts.headers.contains_key(INDEX_HEADER));
+        let cluster = parts.headers.get(INDEX_HEADER).and_then(|_| self.cluster.load_full());
+        let cluster = cluster.as_deref();
         // A restore creates a new cluster, which may never reach an index that a client saw in the old one.
         if parts.headers.get(CLUSTER_HEADER).zip(cluster).is_some_and(|(seen, own)| seen != own) {
             parts.headers.remove(INDEX_HEADER);

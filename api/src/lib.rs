@@ -30,6 +30,7 @@ mod sealed;
 mod secret_files;
 mod token_lifetime;
 
+pub use crate::routes::audit::offboarding::edge::EdgeExposure;
 pub use crate::sealed::{SealedReason, sealed_router};
 pub use app::{App, api_service, crl_service, health_service};
 pub use conclave_api_core::audit::{Durability, Spool};

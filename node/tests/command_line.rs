@@ -73,6 +73,45 @@ fn dev_data_directory_keeps_secrets_ports_and_keys() {
 }
 
 #[test]
+fn dev_edge_serves_the_sample_secret_and_is_kept_in_the_data_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = |edges: &str, script: &str, key: &str| {
+        let output = conclave()
+            .args(["dev", "--voters", "1", "--followers", "1", "--edges", edges, "--data"])
+            .arg(folder.path())
+            .args(["--run", "sh", "-ec", script, "sh", CONCLAVE, key])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let report = r"tries=600
+        until $1 cluster status --config $CONCLAVE_DEV_DIR/f1/conclave.toml |
+            grep -q 'dev:host:edge-1: joined, lag [0-9]'
+        do tries=$((tries - 1)); test $tries -gt 0; sleep 0.1; done
+        echo $CONCLAVE_EDGE_URLS";
+    let url = dev("1", report, "");
+    assert!(url.starts_with("https://127.0.0.1:"), "{url}");
+
+    let roles = std::fs::read(folder.path().join("created_roles.json")).unwrap();
+    let roles: serde_json::Value = serde_json::from_slice(&roles).unwrap();
+    let key = roles["created_roles"]["dev:host:app/web-01"]["api_key"].as_str().unwrap();
+    let read = "echo $CONCLAVE_EDGE_URLS
+        export CONJUR_AUTHN_LOGIN=host/app/web-01 CONJUR_AUTHN_API_KEY=$2
+        for url in $CONCLAVE_EDGE_URLS
+        do CONJUR_APPLIANCE_URL=$url $1 run --from app/db -- printenv PASSWORD; done";
+    let output = dev("2", read, key);
+    let (urls, values) = output.split_once('\n').unwrap();
+    assert_eq!(urls.split_once(' ').unwrap().0, url.trim());
+    assert_eq!(values, "correct horse battery staple\n".repeat(2));
+}
+
+#[test]
+fn operator_gets_no_secrets_through_an_edge_and_the_list_of_a_theft_outlasts_the_edge() {
+    run_shell_in_dev_cluster(&["--voters", "1", "--followers", "0", "--edges", "1"], "edge.sh");
+}
+
+#[test]
 fn killed_import_resumes_where_it_stopped() {
     run_shell_in_dev_cluster(&["--voters", "3", "--followers", "0"], "import.sh");
 }

@@ -33,6 +33,8 @@ pub enum Profile {
     /// The state machine: long-lived rows, point reads, rare syncs. Even the end of the process may lose
     /// unsynced writes.
     State,
+    /// The same, but the names of deleted rows must not stay in any file.
+    Copy,
 }
 
 /// Work done since the engine was opened, for metrics.

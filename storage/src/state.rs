@@ -15,6 +15,7 @@
 
 mod apply;
 pub mod audit;
+mod copy;
 mod digest;
 pub(crate) mod generation;
 mod hash;
@@ -68,7 +69,7 @@ use self::staging::{Committed, Missed, Preparation, to_follow};
 pub use self::version::{StateVersion, View};
 use crate::audit::AuditChain;
 use crate::datadir::Datadir;
-use crate::engine::{Batch, Durability, Engine, EngineCounters};
+use crate::engine::{Batch, Durability, Engine, EngineCounters, Profile};
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
@@ -130,10 +131,10 @@ impl StateStore {
     /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`], [`StorageError::Diverged`].
     pub fn open(datadir: &Datadir) -> Result<Self, StorageError> {
         datadir.alarm().ensure_never_diverged()?;
-        datadir.alarm().watch(Self::open_files(datadir))
+        datadir.alarm().watch(Self::open_files(datadir, Profile::State))
     }
 
-    fn open_files(datadir: &Datadir) -> Result<Self, StorageError> {
+    fn open_files(datadir: &Datadir, profile: Profile) -> Result<Self, StorageError> {
         let disk = datadir.disk();
         disk.create_dir(&datadir.state_dir())?;
         disk.create_dir(&datadir.snapshots_dir())?;
@@ -149,7 +150,7 @@ impl StateStore {
                 disk.remove(&datadir.state_dir().join(name))?;
             }
         }
-        let generation = Generation::open(datadir, number)?;
+        let generation = Generation::open_as(datadir, number, profile)?;
         disk.sync_dir(&datadir.state_dir())?;
         disk.sync_dir(datadir.root())?;
         let (state, mark, digest) = load_state(&**generation.engine())?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::secret_form_value;
+use conclave_domain::edge::JWT_SETTINGS;
 use conclave_domain::model::annotation;
 use conclave_domain::types::id::{ResourceId, RoleId};
 use conclave_outbound::client::{OutboundClient, Target, parse_ca_certs};
@@ -34,23 +35,6 @@ const NAME: &str = "authn-jwt";
 /// The name of the route at which Vault's clients log in.
 const VAULT_LOGIN: &str = "vault.login";
 const KEY_SOURCES: [&str; 4] = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
-
-const VARIABLES: [&str; 14] = [
-    "jwks-uri",
-    "provider-uri",
-    "public-keys",
-    "bundle-uri",
-    "trust-domain",
-    "ca-cert",
-    "issuer",
-    "audience",
-    "token-app-property",
-    "identity-path",
-    "enforced-claims",
-    "claim-patterns",
-    "claim-aliases",
-    "groups-claim",
-];
 
 pub(crate) struct JwtAuthenticator {
     key_cache: Arc<KeyCache>,
@@ -184,7 +168,7 @@ struct JwtConfig {
 
 impl JwtConfig {
     fn read(call: &mut RequestContext, webservice: &ResourceId) -> Result<Self, Denied> {
-        let variables = Variables::read(call, webservice, &VARIABLES)?;
+        let variables = Variables::read(call, webservice, &JWT_SETTINGS)?;
         let declares_keys =
             variables.has("ca-cert") || KEY_SOURCES.iter().any(|name| variables.has(name));
         // An invalid annotation is reported by the review itself.

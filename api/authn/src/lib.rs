@@ -39,5 +39,5 @@ pub use dry_run::LoginDryRun;
 pub use iam::sigv4::{SignedPost, sts_host};
 pub use jwt_verification::TOKEN_BYTES_MAX;
 pub use ldap::test_ldap_password;
-pub use registry::Registry;
+pub use registry::{Registry, check_at_edge};
 pub use verifier::{Verifier, explain_directory_error, explain_provider_error, find_secret_id};

@@ -123,6 +123,7 @@ impl Registry {
         call: &mut RequestContext,
         attempt: &Attempt,
     ) -> Result<RoleId, Denied> {
+        check_at_edge(call, attempt)?;
         let authenticator = self.authenticator_for(attempt)?;
         if authenticator.name() == DEFAULT {
             return into_role(attempt, authenticator.authenticate(call, attempt).await);
@@ -210,6 +211,21 @@ impl Registry {
                 Ok(webservice.clone())
             })
         })?
+    }
+}
+
+/// An edge logs in only hosts, and only by their keys or a JWT.
+pub fn check_at_edge(call: &RequestContext, attempt: &Attempt) -> Result<(), ApiError> {
+    // A role ID of AppRole need not be a login.
+    let login = attempt.login.as_ref().filter(|_| call.route.name != "vault.login");
+    if !call.services.is_edge() {
+        Ok(())
+    } else if ![DEFAULT, "authn-jwt"].contains(&attempt.authenticator.as_str()) {
+        Err(call.services.not_at_edge("this login method"))
+    } else if login.is_some_and(|login| !login.starts_with("host/")) {
+        Err(call.services.not_at_edge("logins of users"))
+    } else {
+        Ok(())
     }
 }
 

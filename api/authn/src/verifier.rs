@@ -31,6 +31,7 @@ use conclave_domain::access::admission::{authenticator_type, authenticators};
 use conclave_domain::access::control::is_mapped_by;
 use conclave_domain::access::rbac::{Subject, is_allowed};
 use conclave_domain::model::derived::{Kind, Source};
+use conclave_domain::model::edge::EdgePhase;
 use conclave_domain::model::pki::acme::records::AcmeId;
 use conclave_domain::model::records::Digest;
 use conclave_domain::model::secret_id::{
@@ -107,6 +108,9 @@ impl Verifier {
             }
             Credential::Invitation(invitation) => identify_invitation(call, state, invitation)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
+            Credential::Edge { host, key, is_seed } => {
+                identify_edge(state, host, key, is_seed.then_some(call.now))?
+            }
             Credential::Proven { role, .. } => (identify_proven(call, state, role)?, Basis::None),
         };
         let is_token = matches!(credential, Credential::Token { .. });
@@ -236,6 +240,7 @@ impl Verifier {
             },
             Credential::AcmeAccount { .. }
             | Credential::SecretId { .. }
+            | Credential::Edge { .. }
             | Credential::Proven { .. }
             | Credential::ApiKey { .. }
             | Credential::Password { .. }
@@ -430,6 +435,23 @@ fn identify_key(
         (Some(role), None) => Err(Denied::new(format!("CONJ00007E '{role}' not found"))),
         (None, _) => Err(Denied::new(INVALID_CREDENTIALS)),
     }
+}
+
+/// `seed_at` is the current time if the key must be the token of a seed.
+fn identify_edge(
+    state: &State,
+    host: &RoleId,
+    key: &[u8],
+    seed_at: Option<Timestamp>,
+) -> Result<Identity, Denied> {
+    let edge = state.edge(host);
+    let digest = edge.map_or(Digest([0; 32]), |edge| edge.key);
+    let edge = edge.filter(|_| matches_digest(key, &digest));
+    let edge = edge.ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
+    if seed_at.map_or(edge.phase == EdgePhase::Joined, |now| edge.is_invited(now)) {
+        return Ok((caller_of(state, host)?, Basis::Edge(digest)));
+    }
+    Err(Denied::new("the edge has been revoked, or its seed has expired").for_role(host))
 }
 
 /// The registration that an AppRole login refers to; `None` if it can only be a login with an API key.

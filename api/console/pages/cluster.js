@@ -29,6 +29,14 @@ const COLUMNS = [
   { name: 'Version' },
 ];
 
+/** By the code of the problem. @type {Record<string, string>} */
+const EDGE_PROBLEMS = {
+  'edge-lagging': 'lagging',
+  'edge-failing': 'failing',
+  'edge-certificate-expiring': 'certificate expiring',
+  'edge-seed-expired': 'seed expired',
+};
+
 export function Cluster() {
   const found = useLoaded('', async (signal) => {
     /** @type {ClusterMembers} */
@@ -42,7 +50,7 @@ export function Cluster() {
   const description = 'Members, replication, background jobs and leader elections.';
   /** @param {{cluster: ClusterMembers, history: ClusterHistory, status: ClusterStatus}} data */
   const show = ({ cluster, history, status }) =>
-    html`${h(Leadership, { cluster, history })}${h(Members, cluster)}${h(Upkeep, status)}${h(History, { history })}`;
+    html`${h(Leadership, { cluster, history })}${h(Members, cluster)}${h(Edges, status)}${h(Upkeep, status)}${h(History, { history })}`;
   return html`${h(PageHeader, { title: 'Cluster', description })}
     ${h(HealthSummary, { describe: ({ health }) => (health.problems.length ? '' : 'No problems detected.') })}
     ${shown({ from: found, rows: 8, needs: NEEDS, show })}`;
@@ -78,6 +86,25 @@ function Members({ node, members }) {
   };
   const list = table('Members', COLUMNS, members, cells, (member) => member.name);
   return h(Card, { title: 'Members' }, list, h(Command, { text: 'conclave cluster status' }));
+}
+
+/** @param {ClusterStatus} props */
+function Edges({ edges = [] }) {
+  const { some, more } = useFirst(edges.toSorted((a, b) => b.problem_codes.length - a.problem_codes.length), 'edges');
+  if (!edges.length) return null;
+  /** @param {number} ms */
+  const duration = (ms) => (ms < 10_000 ? `${ms} ms` : `${Math.floor(ms / 1000).toLocaleString('en')} s`);
+  /** @param {ClusterEdge} edge */
+  const cells = ({ host, names, phase, problem, problem_codes: codes, lag_ms: lag, certificate_expires_at: at, version }) => [
+    html`<strong>${host}</strong><div class="hint">${names.join(', ')}</div>`,
+    html`${phase}${codes.map((code) => html`${' '}${h(Tag, { tone: 'warn' }, EDGE_PROBLEMS[code] ?? code)}`)}
+      ${problem && html`<div class="hint">The edge reports: ${problem}</div>`}`,
+    phase === 'joined' && (lag === null ? 'unknown' : duration(lag)),
+    at && h(Time, { at }),
+    version,
+  ];
+  const list = table('Edges', ['Host', 'Phase', 'Lag', 'Certificate expiry', 'Version'], some, cells, (edge) => edge.host);
+  return h(Card, { title: 'Edges' }, list, more, h(Command, { text: 'conclave edge list' }));
 }
 
 /** @param {ClusterStatus} props */

@@ -6,6 +6,19 @@ interface ClusterStatus {
   health: { status: 'healthy' | 'warning' | 'critical'; problems: HealthProblem[]; advice?: Omit<HealthProblem, 'severity'>[] };
   jobs?: JobStatus[];
   expiring?: { kind: string; name: string; expires_at: string }[];
+  edges?: ClusterEdge[];
+}
+
+interface ClusterEdge {
+  host: string;
+  phase: 'invited' | 'joined' | 'revoked';
+  names: string[];
+  lag_ms: number | null;
+  /** `version` and `problem` come from the edge, and are untrusted. */
+  version: string | null;
+  problem: string | null;
+  certificate_expires_at: string | null;
+  problem_codes: string[];
 }
 
 interface JobStatus {

@@ -29,6 +29,7 @@ pub struct HealthReport {
     /// The status of the cluster, as this node sees it.
     pub status: ClusterStatus,
     sealed: bool,
+    is_edge: bool,
     audit: Result<(), String>,
     audit_waiting: u64,
     audit_written: u64,
@@ -68,6 +69,7 @@ impl HealthReport {
             stuck: services.stuck_reason(),
             has_invalid_certificate: services.has_invalid_certificate(),
             has_wrong_clock: services.has_wrong_clock(),
+            is_edge: settings.edge.is_some(),
             sealed: services.ciphers.cipher().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
             audit_waiting: spool.last.saturating_sub(spool.written),
@@ -150,7 +152,7 @@ impl HealthReport {
             "ready": self.not_ready_reason().is_none(),
             "degraded": self.degraded,
             "sealed": self.sealed,
-            "role": self.status.role.as_str(),
+            "role": if self.is_edge { "edge" } else { self.status.role.as_str() },
             "services": {
                 "possum": word(!self.sealed, "sealed"),
                 "audit": word(self.audit.is_ok(), "audit records cannot be written"),

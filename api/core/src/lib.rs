@@ -14,6 +14,8 @@ pub mod commit;
 pub mod console;
 pub mod credentials;
 pub mod disk_space;
+pub mod edge;
+pub mod edge_hub;
 pub mod error;
 pub mod health;
 pub mod http;

@@ -18,6 +18,9 @@ use crate::credentials::error::CredentialError;
 use crate::credentials::passwords::PasswordService;
 use crate::credentials::token_service::TokenService;
 use crate::disk_space::StorageStatus;
+use crate::edge_hub::limits::EdgeLimits;
+use crate::edge_hub::port::EdgePort;
+use crate::edge_hub::reports::EdgeReports;
 use crate::error::ApiError;
 use crate::http::limits::FailureLimiter;
 use crate::journal_index::JournalIndex;
@@ -114,6 +117,11 @@ pub struct Services {
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
     cluster_port: OnceLock<Arc<dyn ClusterPort>>,
     lease_port: OnceLock<Arc<dyn LeasePort>>,
+    edge_port: OnceLock<Arc<dyn EdgePort>>,
+    /// What edges have last reported to this member.
+    pub edge_reports: EdgeReports,
+    /// What each edge may cost this member.
+    pub edge_limits: EdgeLimits,
     /// What directories last said about people in the web console.
     pub directory_checks: DirectoryChecks,
     /// Who has fetched declared certificates.
@@ -167,6 +175,9 @@ impl Services {
             certificate_issuer: OnceLock::new(),
             cluster_port: OnceLock::new(),
             lease_port: OnceLock::new(),
+            edge_port: OnceLock::new(),
+            edge_reports: EdgeReports::default(),
+            edge_limits: EdgeLimits::default(),
             directory_checks: DirectoryChecks::default(),
             fetches: FetchLog::default(),
             ca_changes: watch::Sender::default(),
@@ -208,7 +219,8 @@ impl Services {
         self.stuck.store(reason.map(Arc::new));
     }
 
-    pub(crate) fn stuck_reason(&self) -> Option<&'static str> {
+    /// The reason last set with [`Self::set_stuck`].
+    pub fn stuck_reason(&self) -> Option<&'static str> {
         self.stuck.load().as_deref().copied()
     }
 
@@ -285,6 +297,19 @@ impl Services {
     /// The way to the lease job, or an error while the node is starting.
     pub fn lease_port(&self) -> Result<Arc<dyn LeasePort>, ApiError> {
         self.lease_port.get().cloned().ok_or(ApiError::unavailable("this node is still starting"))
+    }
+
+    /// Connects the routes for edges with the node. Only the first call has an effect.
+    pub fn set_edge_port(&self, port: Arc<dyn EdgePort>) {
+        if self.edge_port.set(port).is_err() {
+            tracing::error!("an edge port is already set; ignoring the new one");
+        }
+    }
+
+    /// The port, or an error while the node is starting.
+    pub fn edge_port(&self) -> Result<&dyn EdgePort, ApiError> {
+        let port = self.edge_port.get().map(Arc::as_ref);
+        port.ok_or(ApiError::unavailable("this node is still starting"))
     }
 
     /// The requests since the last call, without health checks.

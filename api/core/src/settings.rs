@@ -27,6 +27,8 @@ pub struct Settings {
     pub version: String,
     /// Name of this node, for `/info`.
     pub node_name: String,
+    /// The host of this node, if it is an edge.
+    pub edge: Option<RoleId>,
     /// Authenticators that are always enabled, as `authn-x/service`. The default `authn` is always
     /// enabled, also when this is empty.
     pub authenticators: Vec<String>,
@@ -382,6 +384,7 @@ impl Default for Settings {
         Self {
             version: format!("{CONJUR_VERSION}-{}", env!("CARGO_PKG_VERSION")),
             node_name: String::new(),
+            edge: None,
             authenticators: Vec::new(),
             trusted_proxies: Vec::new(),
             user_token_seconds: 480,

@@ -7,6 +7,7 @@
 pub mod audit;
 pub mod audit_terms;
 pub mod cluster_history;
+pub mod edge;
 pub mod exposure;
 pub mod health;
 pub mod lost;

@@ -6,6 +6,7 @@ use conclave_api_types::operator::DiskSpace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::edge::EdgeSummary;
 use crate::health::Health;
 use crate::private_text::PrivateText;
 use crate::seed::SeedRole;
@@ -96,6 +97,20 @@ pub struct AdminStatus {
     /// The ten clients that have sent this node the most requests in the last one to two minutes.
     #[serde(default)]
     pub clients: Vec<ClientActivity>,
+    /// The edges; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub edges: Vec<ClusterEdge>,
+}
+
+/// An edge in the status of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterEdge {
+    /// The edge and its last report.
+    #[serde(flatten)]
+    pub summary: EdgeSummary,
+    /// The codes of the cluster's problems that apply to this edge.
+    #[serde(default)]
+    pub problem_codes: Vec<String>,
 }
 
 /// The recent requests of one role at one address.

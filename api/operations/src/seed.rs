@@ -2,6 +2,7 @@
 
 use conclave_domain::model::records::MemberRole;
 use schemars::JsonSchema;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 /// The contents of a seed file.
@@ -74,25 +75,51 @@ impl Seed {
     /// # Errors
     /// What is wrong with it.
     pub fn parse(text: &str) -> Result<Self, String> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            version: u32,
-        }
-        let Versioned { version } =
-            serde_json::from_str(text).map_err(|error| format!("not a seed file: {error}"))?;
-        if version != Self::VERSION {
-            return Err(format!(
-                "version {version} is not supported (expected {}); use the conclave \
-                 version that issued it",
-                Self::VERSION
-            ));
-        }
-        let mut reader = serde_json::Deserializer::from_str(text);
-        let mut unknown = None;
-        let seed = serde_ignored::deserialize(&mut reader, |path| unknown = Some(path.to_string()));
-        match unknown {
-            Some(field) => Err(format!("not a seed file: unknown field `{field}`")),
-            None => seed.map_err(|error| format!("not a seed file: {error}")),
-        }
+        parse_seed(text, SeedKind::Member, Self::VERSION)
+    }
+}
+
+/// What joins with a seed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SeedKind {
+    Member,
+    Edge,
+}
+
+pub(crate) fn parse_seed<S: DeserializeOwned>(
+    text: &str,
+    kind: SeedKind,
+    expected_version: u32,
+) -> Result<S, String> {
+    #[derive(Deserialize)]
+    struct Outline {
+        version: u32,
+        /// Only in the seed of a member.
+        role: Option<IgnoredAny>,
+        /// Only in the seed of an edge.
+        host: Option<IgnoredAny>,
+    }
+    let Outline { version, role, host } =
+        serde_json::from_str(text).map_err(|error| format!("not a seed file: {error}"))?;
+    if kind == SeedKind::Member && host.is_some() && role.is_none() {
+        return Err("this seed is for an edge; use it with `conclave edge join`".to_owned());
+    }
+    if kind == SeedKind::Edge && role.is_some() && host.is_none() {
+        let text = "this seed is for a voter or follower; use it with `conclave cluster join`, or \
+                    create a seed for an edge with `conclave edge add`";
+        return Err(text.to_owned());
+    }
+    if version != expected_version {
+        return Err(format!(
+            "version {version} is not supported (expected {expected_version}); use the conclave \
+             version that issued it"
+        ));
+    }
+    let mut reader = serde_json::Deserializer::from_str(text);
+    let mut unknown = None;
+    let seed = serde_ignored::deserialize(&mut reader, |path| unknown = Some(path.to_string()));
+    match unknown {
+        Some(field) => Err(format!("not a seed file: unknown field `{field}`")),
+        None => seed.map_err(|error| format!("not a seed file: {error}")),
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditResponse;
 use crate::cluster_history::ClusterHistory;
+use crate::edge::{EdgeList, EdgeSeed, RevokedEdge};
 use crate::exposure::{Filter, Report, Selection};
 use crate::lost::LostReport;
 use crate::private_text::PrivateText;
@@ -317,6 +318,64 @@ operations! {
             .deadline(after_completion(*SITE_LEASE_S.end()))
             .without_leader()
             .repeatable(),
+    }
+
+    /// Add an edge, and issue its seed
+    AddEdge {
+        /// The ID of its host, which is created if it does not exist.
+        host: String,
+        /// The account of the host; by default the caller's, or the only one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        /// The DNS names and IP addresses under which clients reach the edge.
+        names: Vec<String>,
+        /// The URLs at which the edge reaches the cluster; those of all members by default.
+        #[serde(default)]
+        urls: Vec<String>,
+        /// Minutes until the seed expires; 60 by default.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u32>,
+        /// Whether to revoke the key of a machine that has already joined as this edge.
+        #[serde(default)]
+        replace: bool,
+    } -> EdgeSeed {
+        Spec::new("add-edge").https(Operate, "/cluster/edges/add"),
+        audit "add-edge" => {
+            let replacing = if *replace { ", replacing its machine" } else { "" };
+            Description::new(format!("issued a seed for the edge {host}{replacing}")).with("names", names.join(", "))
+        },
+    }
+
+    /// List the edges, each with its last report
+    ListEdges {} -> EdgeList {
+        Spec::new("list-edges").https(Read, "/cluster/edges"),
+    }
+
+    /// Revoke the key of an edge, and list what must still be rotated
+    RevokeEdge {
+        /// The ID of its host.
+        host: String,
+        /// The account of the host; by default the caller's, or the only one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+    } -> RevokedEdge {
+        Spec::new("revoke-edge").https(Operate, "/cluster/edges/revoke").deadline(Duration::from_mins(5)).repeatable(),
+        audit "revoke-edge" => Description::new(format!("revoked the edge {host}")),
+    }
+
+    /// Remove an edge, but not its host
+    RemoveEdge {
+        /// The ID of its host.
+        host: String,
+        /// The account of the host; by default the caller's, or the only one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        /// Whether to remove it even if it has joined and is not revoked.
+        #[serde(default)]
+        force: bool,
+    } -> Done {
+        Spec::new("remove-edge").https(Operate, "/cluster/edges/remove"),
+        audit "remove-edge" => Description::new(format!("removed the edge {host}")),
     }
 
     /// List the names of the accounts

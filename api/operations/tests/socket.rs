@@ -64,6 +64,10 @@ fn changes_over_https_need_the_privilege_to_operate_and_keys_stay_local() {
         (entry.response)(schemas);
         let fields = serde_json::to_string(schemas.definitions()).unwrap();
         for secret in ["api_key", "key_pem", "token"] {
+            // An edge receives no key of the cluster, and `AddEdge` checks that the caller controls its host.
+            if (entry.spec.name, secret) == ("add-edge", "token") {
+                continue;
+            }
             assert!(!fields.contains(&format!("\"{secret}\":")), "{route:?} returns {secret}");
         }
     }

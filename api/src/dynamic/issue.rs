@@ -62,6 +62,9 @@ pub(crate) async fn issue_all(
     if variables.is_empty() {
         return Ok(Some(Vec::new()));
     }
+    if call.services.is_edge() {
+        return Err(call.services.not_at_edge("dynamic secrets"));
+    }
     check_intent(call)?;
     let leased = call.with_view(|view, caller| {
         let mut leased = Vec::new();

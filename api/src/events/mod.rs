@@ -9,6 +9,7 @@ pub(crate) mod batch;
 mod by_resource;
 mod describe;
 mod disclosure;
+pub(crate) mod edge_feed;
 mod entry;
 pub(crate) mod feed;
 mod filter;

@@ -76,10 +76,19 @@ async fn run(reader: Weak<Reader>, services: Arc<Services>) {
         sleep(READ_INTERVAL).await;
         services.metrics.set_event_streams(reader.strong_count());
         let Some(reader) = reader.upgrade() else { return };
-        if services.state.applied_index() > reader.through().0 {
+        let (synced_at, applied) = (services.synced_at(), services.state.applied_index());
+        // An edge has no history, and its index goes back when its cluster is restored.
+        if applied != reader.through().0 && services.is_edge() {
+            let mut shared = reader.lock();
+            shared.wake(None);
+            shared.through = LogIndex(applied);
+        } else if applied > reader.through().0 {
             off_runtime(|| services.state.read(|view| reader.read(view)));
         }
         let mut shared = reader.lock();
+        if shared.through.0 >= applied {
+            shared.synced_at = synced_at;
+        }
         shared.batches.retain(|cached| cached.read_at.elapsed() < BATCH_LIFETIME);
         if services.ends_waits() {
             // The entries of a fenced node must not reach the watchers of its next timeline.
@@ -97,6 +106,8 @@ pub(super) struct Reader {
 #[derive(Default)]
 struct Shared {
     through: LogIndex,
+    /// The cluster had committed no later entry at this time.
+    synced_at: Option<Instant>,
     batches: VecDeque<Cached>,
     last_waiter: u64,
     /// A waiter is sent the last position up to which nothing has concerned it.
@@ -156,6 +167,12 @@ impl Reader {
     /// The last entry that has been read.
     pub(super) fn through(&self) -> LogIndex {
         self.lock().through
+    }
+
+    /// A time at which the cluster had committed no entry after a position, if the reader knows one.
+    pub(super) fn synced_at(&self, position: LogIndex) -> Option<Instant> {
+        let shared = self.lock();
+        shared.synced_at.filter(|_| shared.through <= position)
     }
 
     /// The decoded entries that follow a position.

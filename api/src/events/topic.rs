@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use conclave_domain::access::rbac::{self, Subject};
+use conclave_domain::edge::Part;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{ResourceId, ResourceKind};
 
@@ -47,6 +48,13 @@ pub(super) fn of_watcher(state: &State, subject: Subject<'_>, filter: &Filter) -
         roles.flat_map(|role| rbac::held_roles(state, role)).map(Topic::new).collect()
     };
     if topics.len() > TOPICS_MAX { vec![Topic::new(account)] } else { topics }
+}
+
+/// Each plain write to a variable of a part has one of these topics, until the part changes.
+pub(super) fn of_edge(state: &State, part: &Part) -> Vec<Topic> {
+    let roles = rbac::held_roles(state, &part.edge).into_iter().map(Topic::new);
+    let topics: Vec<_> = roles.chain(part.settings.iter().map(Topic::new)).collect();
+    if topics.len() > TOPICS_MAX { vec![Topic::new(part.edge.account())] } else { topics }
 }
 
 /// Each plain write to one of the variables has one of these topics.

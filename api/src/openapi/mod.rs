@@ -11,6 +11,7 @@ mod cluster;
 mod conjur;
 mod connect;
 mod console;
+mod edge;
 mod folders;
 mod identities;
 mod imports;
@@ -55,6 +56,7 @@ fn operations() -> Vec<Operation> {
         users::operations(),
         console::operations(),
         cluster::operations(),
+        edge::operations(),
     ]
     .concat()
 }
@@ -161,6 +163,11 @@ pub fn document() -> Value {
                 },
                 "bearer": {"type": "http", "scheme": "bearer", "bearerFormat": "JWT"},
                 "basic": {"type": "http", "scheme": "basic"},
+                "edge": {
+                    "type": "http",
+                    "scheme": "bearer",
+                    "description": "The key of an edge, or the token of its seed when it joins",
+                },
             },
             "schemas": generators.into_schemas(),
         },
@@ -255,6 +262,7 @@ fn add_operation(
         Auth::Open => json!([]),
         // The credential is the request's signature, or the session's cookie.
         _ if matches!(route.protocol_name(), "acme" | "console") => json!([]),
+        _ if route.protocol_name() == "edge" => json!([{"edge": []}]),
         Auth::Login | Auth::Optional => json!([{}, {"token": []}, {"bearer": []}, {"basic": []}]),
         Auth::Token => json!([{"token": []}, {"bearer": []}]),
     };

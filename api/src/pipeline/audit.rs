@@ -53,7 +53,7 @@ fn default_event(
         Some(_) if entry.auth != Auth::Open && call.principal.is_none() => true,
         _ if entry.route.auth == Auth::Open => false,
         Some(_) => true,
-        None => call.principal.is_some(),
+        None => call.principal.is_some() && !call.progress.is_routine,
     };
     if !is_recorded {
         return None;

@@ -125,6 +125,7 @@ fn may_be_outdated(call: &RequestContext, credential: &Credential, denied: &Deni
     let is_write = call.route.access == Access::Write && call.services.check_takes_writes().is_ok();
     !call.is_view_confirmed()
         && !is_forged
+        && !call.services.is_edge()
         && (is_write || call.route.barrier == Barrier::BestEffort)
 }
 

@@ -6,8 +6,10 @@
 //! A request repeats the steps from the barrier on if it has waited for a change, or has deferred its barrier in vain.
 //! No response is sent before its audit records are in the spool; when they cannot be written, the response is 503.
 
+mod at_edge;
 mod audit;
 mod caller;
+mod edge_stream;
 mod entry;
 mod stream;
 
@@ -34,6 +36,7 @@ use conclave_api_core::request::run_to_end::{Cancellation, RunToEnd};
 use conclave_authn::Registry;
 
 use crate::dynamic::delivery;
+use crate::events::edge_feed::EdgeFeed;
 use crate::events::feed::Feed;
 use crate::protocols::protocol::{Handler, Route};
 
@@ -50,11 +53,16 @@ pub(crate) async fn run(
     if matches!(entry.route.access, Access::Read | Access::Scan | Access::Watch) {
         let mut credential = None;
         let (mut response, index) = respond(&mut call, entry, &mut credential, logins).await;
-        // A handler asks for an event stream by leaving a feed in the request.
-        if let Some((feed, credential)) = call.extensions.remove::<Feed>().zip(credential)
-            && response.status().is_success()
+        // A handler asks for a stream by leaving a feed in the request.
+        if entry.route.access == Access::Watch
+            && let Some(credential) = credential.filter(|_| response.status().is_success())
         {
-            Stream { call, credential, logins: Arc::clone(logins), feed }.start(&mut response);
+            let logins = Arc::clone(logins);
+            if let Some(feed) = call.extensions.remove::<Feed>() {
+                Stream { call, entry, credential, logins, feed }.start(&mut response);
+            } else if let Some(feed) = call.extensions.remove::<EdgeFeed>() {
+                Stream { call, entry, credential, logins, feed }.start(&mut response);
+            }
         }
         return (response, index);
     }
@@ -104,10 +112,14 @@ async fn respond(
     logins: &Registry,
 ) -> (Response<Body>, u64) {
     // A handler that panics has perhaps changed something, so this is recorded too.
-    let outcome = AssertUnwindSafe(serve(call, entry, credential, logins))
+    let is_edge = call.services.is_edge();
+    let mut outcome = AssertUnwindSafe(serve(call, entry, credential, logins, is_edge))
         .catch_unwind()
         .await
         .unwrap_or_else(|_panic| Err(ApiError::Internal("the request handler panicked".into())));
+    if is_edge && call.principal.is_some() {
+        outcome = at_edge::confine(call, outcome);
+    }
     call.release_view();
     if let Some(unread) = call.body.take() {
         if http_body::Body::size_hint(&unread).lower() > 0 {
@@ -144,8 +156,12 @@ async fn serve(
     entry: Entry,
     credential: &mut Option<Credential>,
     logins: &Registry,
+    is_edge: bool,
 ) -> Result<ApiResponse, ApiError> {
     check_request(call)?;
+    if is_edge {
+        at_edge::check_route(call)?;
+    }
     if needs_credential(entry) {
         *credential = caller::find_credential(call, entry).await?;
     }

@@ -1,4 +1,4 @@
-//! Delivers an event stream after its request has been audited. Each delivery repeats these steps:
+//! Delivers a stream after its request has been audited. Each delivery repeats these steps:
 //!
 //! ```text
 //! room at the client → view → caller → messages → wait
@@ -20,6 +20,7 @@ use http::Response;
 use tokio::sync::mpsc::{self, Permit, Sender};
 use tokio::time::{Instant, timeout};
 
+use super::entry::Entry;
 use crate::events::feed::{Feed, SILENCE_MAX};
 use crate::events::wire::server_sent_events;
 use crate::events::{EndReason, Message, ScanError};
@@ -27,16 +28,26 @@ use crate::events::{EndReason, Message, ScanError};
 /// A client that accepts no data for this long is disconnected.
 const STALL_SECONDS_MAX: u32 = 30;
 
-pub(super) struct Stream {
+pub(super) struct Stream<F> {
     pub(super) call: Box<RequestContext>,
+    pub(super) entry: Entry,
     pub(super) credential: Credential,
     pub(super) logins: Arc<Registry>,
-    pub(super) feed: Feed,
+    pub(super) feed: F,
 }
 
-impl Stream {
+/// Sends what one kind of feed has.
+pub(super) trait Deliver: Send + 'static {
+    /// `None` if the client has stopped reading.
+    fn deliver(&mut self, sender: &Sender<Bytes>) -> impl Future<Output = Option<()>> + Send;
+}
+
+impl<F> Stream<F> {
     /// Makes the stream the body of a response.
-    pub(super) fn start(mut self, response: &mut Response<Body>) {
+    pub(super) fn start(mut self, response: &mut Response<Body>)
+    where
+        Self: Deliver,
+    {
         let (sender, mut receiver) = mpsc::channel(1);
         let chunks = futures::stream::poll_fn(move |context| {
             receiver.poll_recv(context).map(|chunk| chunk.map(Ok::<Bytes, Infallible>))
@@ -54,8 +65,9 @@ impl Stream {
             }
         });
     }
+}
 
-    /// `None` if the client has stopped reading.
+impl Deliver for Stream<Feed> {
     async fn deliver(&mut self, sender: &Sender<Bytes>) -> Option<()> {
         let (services, timeline) = (Arc::clone(&self.call.services), self.feed.timeline.clone());
         let encode = |messages: &[Message]| server_sent_events(&timeline, messages);
@@ -78,7 +90,9 @@ impl Stream {
             self.feed.wait(progress_at.min(expiry)).await;
         }
     }
+}
 
+impl Stream<Feed> {
     async fn next_messages(&mut self, progress_at: Instant) -> Result<Vec<Message>, EndReason> {
         self.verify().await?;
         let page = self.feed.peek(&mut self.call).await.map_err(|error| self.reason(&error))?;
@@ -97,9 +111,11 @@ impl Stream {
             .extend(self.feed.is_complete().then_some(Message::End { reason: EndReason::Until }));
         Ok(messages)
     }
+}
 
+impl<F> Stream<F> {
     /// Verifies the caller in the newest view. The staleness limit takes the place of a barrier.
-    async fn verify(&mut self) -> Result<(), EndReason> {
+    pub(super) async fn verify(&mut self) -> Result<(), EndReason> {
         let call = &mut *self.call;
         if call.services.is_draining() {
             return Err(EndReason::Draining);
@@ -144,7 +160,10 @@ impl Stream {
 }
 
 /// Waits until the connection has taken the previous delivery. A client that does not read must not delay a shutdown.
-async fn room<'a>(sender: &'a Sender<Bytes>, services: &Services) -> Option<Permit<'a, Bytes>> {
+pub(super) async fn room<'a>(
+    sender: &'a Sender<Bytes>,
+    services: &Services,
+) -> Option<Permit<'a, Bytes>> {
     for _ in 0..STALL_SECONDS_MAX {
         match timeout(Duration::from_secs(1), sender.reserve()).await {
             Ok(permit) => return permit.ok(),

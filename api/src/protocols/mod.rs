@@ -5,6 +5,7 @@ mod conjur;
 mod conjur_v2;
 mod console;
 mod consul;
+mod edge;
 pub(crate) mod operations;
 pub(crate) mod protocol;
 mod vault;
@@ -14,13 +15,14 @@ use conclave_api_core::request::route_info::Auth;
 use self::protocol::{Protocol, Route};
 
 /// Every protocol with its routes. The first route that matches a request is used.
-pub(crate) static ALL: [(&dyn Protocol, &[Route]); 6] = [
+pub(crate) static ALL: [(&dyn Protocol, &[Route]); 7] = [
     (conjur::PROTOCOL, conjur::ROUTES),
     (conjur_v2::PROTOCOL, conjur_v2::ROUTES),
     (consul::PROTOCOL, consul::ROUTES),
     (vault::PROTOCOL, vault::ROUTES),
     (acme::PROTOCOL, acme::ROUTES),
     (console::PROTOCOL, console::ROUTES),
+    (edge::PROTOCOL, edge::ROUTES),
 ];
 
 /// The route for a path that no protocol claims, and the credential it needs.

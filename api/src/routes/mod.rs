@@ -13,6 +13,7 @@ pub(crate) mod cluster;
 pub(crate) mod connect;
 pub(crate) mod console;
 pub(crate) mod diff;
+pub(crate) mod edge;
 pub(crate) mod events;
 pub(crate) mod folders;
 pub(crate) mod host_factories;

@@ -23,6 +23,7 @@ mod delegation;
 mod disk_space;
 mod dynamic_issuers;
 mod dynamic_policy;
+mod edge;
 mod events;
 mod examples;
 mod folder_routes;

@@ -13,6 +13,7 @@ pub mod authn;
 pub mod certificates;
 pub mod console;
 pub mod destroy;
+pub mod edge;
 pub mod event_types;
 pub mod field;
 pub mod file_writer;

@@ -8,7 +8,7 @@ use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::Failure;
 
 use crate::program::{Cli, fail, install_crypto, print_usage, runtime};
-use crate::{backup, cluster, commands, config, keys};
+use crate::{backup, cluster, commands, config, edge, keys};
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -17,6 +17,9 @@ enum Command {
     /// Manage the cluster: its members, settings, keys and TLS certificates.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Manage edges: servers that hold only their own secrets.
+    #[command(subcommand)]
+    Edge(edge::EdgeCommand),
     /// Show and change the cluster's settings, or reload a node's configuration.
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -55,6 +58,7 @@ async fn run(command: Command, output: OutputFormat) -> Result<ExitCode, Failure
     match command {
         Command::Shared(command) => return commands::run(command, output, definition).await,
         Command::Cluster(command) => return cluster::cluster(command, output).await,
+        Command::Edge(command) => return edge::edge(command, output).await,
         Command::Config(command) => config::config(command, output).await?,
         Command::Keys(command) => keys::keys(command, output).await?,
         Command::Backup(command) => backup::run(command, output).await?,

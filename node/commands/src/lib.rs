@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod commands;
 pub mod config;
 pub mod connection;
+pub mod edge;
 mod former_paths;
 pub mod history;
 pub mod keys;

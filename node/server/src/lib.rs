@@ -37,6 +37,8 @@ pub mod cluster;
 pub mod cluster_ca;
 pub mod config;
 pub mod data_dir;
+pub mod edge;
+mod edge_status;
 mod hpke;
 pub mod jobs;
 pub mod keys;

@@ -5,6 +5,7 @@ pub mod backup_store;
 pub mod cluster;
 pub mod config;
 pub mod config_arg;
+pub mod edge;
 pub mod inherited_set;
 mod key_recovery;
 pub mod keys;
@@ -47,6 +48,9 @@ pub enum Command {
     /// Manage the cluster: its members, settings, keys and TLS certificates.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Manage edges: servers in less trusted places that hold only their own secrets.
+    #[command(subcommand)]
+    Edge(edge::EdgeCommand),
     /// Unseal a node with its passphrase, or with recovery shares.
     ///
     /// If unseal.by is "passphrase" and no passphrase source is configured, the node starts sealed and returns
@@ -135,6 +139,9 @@ pub struct DevArgs {
     /// Number of followers.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=9))]
     followers: u8,
+    /// Number of edges. Those of an earlier run with the same --data directory are always started.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=9))]
+    edges: u8,
     /// Serve the web console from this directory, such as api/console, instead of the built-in files.
     #[arg(long, value_name = "DIR")]
     console: Option<PathBuf>,
@@ -164,6 +171,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
             lifecycle::serve(&config, args.end_with_stdin, lifecycle::OnDamage::Restart).await?;
         }
         Command::Cluster(command) => return cluster::cluster(command, output).await,
+        Command::Edge(command) => return edge::edge(command, output).await,
         Command::Unseal(args) => unseal::unseal(args, output).await?,
         Command::Config(command) => config::config(command, output).await?,
         Command::Keys(command) => keys::keys(command, output).await?,
@@ -175,6 +183,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
                 sites: args.sites,
                 voters: args.voters,
                 followers: args.followers,
+                edges: args.edges,
                 console: args.console,
                 run: args.run,
                 output,

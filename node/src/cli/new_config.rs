@@ -1,4 +1,4 @@
-//! Writes the configuration file of a new node, for `cluster init`, `cluster join` and `restore`.
+//! Writes the configuration file of a new node, for `cluster init`, `cluster join`, `edge join` and `restore`.
 
 use std::fs::{OpenOptions, Permissions};
 use std::io::{ErrorKind, Write as _};
@@ -10,8 +10,9 @@ use clap::Args;
 use conclave_client::terminal::output::print_note;
 use conclave_commands::connection::config_arg::DEFAULT_PATH;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_operations::edge::EdgeSeed;
 use conclave_server::config::environment::ServerEnvironment;
-use conclave_server::config::{Config, LoadPurpose};
+use conclave_server::config::{Config, LoadPurpose, validate_node_name};
 use serde_json::json;
 
 use super::config_arg::{ConfigArg, LoadConfig as _};
@@ -51,14 +52,77 @@ impl NewConfigArgs {
             }
             return self.config.load();
         };
-        let path = self.config.given().unwrap_or_else(|| DEFAULT_PATH.into());
-        let text = self.text(host, seed_name, &path)?;
+        let Self { api_port, peer_port, .. } = *self;
+        let name = self.node_name.as_deref().or(seed_name);
+        let machine = Machine { host, name, data: self.data.as_deref(), api_port };
+        machine.create(&self.config, |listen, in_url| {
+            format!(
+                "[peer]\nlisten = \"{listen}:{peer_port}\"\nadvertise = \"{in_url}:{peer_port}\"\n"
+            )
+        })
+    }
+}
+
+/// The configuration file of an edge, and the options with which it is created.
+#[derive(Debug, Args)]
+pub(super) struct NewEdgeConfigArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// DNS name or IP address at which clients reach the edge. Defaults to the first name in the seed.
+    #[arg(long, value_name = "HOST", help_heading = HEADING)]
+    host: Option<String>,
+    /// Data directory. Defaults to /var/lib/conclave, or with --config to a directory beside that file.
+    #[arg(long, value_name = "DIR", help_heading = HEADING)]
+    data: Option<PathBuf>,
+    /// TCP port for clients. Defaults to 443.
+    #[arg(long, value_name = "PORT", help_heading = HEADING)]
+    api_port: Option<u16>,
+}
+
+impl NewEdgeConfigArgs {
+    /// Loads the file, after writing it if it does not exist.
+    pub(super) fn load(&self, seed: &EdgeSeed) -> Result<Config, Failure> {
+        let has_options = self.host.is_some() || self.data.is_some() || self.api_port.is_some();
+        if !has_options && self.config.given().unwrap_or_else(|| DEFAULT_PATH.into()).exists() {
+            return self.config.load();
+        }
+        let label = seed.host.rsplit([':', '/']).next().unwrap_or_default();
+        let name = if validate_node_name(label.to_owned()).is_ok() { label } else { "edge" };
+        let machine = Machine {
+            host: self.host.as_ref().or(seed.names.first()).map_or("", String::as_str),
+            name: Some(name),
+            data: self.data.as_deref(),
+            api_port: self.api_port.unwrap_or(443),
+        };
+        machine
+            .create(&self.config, |_, _| format!("[edge]\ncluster_urls = {}\n", json!(seed.urls)))
+    }
+}
+
+/// What the files of members and edges have in common.
+struct Machine<'a> {
+    host: &'a str,
+    name: Option<&'a str>,
+    data: Option<&'a Path>,
+    api_port: u16,
+}
+
+impl Machine<'_> {
+    /// `section` gets the host as an address to listen on, and as a part of a URL.
+    fn create(
+        &self,
+        config: &ConfigArg,
+        section: impl Fn(&str, &str) -> String,
+    ) -> Result<Config, Failure> {
+        let path = config.given().unwrap_or_else(|| DEFAULT_PATH.into());
+        let text = self.text(&path, section)?;
         let config = Config::parse(&text, &path, ServerEnvironment::read(), LoadPurpose::Command)?;
         write(&path, &text)?;
         Ok(config)
     }
 
-    fn text(&self, host: &str, seed_name: Option<&str>, path: &Path) -> Result<String, Failure> {
+    fn text(&self, path: &Path, section: impl Fn(&str, &str) -> String) -> Result<String, Failure> {
+        let Self { host, api_port, .. } = *self;
         let (listen, in_url, label) = match host.parse::<IpAddr>() {
             Ok(IpAddr::V4(_)) => (host.to_owned(), host.to_owned(), None),
             Ok(IpAddr::V6(_)) => (format!("[{host}]"), format!("[{host}]"), None),
@@ -72,7 +136,7 @@ impl NewConfigArgs {
                 return Err(Failure::new(Exit::Usage, text));
             }
         };
-        let name = self.node_name.as_deref().or(seed_name).or(label).ok_or_else(|| {
+        let name = self.name.or(label).ok_or_else(|| {
             Failure::new(Exit::Usage, "--host is an IP address, so also specify --node-name")
         })?;
         let (data, key) = if path == Path::new(DEFAULT_PATH) {
@@ -80,16 +144,16 @@ impl NewConfigArgs {
         } else {
             (format!("{name}-data").into(), format!("{name}-master.key"))
         };
-        let data = self.data.as_deref().map_or(Ok(data), std::path::absolute);
+        let data = self.data.map_or(Ok(data), std::path::absolute);
         let data = data.context(Exit::Usage, "--data")?;
-        let Self { api_port, peer_port, .. } = self;
-        let url_port = if *api_port == 443 { String::new() } else { format!(":{api_port}") };
+        let section = section(&listen, &in_url);
+        let url_port = if api_port == 443 { String::new() } else { format!(":{api_port}") };
         // A string in JSON is valid in TOML.
         let (name, data, key) = (json!(name), json!(data.to_string_lossy()), json!(key));
         Ok(format!(
             "# This file describes the machine. `conclave cluster config show` lists the settings of the cluster.\n\n\
              [node]\nname = {name}\ndata = {data}\nmaster_key_file = {key}\n\n\
-             [peer]\nlisten = \"{listen}:{peer_port}\"\nadvertise = \"{in_url}:{peer_port}\"\n\n\
+             {section}\n\
              [api]\nlisten = \"{listen}:{api_port}\"\nurl = \"https://{in_url}{url_port}\"\n"
         ))
     }
@@ -110,7 +174,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
                 return Ok(());
             }
             let text = format!(
-                "{} already exists with other settings; omit --host to use it, or delete it",
+                "{} already exists with other settings; omit the options that create it, such as --host, or delete it",
                 path.display()
             );
             return Err(Failure::new(Exit::Configuration, text));

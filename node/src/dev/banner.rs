@@ -32,6 +32,7 @@ impl Banner<'_> {
         .then("")
         .then(self.node_table())
         .then(self.usage(&program))
+        .then(self.edge_usage(&program).unwrap_or_default())
         .then(self.sites(&program).or_else(|| self.failover(&program)).unwrap_or_default())
     }
 
@@ -42,6 +43,11 @@ impl Banner<'_> {
             let pid = node.pid.map_or_else(String::new, |pid| pid.to_string());
             let row = ["", &node.name, node.role.as_str(), &node.part, &pid, &node.url];
             rows.push(row.map(str::to_owned).to_vec());
+        }
+        for edge in self.cluster.edges() {
+            let pid = edge.pid.map_or_else(String::new, |pid| pid.to_string());
+            let state = if edge.pid.is_some() { "ready" } else { "down" };
+            rows.push(["", &edge.name, "edge", state, &pid, &edge.url].map(str::to_owned).to_vec());
         }
         Text::table(&rows)
     }
@@ -87,6 +93,21 @@ Then try these commands:
 Operator commands such as `backup create` also require a node's configuration file:
 
   export CONCLAVE_CONFIG={config}"#
+        )))
+    }
+
+    fn edge_usage(&self, program: &str) -> Option<Text> {
+        let url = self.cluster.edges().into_iter().next()?.url;
+        let (secret, account) = (self.secret, self.cluster.account());
+        let keys = quote(&self.cluster.dir().join("created_roles.json"));
+        Some(Text::document(&format!(
+            r#"
+Edges hold the secrets in app/, and accept logins of the hosts in that policy. To read from an edge, run:
+
+  key=$(jq -r '.created_roles["{account}:host:app/web-01"].api_key' {keys})
+  CONJUR_APPLIANCE_URL={url} CONJUR_AUTHN_LOGIN=host/app/web-01 CONJUR_AUTHN_API_KEY=$key \
+    {program} secret get {secret}
+  {program} edge list"#
         )))
     }
 

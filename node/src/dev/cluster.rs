@@ -2,6 +2,8 @@
 //! their standard input closes, so they cannot outlive this process.
 
 mod assembly;
+mod edges;
+mod process;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -19,10 +21,11 @@ use conclave_server::membership::seed::SeedRole;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::layout::{Layout, NodeLayout, create_private_dir};
+use self::process::Process;
+use super::layout::{EdgeLayout, Layout, NodeLayout, create_private_dir};
 use super::options::{ClusterOptions, Reexec, create_layout, reuse_layout};
 
 /// Time limit from the start of a node to its first response.
@@ -59,7 +62,7 @@ pub struct NodeSnapshot {
 struct DevNode {
     layout: NodeLayout,
     command_prefix: Vec<OsString>,
-    child: Mutex<Option<Child>>,
+    process: Process,
 }
 
 /// A running cluster. Dropping it kills the nodes; [`DevCluster::stop`] stops them cleanly.
@@ -69,11 +72,17 @@ pub struct DevCluster {
     _lock: std::fs::File,
     temporary: Option<TempDir>,
     nodes: Vec<Arc<DevNode>>,
+    edges: Vec<DevEdge>,
     reexec: Reexec,
     environment: Vec<(OsString, OsString)>,
     layout: Mutex<Layout>,
     account: String,
     admin_key: String,
+}
+
+struct DevEdge {
+    layout: EdgeLayout,
+    process: Process,
 }
 
 impl DevCluster {
@@ -108,7 +117,7 @@ impl DevCluster {
                 Arc::new(DevNode {
                     layout: stored.clone(),
                     command_prefix: node.command_prefix.clone(),
-                    child: Mutex::new(None),
+                    process: Process::default(),
                 })
             })
             .collect();
@@ -117,6 +126,7 @@ impl DevCluster {
             _lock: lock,
             temporary,
             nodes,
+            edges: Vec::new(),
             reexec: options.reexec,
             environment: options.environment,
             account: layout.account.clone(),
@@ -142,28 +152,8 @@ impl DevCluster {
     /// # Errors
     /// When the program cannot be started.
     pub fn launch(&self, index: usize) -> Result<(), Failure> {
-        if self.pid(index).is_some() {
-            return Ok(());
-        }
-        let node = &self.nodes[index];
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(node.layout.log())
-            .context(Exit::Failed, node.layout.log().display())?;
-        let mut command = self.command(index);
-        command
-            .args(["server", "--end-with-stdin", "--config"])
-            .arg(node.layout.config())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log)
-            // Its own process group, so that Ctrl-C reaches only this process, which then stops the nodes cleanly.
-            .process_group(0)
-            .kill_on_drop(true);
-        let child = command.spawn().context(Exit::Failed, "cannot start a node")?;
-        *node.child.lock().unwrap_or_else(PoisonError::into_inner) = Some(child);
-        Ok(())
+        let DevNode { layout, command_prefix, process } = &*self.nodes[index];
+        process.launch(self.program(command_prefix), &layout.config(), &layout.log())
     }
 
     /// Sets the program that nodes run from their next start.
@@ -171,8 +161,8 @@ impl DevCluster {
         self.reexec = reexec;
     }
 
-    fn command(&self, index: usize) -> Command {
-        let mut argv: Vec<OsString> = self.nodes[index].command_prefix.clone();
+    fn program(&self, prefix: &[OsString]) -> Command {
+        let mut argv = prefix.to_vec();
         argv.push(self.reexec.program.clone().into_os_string());
         argv.extend(self.reexec.prefix_args.iter().cloned());
         let mut command = Command::new(&argv[0]);
@@ -187,21 +177,8 @@ impl DevCluster {
         args: &[&str],
         rest: &[PathBuf],
     ) -> Result<Vec<u8>, Failure> {
-        let mut command = self.command(index);
-        command.args(args).args(rest).stdin(Stdio::null()).kill_on_drop(true);
-        let output = command.output().await.context(Exit::Failed, "cannot start a node")?;
-        if output.status.success() {
-            return Ok(output.stdout);
-        }
-        Err(Failure::new(
-            Exit::Failed,
-            format!(
-                "`conclave {}` failed on node {}: {}",
-                args.join(" "),
-                self.nodes[index].layout.name,
-                String::from_utf8_lossy(&output.stderr).trim()
-            ),
-        ))
+        let node = &self.nodes[index];
+        run_to_end(self.program(&node.command_prefix), &node.layout.name, args, rest).await
     }
 
     async fn wait_started(&self, index: usize) -> Result<(), Failure> {
@@ -256,13 +233,7 @@ impl DevCluster {
 
     /// The process id of node `index`, while it runs.
     pub fn pid(&self, index: usize) -> Option<u32> {
-        let mut child = self.nodes[index].child.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = child.as_mut()?;
-        if let Ok(None) = running.try_wait() {
-            return running.id();
-        }
-        *child = None;
-        None
+        self.nodes[index].process.pid()
     }
 
     /// Sends a signal to node `index`.
@@ -286,19 +257,8 @@ impl DevCluster {
     /// When it was not running.
     pub async fn kill(&self, index: usize) -> Result<(), Failure> {
         self.signal(index, Signal::KILL)?;
-        self.wait_exited(index, STOP_DEADLINE).await;
+        self.nodes[index].process.wait_exited(STOP_DEADLINE).await;
         Ok(())
-    }
-
-    async fn wait_exited(&self, index: usize, within: Duration) -> bool {
-        let deadline = Instant::now() + within;
-        while self.pid(index).is_some() {
-            if Instant::now() >= deadline {
-                return false;
-            }
-            sleep(Duration::from_millis(5)).await;
-        }
-        true
     }
 
     /// The nodes with their current state and process id.
@@ -341,17 +301,15 @@ impl DevCluster {
 
     /// Stops all nodes at the same time and waits for them. Nodes that do not stop are killed.
     pub async fn stop(mut self) {
+        // The edges stop first, while they can still deliver their audit records.
+        self.stop_edges().await;
         for node in &self.nodes {
-            // Closing standard input stops a node without a transfer of leadership.
-            let mut child = node.child.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(child) = child.as_mut() {
-                drop(child.stdin.take());
-            }
+            node.process.request_stop();
         }
         let deadline = Instant::now() + STOP_DEADLINE;
         for index in 0..self.nodes.len() {
             let left = deadline.saturating_duration_since(Instant::now());
-            if !self.wait_exited(index, left).await {
+            if !self.nodes[index].process.wait_exited(left).await {
                 tracing::warn!(node = self.name(index), "node did not stop in time; killing it");
                 if let Err(failure) = self.kill(index).await {
                     tracing::debug!(%failure, "node has already stopped");
@@ -434,6 +392,28 @@ impl DevCluster {
     }
 }
 
+/// Runs a command of the node with this name, and returns its standard output.
+async fn run_to_end(
+    mut program: Command,
+    name: &str,
+    args: &[&str],
+    rest: &[PathBuf],
+) -> Result<Vec<u8>, Failure> {
+    program.args(args).args(rest).stdin(Stdio::null()).kill_on_drop(true);
+    let output = program.output().await.context(Exit::Failed, "cannot start a node")?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    Err(Failure::new(
+        Exit::Failed,
+        format!(
+            "`conclave {}` failed on node {name}: {}",
+            args.join(" "),
+            String::from_utf8_lossy(&output.stderr).trim()
+        ),
+    ))
+}
+
 /// Locks the directory for this process.
 fn lock_directory(folder: &Path) -> Result<std::fs::File, Failure> {
     let path = folder.join("dev.lock");
@@ -467,7 +447,10 @@ fn last_log_lines(path: &Path) -> Text {
 
 /// The failure for a node that exited unexpectedly.
 fn exit_failure(node: &DevNode) -> Failure {
-    let (name, log) = (&node.layout.name, node.layout.log());
-    let heading = format!("node {name} exited unexpectedly; the last lines of {}:", log.display());
-    Failure::with_text(Exit::Failed, &Text::line(heading).then(last_log_lines(&log)))
+    log_failure(&format!("node {} exited unexpectedly", node.layout.name), &node.layout.log())
+}
+
+fn log_failure(message: &str, log: &Path) -> Failure {
+    let heading = format!("{message}; the last lines of {}:", log.display());
+    Failure::with_text(Exit::Failed, &Text::line(heading).then(last_log_lines(log)))
 }

@@ -8,7 +8,7 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use conclave_client::api::LoadPurpose;
-use conclave_client::api::{HttpsClient, TrustedRoots};
+use conclave_client::api::{HttpsClient, Token, TrustedRoots};
 use conclave_client::config::settings::replace_private_file;
 use conclave_client::terminal::output::{OutputFormat, print, print_document, print_note};
 use conclave_common::clock::monotonic;
@@ -48,6 +48,8 @@ pub struct DevOptions {
     pub voters: u8,
     /// Number of followers.
     pub followers: u8,
+    /// Minimum number of edges.
+    pub edges: u8,
     /// A directory with the files of the web console.
     pub console: Option<PathBuf>,
     /// Command to run; its exit code is returned.
@@ -91,12 +93,12 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
         let account = cluster_options.account.clone();
         cluster_options.environment.push((environment::CONNECT_ACCOUNT.into(), account.into()));
     }
-    let cluster = tokio::select! {
+    let mut cluster = tokio::select! {
         cluster = DevCluster::start(cluster_options) => cluster?,
         () = &mut stop => return Ok(ExitCode::from(130)),
     };
     let result = tokio::select! {
-        result = run_until_done(&cluster, &options, started.elapsed()) => result,
+        result = run_until_done(&mut cluster, &options, started) => result,
         () = &mut stop => {
             if options.run.is_empty() {
                 print_note(Text::lines(["", "Stopping the cluster."]));
@@ -112,11 +114,22 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
 
 /// Everything between start and stop of the cluster. Dropping the future kills the command of `--run`.
 async fn run_until_done(
-    cluster: &DevCluster,
+    cluster: &mut DevCluster,
     options: &DevOptions,
-    took: Duration,
+    started: std::time::Instant,
 ) -> Result<ExitCode, Failure> {
     load_sample(cluster).await?;
+    for edge in cluster.join_edges(options.edges).await? {
+        // The user may have deleted the sample policy in an earlier run.
+        if let Err(failure) = permit_sample(cluster, &edge).await {
+            print_note(format_args!(
+                "{edge} has no access to the sample secrets: {failure}. Run `conclave grant \
+                 host:{edge} FOLDER/` and `conclave grant host:{edge} policy:BRANCH --privilege serve`."
+            ));
+        }
+    }
+    cluster.start_edges().await?;
+    let cluster = &*cluster;
     let nodes = cluster.write_nodes_file().await?;
     if options.run.is_empty() {
         match options.output {
@@ -124,7 +137,7 @@ async fn run_until_done(
                 let banner = Banner {
                     cluster,
                     nodes: &nodes,
-                    took,
+                    took: started.elapsed(),
                     keeps_data: options.data.is_some(),
                     secret: SAMPLE_SECRET.0,
                     restart_delay: RESTART_DELAY,
@@ -139,6 +152,7 @@ async fn run_until_done(
                     "api_key": cluster.admin_key(),
                     "cert_file": cluster.cert_file(),
                     "nodes": nodes,
+                    "edges": cluster.edges(),
                 }))
                 .context(Exit::Failed, "cannot write JSON")?
                 .as_bytes(),
@@ -176,11 +190,28 @@ async fn load_sample(cluster: &DevCluster) -> Result<(), Failure> {
     }
 }
 
-async fn try_load_sample(cluster: &DevCluster) -> Result<(), Failure> {
+async fn log_in(cluster: &DevCluster) -> Result<(HttpsClient, Token), Failure> {
     let leader = cluster.leader().await.unwrap_or(0);
     let roots = TrustedRoots::File(cluster.cert_file());
     let api = HttpsClient::new(&cluster.url(leader), cluster.account(), roots)?;
     let token = api.authenticate("admin", cluster.admin_key()).await?;
+    Ok((api, token))
+}
+
+/// Gives an edge the secrets and the hosts of the sample application.
+async fn permit_sample(cluster: &DevCluster, edge: &str) -> Result<(), Failure> {
+    let (api, token) = log_in(cluster).await?;
+    let policy = format!(
+        "- !permit {{role: !host {edge}, privileges: [read, execute], resource: !folder app}}\n\
+         - !permit {{role: !host {edge}, privilege: serve, resource: !policy app}}\n"
+    );
+    let text = Zeroizing::new(policy.into_bytes());
+    let loaded = api.load_policy(&token, Method::POST, "root", text, LoadPurpose::Apply).await?;
+    loaded.success().map(drop)
+}
+
+async fn try_load_sample(cluster: &DevCluster) -> Result<(), Failure> {
+    let (api, token) = log_in(cluster).await?;
     let text = Zeroizing::new(SAMPLE_POLICY.as_bytes().to_vec());
     let loaded = api.load_policy(&token, Method::POST, "root", text, LoadPurpose::Apply).await?;
     let created = loaded.success()?;
@@ -199,12 +230,14 @@ fn has_new_roles(response: &[u8]) -> bool {
     document["created_roles"].as_object().is_some_and(|roles| !roles.is_empty())
 }
 
-/// Restarts dead nodes, reports changes, and keeps `nodes.json` current. Returns only on failure.
+/// Restarts dead nodes, reports changes, and keeps `nodes.json` and `edges.json` current. Returns only on failure.
 async fn supervise(cluster: &DevCluster, verbose: bool) -> Result<ExitCode, Failure> {
     let mut before = cluster.nodes().await;
     let mut down_since: Vec<Option<Instant>> = vec![None; cluster.len()];
+    let mut edges_down_since: Vec<Option<Instant>> = vec![None; cluster.edges().len()];
     loop {
         sleep(WATCH_INTERVAL).await;
+        restart_edges(cluster, &mut edges_down_since, verbose)?;
         for (index, since) in down_since.iter_mut().enumerate() {
             if let Some(file) = cluster.outage_file(index).filter(|file| file.exists()) {
                 if cluster.kill(index).await.is_ok() && verbose {
@@ -218,19 +251,8 @@ async fn supervise(cluster: &DevCluster, verbose: bool) -> Result<ExitCode, Fail
                 *since = None;
                 continue;
             }
-            match *since {
-                None => {
-                    *since = Some(Instant::now());
-                    if verbose {
-                        print_note(format_args!(
-                            "{} is down; restarting it in {} s",
-                            cluster.name(index),
-                            RESTART_DELAY.as_secs()
-                        ));
-                    }
-                }
-                Some(since) if since.elapsed() >= RESTART_DELAY => cluster.launch(index)?,
-                Some(_) => {}
+            if is_restart_due(since, cluster.name(index), verbose) {
+                cluster.launch(index)?;
             }
         }
         let now = cluster.nodes().await;
@@ -242,6 +264,35 @@ async fn supervise(cluster: &DevCluster, verbose: bool) -> Result<ExitCode, Fail
             before = now;
         }
     }
+}
+
+fn restart_edges(
+    cluster: &DevCluster,
+    down_since: &mut [Option<Instant>],
+    verbose: bool,
+) -> Result<(), Failure> {
+    for (index, (edge, since)) in cluster.edges().iter().zip(down_since).enumerate() {
+        let was_down = since.is_some();
+        if let Some(pid) = edge.pid {
+            if since.take().is_some() && verbose {
+                print_note(format_args!("{} has restarted (PID {pid})", edge.name));
+            }
+        } else if is_restart_due(since, &edge.name, verbose) {
+            cluster.launch_edge(index)?;
+        }
+        if was_down != since.is_some() {
+            cluster.write_edges_file()?;
+        }
+    }
+    Ok(())
+}
+
+/// Starts the pause if the process has only just died.
+fn is_restart_due(down_since: &mut Option<Instant>, name: &str, verbose: bool) -> bool {
+    if down_since.is_none() && verbose {
+        print_note(format_args!("{name} is down; restarting it in {} s", RESTART_DELAY.as_secs()));
+    }
+    down_since.get_or_insert_with(Instant::now).elapsed() >= RESTART_DELAY
 }
 
 fn note_changes(before: &[NodeSnapshot], now: &[NodeSnapshot]) {
@@ -265,7 +316,9 @@ async fn run(cluster: &DevCluster, argv: &[OsString]) -> Result<ExitStatus, Fail
         api_key: cluster.admin_key(),
         cert_file: &cluster.cert_file(),
     };
+    let edge_urls: Vec<_> = cluster.edges().into_iter().map(|edge| edge.url).collect();
     run_logged_in(argv, &login, |command| {
+        command.env("CONCLAVE_EDGE_URLS", edge_urls.join(" "));
         command.env("CONCLAVE_DEV_DIR", cluster.dir());
     })
     .await

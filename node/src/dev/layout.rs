@@ -102,6 +102,49 @@ impl NodeLayout {
     }
 }
 
+/// Address and directory of an edge.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EdgeLayout {
+    pub(super) name: String,
+    pub(super) api: SocketAddr,
+    /// It follows from the cluster's directory, which may have moved.
+    #[serde(skip)]
+    pub(super) home: PathBuf,
+}
+
+impl EdgeLayout {
+    pub(super) fn config(&self) -> PathBuf {
+        self.home.join("conclave.toml")
+    }
+
+    pub(super) fn data(&self) -> PathBuf {
+        self.home.join("data")
+    }
+
+    pub(super) fn log(&self) -> PathBuf {
+        self.home.join("server.log")
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("https://{}", self.api)
+    }
+
+    /// Writes the edge's configuration.
+    pub(super) fn write_config(&self, cluster_urls: &[String]) -> Result<(), Failure> {
+        let text = format!(
+            "[node]\nname = {}\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\n\
+             [api]\nlisten = \"{}\"\nurl = \"{}\"\n{OUTBOUND_CONFIG}\n[edge]\ncluster_urls = {}\n",
+            toml_string(&self.name),
+            self.api,
+            self.url(),
+            serde_json::Value::from(cluster_urls),
+        );
+        create_private_dir(&self.home)?;
+        replace_private_file(&self.config(), text.as_bytes())
+    }
+}
+
 fn toml_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
@@ -127,6 +170,8 @@ pub(super) struct Layout {
     /// Number of `nodes` that are in the cluster already.
     pub(super) joined: usize,
     pub(super) policy_loaded: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) edges: Vec<EdgeLayout>,
 }
 
 impl Layout {

@@ -188,6 +188,7 @@ pub(super) fn create_layout(folder: &Path, options: &ClusterOptions) -> Result<L
         nodes,
         joined: 0,
         policy_loaded: false,
+        edges: Vec::new(),
     };
     layout.write(folder)?;
     Ok(layout)

@@ -16,6 +16,9 @@ const RELEASED_REQUESTS: &str = include_str!("../../../api/operations/tests/sock
 const REQUESTS: &str = r#"{"ask":"drain"}
 {"ask":"confirm-time","date":"2001-01-01","after_downtime":false}
 {"ask":"resend-audit","from":1}
+{"ask":"add-edge","host":"branch","names":["branch.example.com"]}
+{"ask":"revoke-edge","host":"branch"}
+{"ask":"remove-edge","host":"branch"}
 {"ask":"issue-balancer-certificate","group":"readers","days":90}
 {"ask":"prepare-authority","chain_pem":""}
 {"ask":"unseal-with-share","share":""}

@@ -25,6 +25,7 @@
 pub mod access;
 pub mod apply;
 pub mod completion;
+pub mod edge;
 mod former_paths;
 pub mod journal;
 pub mod model;

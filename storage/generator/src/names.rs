@@ -3,6 +3,7 @@
 use conclave_domain::model::access_request::AccessCommand;
 use conclave_domain::model::cluster::ClusterCommand;
 use conclave_domain::model::command::{Command, Envelope};
+use conclave_domain::model::edge::EdgeCommand;
 use conclave_domain::model::identity::IdentityCommand;
 use conclave_domain::model::journal::JournalCommand;
 use conclave_domain::model::keys::KeyCommand;
@@ -66,7 +67,7 @@ named!(Command:
     InstallCertificates, MarkCertificate, RetireCertificate, Reseal, ChainAudit, RefoundCluster,
     RaiseLevel, ForgetHistory, AsMember, WithAudit, ImportSecret, RotateSecrets, IssueSiteJoinToken,
     WriteFolder, AddSecretIds, RevokeSecretId, RecordRejectedRotation, MarkAuditDelivered, ImportHost,
-    ImportApiKey;
+    ImportApiKey, ChainEdgeAudit;
     ServiceCa(command) => command, CaCommand;
     Keys(command) => command, KeyCommand;
     Journal(command) => command, JournalCommand;
@@ -79,6 +80,7 @@ named!(Command:
     Access(command) => command, AccessCommand;
     Identity(_, command) => command, IdentityCommand;
     Webhook(_, command) => command, WebhookCommand;
+    Edge(_, command) => command, EdgeCommand;
     Stage(command) => command, StageCommand
 );
 named!(CaCommand:
@@ -109,4 +111,5 @@ named!(UserAction: SetDisabled, Invite, AcceptInvitation, ResetPassword, Enroll,
 named!(AccessCommand: Request, Grant, Approve, Deny, End, Expire, ApproveConfirmed, DenyWithReason);
 named!(WebhookCommand: Set, Delete, Test, Record);
 named!(IdentityCommand: Bind, CreateUser, Rebind, Unbind, Confirm);
+named!(EdgeCommand: Add, Join, Certify, Revoke, Remove);
 named!(StageCommand: Add, Commit, Discard);

@@ -67,6 +67,9 @@ const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=tr
 /// full, and each read of the rows before it then has to decompress it.
 const EXTRA_BLOCK_OPTIONS: &str = "block_based_table_factory={block_size_deviation=99}";
 
+/// The manifest names the first and last key of every file that it has ever listed. This starts a new one at each change.
+const SHORT_MANIFEST: &str = "max_manifest_file_size=1;max_manifest_space_amp_pct=0";
+
 const NO_SUCH_FILE: &str = "No such file or directory";
 
 /// One open RocksDB.
@@ -96,7 +99,7 @@ impl RocksEngine {
         start_background_threads().map_err(fault)?;
         ensure_current_exists(folder)?;
         // A damaged log is opened again without its end, which a passing I/O error must not cause.
-        let classify = if profile == Profile::State { read_error } else { open_error };
+        let classify = if has_wal(profile) { open_error } else { read_error };
         let db = DB::open(&options, folder).map_err(|error| classify(folder, &error))?;
         Ok(Self::new(db, folder, profile, pacer))
     }
@@ -105,7 +108,7 @@ impl RocksEngine {
         Self {
             db,
             folder: folder.to_owned(),
-            has_wal: profile != Profile::State,
+            has_wal: has_wal(profile),
             stopped: AtomicBool::new(false),
             writes: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -348,6 +351,10 @@ fn start_background_threads() -> Result<(), rocksdb::Error> {
     })
 }
 
+const fn has_wal(profile: Profile) -> bool {
+    matches!(profile, Profile::Log | Profile::TornLog)
+}
+
 pub(crate) fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     // These come first, because the call returns a new set of options.
     let mut options = Options::default().get_options_from_string(EXTRA_OPTIONS)?;
@@ -356,7 +363,7 @@ pub(crate) fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     // earlier release has a write-ahead log, too.
     options.set_wal_recovery_mode(match profile {
         Profile::Log => DBRecoveryMode::AbsoluteConsistency,
-        Profile::TornLog | Profile::State => DBRecoveryMode::PointInTime,
+        Profile::TornLog | Profile::State | Profile::Copy => DBRecoveryMode::PointInTime,
     });
     options.set_recycle_log_file_num(0);
     options.set_track_and_verify_wals_in_manifest(true);
@@ -383,7 +390,7 @@ pub(crate) fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
             options.set_write_buffer_size(memtable_bytes(LOG_MEMTABLE_MIB));
             options.set_compression_type(DBCompressionType::None);
         }
-        Profile::State => {
+        Profile::State | Profile::Copy => {
             blocks.set_block_cache(&Cache::new_lru_cache(STATE_CACHE_BYTES));
             // A read that misses the cache decompresses a whole block.
             blocks.set_block_size(4 << 10);
@@ -393,6 +400,9 @@ pub(crate) fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
         }
     }
     options.set_block_based_table_factory(&blocks);
+    if profile == Profile::Copy {
+        options = options.get_options_from_string(SHORT_MANIFEST)?;
+    }
     options.get_options_from_string(EXTRA_BLOCK_OPTIONS)
 }
 

@@ -58,7 +58,10 @@ pub(super) fn is_quick(command: &Command) -> bool {
     if let Command::AsMember { command, .. } = command {
         return is_quick(command);
     }
-    matches!(command, Command::SetSecret { .. } | Command::ChainAudit { .. })
+    matches!(
+        command,
+        Command::SetSecret { .. } | Command::ChainAudit { .. } | Command::ChainEdgeAudit { .. }
+    )
 }
 
 /// Whether a command may change more than values, the keys of a KV path or the audit chain.
@@ -68,6 +71,7 @@ pub(super) fn is_structural(command: &Command) -> bool {
         Command::SetSecret { .. }
             | Command::Kv(KvCommand::Write { .. })
             | Command::ChainAudit { .. }
+            | Command::ChainEdgeAudit { .. }
             | Command::CheckpointAudit { .. }
             | Command::MarkAuditDelivered(_)
     )

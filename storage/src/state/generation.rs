@@ -40,9 +40,17 @@ impl Drop for Generation {
 
 impl Generation {
     pub(super) fn open(datadir: &Datadir, number: u64) -> Result<Self, StorageError> {
+        Self::open_as(datadir, number, Profile::State)
+    }
+
+    pub(super) fn open_as(
+        datadir: &Datadir,
+        number: u64,
+        profile: Profile,
+    ) -> Result<Self, StorageError> {
         let folder = generation_folder(datadir, number);
         datadir.disk().create_dir(&folder)?;
-        let engine = watched(datadir.disk().open_engine(&folder, Profile::State)?, datadir.alarm());
+        let engine = watched(datadir.disk().open_engine(&folder, profile)?, datadir.alarm());
         let engine = Some(Arc::new(WriteBehind::new(engine, &folder)));
         let obsolete = AtomicBool::new(false);
         let (hashed_files, segments) = (Mutex::default(), SegmentFiles::new(datadir));

@@ -19,7 +19,10 @@ use crate::util::background::at_low_priority;
 /// before it sends the next.
 pub fn is_sent_in_turn(command: &[u8]) -> bool {
     command::codec::decode(command).is_ok_and(|envelope| {
-        matches!(envelope.unwrapped().1, Command::Stage(_) | Command::ChainAudit { .. })
+        matches!(
+            envelope.unwrapped().1,
+            Command::Stage(_) | Command::ChainAudit { .. } | Command::ChainEdgeAudit { .. }
+        )
     })
 }
 

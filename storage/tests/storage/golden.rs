@@ -9,12 +9,13 @@ use conclave_domain::model::access_request::{
     self as access_request_types, AccessRequest, Approval, Closure, RequestKey, RequestNumber,
     TemporaryKey, TemporaryMembership, Terms,
 };
-use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditTexts};
+use conclave_domain::model::audit::{AuditBlock, AuditHead, AuditTexts, FIRST_EDGE_SOURCE};
 use conclave_domain::model::cluster::ClusterSettings;
 use conclave_domain::model::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
 use conclave_domain::model::declare::rows::Memory;
+use conclave_domain::model::edge::{Edge, EdgePhase};
 use conclave_domain::model::effect::{Effect, Row, RowKey};
 use conclave_domain::model::factor::{Factor, FactorKind, Totp};
 use conclave_domain::model::identity::Binding;
@@ -397,7 +398,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.extend(identity_rows());
     rows.push((Row::AuditDelivered(300), RowKey::AuditDelivered));
     rows.extend(notification_rows());
-    rows.extend([imported_key_row(), lease_token_row()]);
+    rows.extend([imported_key_row(), lease_token_row(), edge_row()]);
     rows
 }
 
@@ -434,6 +435,19 @@ fn notification_rows() -> [(Row, RowKey); 3] {
 fn imported_key_row() -> (Row, RowKey) {
     let (host, digest) = (|| "demo:host:web".parse().unwrap(), Digest([7; 32]));
     (Row::ImportedKey(host(), digest, Timestamp(8)), RowKey::ImportedKey(host(), digest))
+}
+
+fn edge_row() -> (Row, RowKey) {
+    let edge = Edge {
+        names: vec!["branch.example".to_owned(), "10.0.0.1".to_owned()],
+        key: Digest([7; 32]),
+        phase: EdgePhase::Invited(Timestamp(1)),
+        added_at: Timestamp(2),
+        audit_source: FIRST_EDGE_SOURCE,
+        certificate_expires_at: Some(Timestamp(3)),
+    };
+    let host = id(ResourceKind::Host, "branch");
+    (Row::Edge(host.clone(), edge), RowKey::Edge(host))
 }
 
 fn lease_token_row() -> (Row, RowKey) {

@@ -14,10 +14,10 @@ mod syslog;
 
 pub use conclave_api_types::event_types;
 pub use job::with_audit;
-pub use record::{Outcome, Record, Severity, shortened};
+pub use record::{Outcome, Record, Severity, is_foreign, shortened};
 pub use spool::{Durability, Spool, SpoolError, SpoolStatus};
 pub use spool_reader::{SpoolBatch, SpoolReader};
 pub use stored_record::{syslog_gap_line, syslog_line};
 
 pub use record::AuditEvent;
-pub use stored_record::StoredRecord;
+pub use stored_record::{RECEIVED_BY, REPORTED_BY, StoredRecord};

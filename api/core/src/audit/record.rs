@@ -20,7 +20,8 @@ const PARAMETER_BYTES_MAX: usize = 1024;
 /// Most subjects in the record of a failure.
 const FAILURE_SUBJECTS_MAX: usize = 12;
 /// The subjects whose value is the ID of a role or resource. All others can contain any text.
-const ID_SUBJECTS: [&str; 6] = ["acting_as", "member", "owner", "policy", "resource", "role"];
+const ID_SUBJECTS: [&str; 7] =
+    ["acting_as", "member", "owner", "policy", "reported_by", "resource", "role"];
 
 /// The outcome of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -294,6 +295,16 @@ pub(super) fn names_account<'a>(
             "account" => value == account,
             _ => ID_SUBJECTS.contains(&name) && is_of(value),
         })
+}
+
+/// Whether a subject of a record would put it into the audit trail of another account than this one.
+pub fn is_foreign(name: &str, value: &str, account: &AccountName) -> bool {
+    let named = match value.split_once(':') {
+        _ if name == "account" => Some(value),
+        Some((first, _)) if ID_SUBJECTS.contains(&name) => Some(first),
+        Some(_) | None => None,
+    };
+    named.is_some_and(|named| named != account.as_str())
 }
 
 #[cfg(test)]

@@ -15,6 +15,11 @@ use crate::wire::time;
 const GAP_PRIORITY: u8 = 84;
 const CHECKPOINT_PRIORITY: u8 = 85;
 
+/// The subject that has the host of the edge that made a record. It is reliable only if the record's source is an edge.
+pub const REPORTED_BY: &str = "reported_by";
+/// The subject that has the name of the member to which the edge sent such a record.
+pub const RECEIVED_BY: &str = "received_by";
+
 /// One decision, as a node recorded it.
 #[derive(Debug, Clone, Deserialize)]
 pub struct StoredRecord {

@@ -317,6 +317,11 @@ impl Services {
         self.proposer.staleness().unwrap_or_default().as_millis().try_into().unwrap_or(u64::MAX)
     }
 
+    /// When this node was last in sync with a leader.
+    pub fn synced_at(&self) -> Option<Instant> {
+        Instant::now().checked_sub(self.proposer.staleness()?)
+    }
+
     /// Whether this node is behind because it commits a large change that it could not prepare. The other members
     /// probably do the same, so the client would gain nothing from an error.
     fn waits_for_large_change(&self, error: &ReadError) -> bool {

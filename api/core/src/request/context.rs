@@ -138,6 +138,8 @@ pub struct Progress {
     pub conditions: Conditions,
     /// The role that a credential names, where the request has no verified caller.
     pub claimed_role: Option<RoleId>,
+    /// Whether a success needs no audit record, because the request only reports records.
+    pub is_routine: bool,
     /// A refusal to record, although the request itself succeeds.
     pub tolerated_refusal: Option<ApiError>,
     /// What the handler has to tell the client about a request that succeeds.

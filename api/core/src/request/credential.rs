@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use conclave_domain::model::derived::{Kind, Source};
+use conclave_domain::model::edge::EdgePhase;
 use conclave_domain::model::pki::acme::records::AcmeId;
 use conclave_domain::model::records::{self, Digest};
 use conclave_domain::model::secret_id::SecretIdKey;
@@ -74,6 +75,15 @@ pub enum Credential {
         /// The signed request.
         request: Arc<Jws>,
     },
+    /// The key of an edge.
+    Edge {
+        /// Its host.
+        host: RoleId,
+        /// The key.
+        key: Zeroizing<Vec<u8>>,
+        /// Whether it must be the token of an unused seed instead.
+        is_seed: bool,
+    },
     /// A role whose identity an authenticator has established.
     Proven {
         /// The role.
@@ -136,6 +146,8 @@ pub enum Basis {
     KeyAndPassword(Digest, Option<String>),
     /// An ACME account.
     AcmeAccount(AcmeId),
+    /// The key of an edge.
+    Edge(Digest),
 }
 
 impl Basis {
@@ -231,6 +243,9 @@ impl Conditions {
             Basis::ApiKey(key) => stored.is_some_and(|stored| stored.api_key_digest == *key),
             Basis::KeyAndPassword(key, password) => stored.is_some_and(|stored| {
                 stored.api_key_digest == *key && stored.password_hash == *password
+            }),
+            Basis::Edge(key) => state.edge(&caller.role).is_some_and(|edge| {
+                edge.key == *key && !matches!(edge.phase, EdgePhase::Revoked(_))
             }),
             Basis::AcmeAccount(id) => {
                 if acme.account(id).is_none_or(|account| account.is_deactivated) {

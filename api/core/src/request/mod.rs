@@ -9,6 +9,7 @@ pub mod consistency;
 pub mod context;
 pub mod credential;
 mod deferred_barrier;
+mod edge_refusal;
 pub mod id;
 pub mod ignored;
 pub mod propose;

@@ -233,7 +233,7 @@ impl OutboundClient {
         body: Bytes,
         authorities: Option<&str>,
         identity: &ClientIdentity,
-    ) -> Result<http::Response<Response>, OutboundError> {
+    ) -> Result<http::Response<ResponseBody>, OutboundError> {
         let (mut uri, mut headers) = (target.path.clone(), headers);
         let plain_hop = if target.is_http { self.proxy_for(target)? } else { None };
         let stream: BoxedStream = if !target.is_http {
@@ -271,7 +271,7 @@ impl OutboundClient {
             None => sending.await,
         };
         let answer = answer.map_err(connection_closed)?;
-        Ok(answer.map(|body| Response { body, _driver: driver }))
+        Ok(answer.map(|body| ResponseBody { body, _driver: driver }))
     }
 
     /// Connects to a host, at one of its allowed addresses.
@@ -395,12 +395,12 @@ impl ClientIdentity {
 }
 
 /// The body of a response, with the connection that it comes from.
-struct Response {
+pub struct ResponseBody {
     body: Incoming,
     _driver: JoinSet<Result<(), hyper::Error>>,
 }
 
-impl Body for Response {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -424,7 +424,7 @@ async fn tls_handshake(
     covered.map_err(|error| OutboundError::Unreachable(format!("TLS: {}", describe(&error))))
 }
 
-async fn read_body(body: Response, bytes_max: usize) -> Result<Bytes, OutboundError> {
+async fn read_body(body: ResponseBody, bytes_max: usize) -> Result<Bytes, OutboundError> {
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => {

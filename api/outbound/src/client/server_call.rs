@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
 use zeroize::Zeroizing;
 
-use super::{ClientIdentity, OutboundClient, OutboundError, Target, read_body};
+use super::{ClientIdentity, OutboundClient, OutboundError, ResponseBody, Target, read_body};
 
 /// Most bytes of a response.
 pub(super) const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -50,6 +50,21 @@ impl OutboundClient {
         Ok((response.status().as_u16(), response.into_body()))
     }
 
+    /// Sends a request, and returns the response as it arrives. The caller limits its time and size.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub async fn open_stream(
+        &self,
+        call: ServerCall,
+    ) -> Result<Response<ResponseBody>, OutboundError> {
+        let target = parse_server_url(&call.url)?;
+        let (certificate, server_name) = (call.client_certificate, call.server_name);
+        let (identity, ca_pem) =
+            (ClientIdentity { certificate, server_name }, call.ca_pem.as_deref());
+        self.exchange(&target, call.method, call.headers, call.body, ca_pem, &identity).await
+    }
+
     /// As [`Self::call_server`], with other limits, and returns the headers too.
     pub async fn call_server_within(
         &self,
@@ -57,14 +72,8 @@ impl OutboundClient {
         bytes_max: usize,
         time_max: Duration,
     ) -> Result<Response<Bytes>, OutboundError> {
-        let target = parse_server_url(&call.url)?;
-        let (certificate, server_name) = (call.client_certificate, call.server_name);
-        let identity = ClientIdentity { certificate, server_name };
         let exchange = async {
-            let (ca_pem, body) = (call.ca_pem.as_deref(), call.body);
-            let answer =
-                self.exchange(&target, call.method, call.headers, body, ca_pem, &identity).await?;
-            let (head, body) = answer.into_parts();
+            let (head, body) = self.open_stream(call).await?.into_parts();
             Ok(Response::from_parts(head, read_body(body, bytes_max).await?))
         };
         match tokio::time::timeout(time_max, exchange).await {

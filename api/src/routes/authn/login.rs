@@ -8,7 +8,7 @@ use conclave_api_core::credentials::api_keys::open_api_key;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_authn::{Attempt, Registry, basic_credentials};
+use conclave_authn::{Attempt, Registry, basic_credentials, check_at_edge};
 use conclave_domain::types::id::RoleId;
 use zeroize::Zeroizing;
 
@@ -24,6 +24,11 @@ pub(crate) async fn show(
 ) -> Result<ApiResponse, ApiError> {
     let role = log_in(call, logins).await?;
     let (cipher, version) = (call.services.cipher()?, call.version());
+    if call.services.is_edge() {
+        // An edge has no passwords and only the digest of the key, so the caller has just presented that key.
+        let (_, key) = basic_credentials(call).ok_or(ApiError::UNAUTHENTICATED)?;
+        return Ok(ApiResponse::text(into_wiped_bytes(key)));
+    }
     let key = if call.has_second_factor {
         let way = way_of(call);
         session_key::to_text(&cipher, &new_session(call, &role, &way)?.without_idle_limit())
@@ -61,6 +66,8 @@ pub(crate) async fn log_in(
     ));
     set_audit_user_if_known(call, &who);
     call.check_staleness()?;
+    let (name, login) = (authenticator.clone(), Some(login));
+    check_at_edge(call, &Attempt { authenticator: name, service: None, account: None, login })?;
     let role = if authenticator == DEFAULT && service.is_none() {
         verify_basic_auth(call, logins, &account).await?.role
     } else {

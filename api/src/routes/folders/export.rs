@@ -37,6 +37,7 @@ fn export(call: &mut RequestContext, folder: &ResourceId) -> Result<ApiResponse,
     };
     let skips_subfolders = call.boolean("skip_subfolders")?;
     let skips_unwritable = call.boolean("skip_unwritable")?;
+    call.require_whole(folder, format == Format::Json && !skips_subfolders)?;
     let Values { by_name, mut warnings } = reader::read(call, |reader| {
         if format != Format::Json || skips_subfolders {
             return open_own_keys(reader, folder, !skips_subfolders);

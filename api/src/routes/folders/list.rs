@@ -25,6 +25,7 @@ const SAMPLE_VARIABLES: usize = 64;
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let folder = folder_in_url(call)?;
     audit::add_event(call, Activity::ListFolder, &folder);
+    call.require_whole(&folder, false)?;
     let limit = call.number("limit", 0..=PAGE_KEYS_MAX)?.unwrap_or(PAGE_KEYS_MAX) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
     let only = call.query.value("key").map(str::to_owned);

@@ -45,13 +45,14 @@ pub(crate) fn token(call: &RequestContext) -> Option<&str> {
     (!token.is_empty()).then_some(token)
 }
 
-/// Whether the same login may succeed later.
+/// Whether the same login may succeed later, or at another node.
 pub(super) fn is_for_now(error: &ApiError) -> bool {
     matches!(
         error,
         ApiError::TooManyFailures { .. }
             | ApiError::Unavailable { .. }
             | ApiError::CodeNeedsVoter { .. }
+            | ApiError::MethodNotAllowed(_)
     )
 }
 

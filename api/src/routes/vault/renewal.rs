@@ -121,6 +121,9 @@ async fn commit(
     token: TokenId,
     until: i64,
 ) -> Result<Option<&'static str>, ApiError> {
+    if call.services.is_edge() {
+        return Ok(Some("an edge does not extend tokens; log in again"));
+    }
     if call.services.check_takes_writes().is_err() {
         return Ok(Some("this node is read-only; use a voter"));
     }

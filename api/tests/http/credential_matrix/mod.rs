@@ -18,12 +18,16 @@ use crate::mocks::issuer::MockIssuer;
 use crate::requests::names_a_record;
 
 /// Routes whose credential needs a partner that only another test has, and that test.
-const TESTED_ELSEWHERE: [(&str, &str); 5] = [
+const TESTED_ELSEWHERE: [(&str, &str); 9] = [
     ("vault.oidc_callback", "tests/http/oidc"),
     ("authn.login_service", "tests/interop/ldap"),
     ("authn.login_ldap_users", "tests/interop/ldap"),
     ("authn.authenticate_ldap_users", "tests/interop/ldap"),
     ("authn.k8s_inject", "tests/http/k8s"),
+    ("edge.join", "tests/http/edge"),
+    ("edge.certificate", "tests/http/edge"),
+    ("edge.sync", "tests/http/edge"),
+    ("edge.report", "tests/http/edge"),
 ];
 /// They must work with a cookie or a session key in any state, so that a client can always drop one.
 const LOGOUTS: [&str; 2] = ["console.log_out", "session_keys.revoke"];

@@ -136,9 +136,7 @@ impl TestServer {
 
     /// A server whose cluster was created at this feature level, for tests of earlier rules and of upgrades.
     pub(crate) fn at_level(level: u32, adjust: impl FnOnce(&mut Settings)) -> Self {
-        let disk = Arc::new(SimDisk::new(1));
-        let datadir = Datadir::on_disk(disk, Path::new("/node"), no_fail_points()).unwrap();
-        let state = StateStore::open(&datadir).unwrap();
+        let state = empty_store();
         let clock = Arc::new(TestClock::new());
         let consensus = Arc::new(SingleNodeConsensus::new(state.clone()));
         let shared = shared_accounts();
@@ -402,6 +400,13 @@ pub(crate) fn token_header(envelope: &[u8]) -> String {
 pub(crate) fn basic_header(login: &str, password: &str) -> String {
     let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{login}:{password}"));
     format!("Basic {encoded}")
+}
+
+/// A state store on a simulated disk.
+pub(crate) fn empty_store() -> StateStore {
+    let disk = Arc::new(SimDisk::new(1));
+    let datadir = Datadir::on_disk(disk, Path::new("/node"), no_fail_points()).unwrap();
+    StateStore::open(&datadir).unwrap()
 }
 
 /// Turns fail points off, whether this build has them or not.

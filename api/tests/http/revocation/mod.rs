@@ -5,6 +5,9 @@
 //! To cover a new operation, add a [`steps::Step`] and carry it out in [`world`].
 
 mod credentials;
+mod edge;
+mod edge_check;
+mod edge_link;
 mod model;
 mod moves;
 mod recovery;

@@ -195,7 +195,7 @@ fn access() -> impl Strategy<Value = AccessStep> {
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(super) fn step() -> impl Strategy<Value = Step> {
     let undo = (
         prop_oneof![7 => who(), 1 => Just(Who::Eve)],
         branch(),

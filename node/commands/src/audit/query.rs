@@ -11,6 +11,7 @@ use conclave_api_types::filters::{AuditFilter, RESULTS};
 use conclave_client::terminal::output::{OutputFormat, print, print_note};
 use conclave_client::terminal::progress::while_waiting;
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::model::audit::is_edge_source;
 use conclave_operations::audit_terms;
 use serde_json::Value;
 
@@ -244,7 +245,9 @@ fn show(record: &ChainRecord, names: &NodeNames, output: OutputFormat) -> Result
         return print(chain_record_line(record));
     }
     let ChainRecord { number, node, .. } = record;
-    let node = names.get(node).cloned().unwrap_or_else(|| format!("node {node}"));
+    // The message of an edge's record begins with the name of the edge.
+    let kind = if is_edge_source(*node) { "edge" } else { "node" };
+    let node = names.get(node).cloned().unwrap_or_else(|| format!("{kind} {node}"));
     let value: Value = serde_json::from_str(&record.text).unwrap_or_default();
     let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
     let shown = if let Some(gap) = value.get("gap") {

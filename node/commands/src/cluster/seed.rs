@@ -1,6 +1,5 @@
 //! `conclave cluster seed`: creates the file with which a node joins.
 
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -215,6 +214,5 @@ fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
     if is_stdout(&args.out) {
         return Ok(());
     }
-    let created = File::create_new(&args.out).and_then(|_| fs::remove_file(&args.out));
-    created.context(Exit::Configuration, format_args!("seed file {}", args.out.display()))
+    seed::check_writable(&args.out)
 }

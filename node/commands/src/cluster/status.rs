@@ -9,7 +9,7 @@ use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::health::{Health, Severity};
-use conclave_operations::results::{AdminStatus, MemberStatus};
+use conclave_operations::results::{AdminStatus, ClusterEdge, MemberStatus};
 
 use crate::connection::NodeArg;
 use crate::terminal::stdout::label;
@@ -17,6 +17,9 @@ use crate::terminal::stdout::label;
 /// The exit codes of `--check` differ from every [`Exit`], so that a failed check is not taken for a verdict.
 const EXIT_WARNING: u8 = 9;
 const EXIT_CRITICAL: u8 = 10;
+
+/// With more edges than this, only those that need attention are listed.
+const EDGES_SHOWN: usize = 10;
 
 const REHEARSAL: &str = "mode       rehearsal: this cluster changes nothing outside itself";
 
@@ -154,6 +157,7 @@ fn status_text(status: &AdminStatus) -> Text {
     .then(rotations_text(status))
     .then(issuers_text(status))
     .then(backups_text(status))
+    .then(edges_text(&status.edges))
     .then(attention_text(status))
     .then("")
     .then(members_text(status))
@@ -292,6 +296,49 @@ fn backups_text(status: &AdminStatus) -> Text {
     })))
 }
 
+/// A summary of the edges, if there are any, and one line for each.
+fn edges_text(edges: &[ClusterEdge]) -> Text {
+    const UNHEALTHY: &str = "unhealthy";
+    const UNKNOWN: &str = "unknown";
+    fn state(edge: &ClusterEdge) -> &str {
+        match (edge.summary.phase.as_str(), edge.summary.lag_ms) {
+            _ if !edge.problem_codes.is_empty() => UNHEALTHY,
+            ("joined", Some(_)) => "ok",
+            ("joined", None) => UNKNOWN,
+            (phase, _) => phase,
+        }
+    }
+    if edges.is_empty() {
+        return Text::default();
+    }
+    let with_state = |name: &'static str| edges.iter().filter(move |edge| state(edge) == name);
+    let counts = ["ok", UNHEALTHY, UNKNOWN, "invited", "revoked"].into_iter().filter_map(|name| {
+        let count = with_state(name).count();
+        (count > 0).then(|| format!("{count} {name}"))
+    });
+    let summary = format!("edges      {}", counts.collect::<Vec<_>>().join(", "));
+    let shown: Vec<_> = if edges.len() <= EDGES_SHOWN {
+        edges.iter().collect()
+    } else {
+        with_state(UNHEALTHY).chain(with_state(UNKNOWN)).take(EDGES_SHOWN).collect()
+    };
+    let rest = (shown.len() < edges.len())
+        .then(|| format!("  Run `conclave edge list` to see all {} edges.", edges.len()));
+    Text::line(summary).then(Text::lines(shown.into_iter().map(edge_line).chain(rest)))
+}
+
+fn edge_line(ClusterEdge { summary, problem_codes }: &ClusterEdge) -> String {
+    let lag = match summary.lag_ms {
+        Some(ms) if ms < 10_000 => Some(format!("lag {ms} ms")),
+        Some(ms) => Some(format!("lag {} s", ms / 1000)),
+        None => (summary.phase == "joined").then(|| "lag unknown".to_owned()),
+    };
+    let facts = std::iter::once(&summary.phase).chain(&lag).chain(problem_codes);
+    let facts: Vec<_> = facts.map(String::as_str).collect();
+    let problem = summary.problem.as_ref().map_or_default(|text| format!("; it reports: {text}"));
+    format!("  {}: {}{problem}", summary.host, facts.join(", "))
+}
+
 pub(crate) fn members_text(status: &AdminStatus) -> Text {
     let mut rows = vec![
         ["ID", "NAME", "ROLE", "VOTES", "LAG", "STATE", "VERSION", "PEER ADDRESS", "API"]
@@ -320,4 +367,39 @@ pub(crate) fn members_text(status: &AdminStatus) -> Text {
         }
     }
     Text::table(&rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_operations::edge::EdgeSummary;
+
+    use super::*;
+
+    fn edge(host: &str, lag_ms: Option<u64>) -> ClusterEdge {
+        let (host, phase) = (host.to_owned(), "joined".to_owned());
+        let summary = EdgeSummary { host, phase, lag_ms, ..EdgeSummary::default() };
+        ClusterEdge { summary, problem_codes: Vec::new() }
+    }
+
+    #[test]
+    fn few_edges_are_all_listed() {
+        assert_eq!(edges_text(&[]).to_string(), "");
+        assert_eq!(
+            edges_text(&[edge("a", Some(12)), edge("b", None)]).to_string(),
+            "edges      1 ok, 1 unknown\n  a: joined, lag 12 ms\n  b: joined, lag unknown"
+        );
+    }
+
+    #[test]
+    fn of_many_edges_only_the_unhealthy_are_listed_with_escaped_text() {
+        let mut edges = vec![edge("a", Some(12)); 1000];
+        edges[500].summary.problem = Some("disk\nfull".to_owned());
+        edges[500].problem_codes.push("edge-failing".to_owned());
+        let expected = [
+            "edges      999 ok, 1 unhealthy",
+            r"  a: joined, lag 12 ms, edge-failing; it reports: disk\nfull",
+            "  Run `conclave edge list` to see all 1000 edges.",
+        ];
+        assert_eq!(edges_text(&edges).to_string(), expected.join("\n"));
+    }
 }

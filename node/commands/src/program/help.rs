@@ -15,7 +15,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         &["user", "group", "app", "grant", "revoke", "access", "review", "request", "policy"],
     ),
     ("Service commands", &["authenticator", "lease", "cert", "audit", "migrate"]),
-    ("Operator commands", &["dev", "server", "cluster", "backup"]),
+    ("Operator commands", &["dev", "server", "cluster", "edge", "backup"]),
 ];
 
 /// The width of the column of names, and of the lines of verbs beside it.

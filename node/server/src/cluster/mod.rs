@@ -9,6 +9,7 @@ pub mod certificates;
 pub(crate) mod control_host;
 pub(crate) mod diagnosis;
 pub mod divergence;
+pub(crate) mod edge_monitor;
 pub(crate) mod host_health;
 pub(crate) mod job_status;
 pub mod join;

@@ -30,6 +30,7 @@ use super::backup_progress::BackupSchedule;
 use super::certificates::{SERVICE_CERTIFICATES, receive_report};
 use super::diagnosis::{Diagnoses, SERVICE_REACH, link_to_leader, open_conflict};
 use super::divergence::{DigestReport, Divergence, SERVICE_DIVERGENCE};
+use super::edge_monitor::{EdgeMonitor, SERVICE_EDGES};
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::retirement::{RetirementService, SERVICE_MAJORITY, Verdict};
@@ -149,6 +150,7 @@ pub struct PeerService {
     pub(crate) scrubber: Scrubber,
     pub(crate) divergence: Divergence,
     pub(crate) diagnoses: Diagnoses,
+    pub(crate) edges: EdgeMonitor,
     pub(crate) lacks_inodes: AtomicBool,
     /// While it is set, this node offers no feature level beyond the cluster's.
     pub(crate) has_pending_hold: AtomicBool,
@@ -186,6 +188,7 @@ impl PeerService {
             scrubber,
             divergence: Divergence::open(control.clone()),
             diagnoses: Diagnoses::default(),
+            edges: EdgeMonitor::default(),
             lacks_inodes: AtomicBool::new(false),
             has_pending_hold: AtomicBool::new(false),
         })
@@ -411,6 +414,10 @@ impl Service for PeerService {
                 }
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
+                (SERVICE_EDGES, PeerKind::Member(_)) => {
+                    serde_json::to_vec(&self.edges.reports(&self.app()?.0, decode_u64(&body)))
+                        .map_err(|error| ServiceError(error.to_string()))
+                }
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),
                 (SERVICE_DIVERGENCE, PeerKind::Member(caller)) => {
                     self.divergence.receive(caller, &body).await

@@ -1,5 +1,7 @@
 //! Issues certificates with the keys in the cluster's state, and opens private keys.
 
+use std::net::IpAddr;
+
 use conclave_domain::model::cluster_ca::{
     BALANCER_PREFIX, CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey,
     CertificateOrigin, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
@@ -26,6 +28,15 @@ const INTERMEDIATES: [&str; 3] = [CLUSTER_CA, "edge-ca", "workload-ca"];
 
 /// The certificate of a load balancer cannot be revoked, so it must expire.
 const BALANCER_DAYS_MAX: u16 = 365;
+
+/// Whether a certificate for `name` would let its holder pose, to another machine, as the server `taken`.
+fn is_same_server(taken: &str, name: &str) -> bool {
+    if let (Ok(taken), Ok(address)) = (taken.parse::<IpAddr>(), name.parse::<IpAddr>()) {
+        return taken.to_canonical() == address.to_canonical() && !address.is_loopback();
+    }
+    let [taken, name] = [taken, name].map(|one| one.trim_end_matches('.'));
+    taken.eq_ignore_ascii_case(name) && !name.eq_ignore_ascii_case("localhost")
+}
 
 fn first_generation(name: &str) -> CertificateKey {
     CertificateKey { name: name.to_owned(), generation: 1 }
@@ -518,6 +529,33 @@ impl ClusterIssuer<'_> {
         let key_pem = std::mem::take(&mut issued.key_pem);
         let stored = self.external(&format!("{BALANCER_PREFIX}{group}"), issued, life);
         Ok((NewCertificate { names, ..stored }, key_pem))
+    }
+
+    /// Issues a certificate for an edge, and returns its expiry. Neither members nor their clients accept it as that of
+    /// a member: it is only for a server, and has no name that the cluster uses, except for those of the loopback.
+    pub(crate) fn for_edge(
+        &self,
+        names: &[String],
+    ) -> Result<(CertificateWithKey, Timestamp), CertificateError> {
+        for name in names {
+            if name.contains('*') || name.to_ascii_lowercase().ends_with(PEER_DOMAIN) {
+                return refused(format!(
+                    "an edge cannot have the name {name:?}; specify its own DNS name or address"
+                ));
+            }
+            let mut certificates = self.state.certificates();
+            let is_taken = |names: &[String]| names.iter().any(|taken| is_same_server(taken, name));
+            if let Some((key, _)) =
+                certificates.find(|(_, record)| is_taken(&record.certificate.names))
+            {
+                return refused(format!(
+                    "the certificate {} is valid for {name}, so the edge could pose as the cluster; give it another name",
+                    key.name
+                ));
+            }
+        }
+        let (_, authority, life) = self.leaf_signer()?;
+        Ok((authority.make_server(self.cluster_id, names, life)?, life.not_after))
     }
 
     /// Creates a new root. All members must trust it before it signs anything.

@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::CertificateWithKey;
 use super::check::parse_chain;
-use super::template::{is_peer_name_of, peer_name, peer_name_in};
+use super::template::{Validity, is_peer_name_of, peer_name, peer_name_in};
 
 /// Why a certificate of this node cannot be used, and what to do.
 const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another member, or move the data directory \
@@ -59,6 +59,11 @@ pub(crate) fn server_certificates(
         }
     }
     Ok(certificates)
+}
+
+/// When a certificate is valid.
+pub(crate) fn validity(issued: &CertificateWithKey) -> Result<Validity, Failure> {
+    Ok(Validity::of(&parse_chain(&issued.certificate_pem).context(Exit::Fault, DAMAGED)?[0]))
 }
 
 fn certified_key(issued: &CertificateWithKey) -> Result<CertifiedKey, Failure> {

@@ -139,7 +139,8 @@ section! {
         /// allowed except local ones, such as loopback and link-local addresses.
         outbound_networks: Vec<IpNet> = "outbound_networks".default(EMPTY).scope(Scope::Node), |it| it.list(network);
 
-        /// The proxy for the HTTP requests of authenticators, such as `"http://name:password@proxy.example.com:3128"`.
+        /// The proxy for the HTTP requests of authenticators, and of an edge to its cluster, such as
+        /// `"http://name:password@proxy.example.com:3128"`.
         /// The proxy resolves host names, and is never used to reach the local machine. If the value is empty,
         /// `HTTPS_PROXY` is used.
         outbound_proxy: Option<ProxyUrl> = "outbound_proxy".default("").scope(Scope::Node).mask(mask_proxy),

@@ -17,6 +17,7 @@ use super::cluster::{ClusterConfig, RaftConfig, ReadsConfig, TlsConfig, default_
 use super::connect::{ConnectConfig, read_connect};
 use super::console::{ConsoleConfig, read_console};
 use super::declaration::{Section, Setting};
+use super::edge::{EdgeConfig, read_edge};
 use super::environment::ServerEnvironment;
 use super::error::ConfigError;
 use super::files::LoadPurpose;
@@ -27,7 +28,7 @@ use super::toml_file::TomlFile;
 use super::unseal::{UnsealConfig, UnsealSection, read_unseal};
 
 /// All sections, in the order of the reference.
-pub fn sections() -> [&'static Section; 18] {
+pub fn sections() -> [&'static Section; 19] {
     [
         NodeConfig::section(),
         UnsealSection::section(),
@@ -37,6 +38,7 @@ pub fn sections() -> [&'static Section; 18] {
         ClusterConfig::section(),
         RaftConfig::section(),
         ReadsConfig::section(),
+        EdgeConfig::section(),
         AuditConfig::section(),
         OutputSection::section(),
         HistoryConfig::section(),
@@ -81,6 +83,8 @@ pub struct Config {
     pub raft: RaftConfig,
     /// Reads on followers.
     pub reads: ReadsConfig,
+    /// Set if this node is an edge.
+    pub edge: Option<EdgeConfig>,
     /// Audit records.
     pub audit: AuditConfig,
     /// Destinations of copies of this node's audit records.
@@ -154,7 +158,10 @@ impl Config {
         let node = NodeConfig::read(checker);
         let unseal = read_unseal(node.as_ref(), checker);
         let backup = read_backup(node.as_ref().map(|node| &*node.data), checker);
-        let (peer, api, tls) = (read_peer(checker), read_api(checker), TlsConfig::read(checker));
+        let is_edge = checker.has_section("edge");
+        let edge = if is_edge { read_edge(checker).map(Some) } else { Some(None) };
+        let peer = if is_edge { Some(PeerConfig::unused()) } else { read_peer(checker) };
+        let (api, tls) = (read_api(checker), TlsConfig::read(checker));
         let (cluster, raft) = (ClusterConfig::read(checker), read_raft(checker));
         let (reads, history) = (ReadsConfig::read(checker), read_history(checker));
         let (audit, audit_outputs) = (read_audit(checker), read_outputs(checker));
@@ -172,6 +179,7 @@ impl Config {
             cluster: cluster?,
             raft: raft?,
             reads: reads?,
+            edge: edge?,
             audit: audit?,
             audit_outputs,
             history: history?,

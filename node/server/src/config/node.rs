@@ -107,6 +107,14 @@ fn log_level(it: Given<'_>) -> Parsed<String> {
     }
 }
 
+impl PeerConfig {
+    /// An edge has no peers.
+    pub(super) fn unused() -> Self {
+        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+        Self { listen, advertise: listen.to_string(), discovery_addresses: Vec::new() }
+    }
+}
+
 pub(super) fn read_peer(checker: &mut Checker<'_>) -> Option<PeerConfig> {
     let mut peer = PeerConfig::read(checker)?;
     if peer.advertise.is_empty() {

@@ -82,6 +82,9 @@ pub struct NodeFile {
     pub role: SeedRole,
     /// The members when it joined: it trusts these until it has the log.
     pub known_members: Vec<KnownMemberRecord>,
+    /// The ID of its host, if it is an edge. Releases without edges refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edge: Option<String>,
 }
 
 impl NodeFile {
@@ -100,7 +103,13 @@ impl NodeFile {
             name,
             role,
             known_members,
+            edge: None,
         }
+    }
+
+    /// The file of an edge, which has no node ID and knows no members.
+    pub fn of_edge(cluster_id: String, name: String, host: String) -> Self {
+        Self { edge: Some(host), ..Self::new(cluster_id, 0, name, SeedRole::Follower, Vec::new()) }
     }
 
     /// Whether its cluster is a rehearsal.
@@ -154,16 +163,37 @@ impl NodeDir {
         Err(Failure::new(Exit::Configuration, text))
     }
 
-    /// Reads `node.json`. `name` is the configured name of the node.
+    /// Reads `node.json` of a member or an edge, whichever the configuration describes.
+    pub(crate) fn read_identity(&self, name: &str, is_edge: bool) -> Result<NodeFile, Failure> {
+        let (node, data) = (self.read_node_file(name, is_edge)?, self.root.display());
+        let text = match (&node.edge, is_edge) {
+            (Some(_), true) | (None, false) => return Ok(node),
+            (Some(_), false) => {
+                format!("{data} belongs to an edge, but this needs the data of a member")
+            }
+            (None, true) => format!(
+                "{data} belongs to a member; remove the section [edge], or correct node.data"
+            ),
+        };
+        Err(Failure::new(Exit::Configuration, text))
+    }
+
+    /// Reads `node.json` of a member. `name` is the configured name of the node.
     ///
     /// # Errors
     /// When it is missing, damaged, of another version, or of a node with another name.
     pub fn read_node(&self, name: &str) -> Result<NodeFile, Failure> {
+        self.read_identity(name, false)
+    }
+
+    fn read_node_file(&self, name: &str, is_edge: bool) -> Result<NodeFile, Failure> {
         let path = self.node_json();
         let text = match std::fs::read_to_string(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let data = self.root.display();
-                let text = if self.root.join(SETUP_MARKER).exists() {
+                let text = if is_edge {
+                    format!("{data} is not set up; run `conclave edge join`")
+                } else if self.root.join(SETUP_MARKER).exists() {
                     format!(
                         "{data} was not set up completely: run the same command again (`conclave \
                          cluster init`, `conclave cluster join` or `conclave backup restore`)"
@@ -640,7 +670,7 @@ fn write_file(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
 }
 
 /// Replaces a private file atomically.
-fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let beside = path.with_extension("new");
     write_file(&beside, bytes)?;
     std::fs::rename(&beside, path).context(Exit::Fault, path.display())

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_domain::model::audit::AuditRecord;
 use conclave_domain::model::command::Command;
 use conclave_outbound::client::system_roots::system_roots;
 use conclave_x509::server_verifier::{NameCheck, config_builder};
@@ -17,7 +18,7 @@ use conclave_x509::{TrustStore, file};
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
 
-use super::audit_delivery::{LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
+use super::audit_delivery::{EdgeOrigin, LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
 use super::audit_sink::Sink;
 use crate::audit::failure::unreadable;
 use crate::config::SyslogFraming;
@@ -244,10 +245,14 @@ async fn read(
     let read = move || {
         let view = version.view();
         let members = view.state.cluster_members();
-        let host_of = |node| match members.get(&node) {
-            Some(member) => Some(member.name.clone()),
-            None if node == 0 => Some(sender.clone()),
-            None => Some(format!("node-{node}")),
+        let host_of = |record: &AuditRecord| {
+            let (node, _) = record.origin();
+            Some(match members.get(&node) {
+                Some(member) => member.name.clone(),
+                None if node == 0 => sender.clone(),
+                None => EdgeOrigin::of(view.state, record)
+                    .map_or_else(|| format!("node-{node}"), |edge| edge.name),
+            })
         };
         lines_from(&view, numbers, &sender, host_of).map_err(unreadable)
     };

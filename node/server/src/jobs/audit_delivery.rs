@@ -9,7 +9,11 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use conclave_api_core::audit::{syslog_gap_line, syslog_line};
+use conclave_api_core::audit::{
+    RECEIVED_BY, REPORTED_BY, StoredRecord, syslog_gap_line, syslog_line,
+};
+use conclave_domain::model::audit::{AuditRecord, is_edge_source};
+use conclave_domain::state::State;
 use conclave_storage::{MissingStatus, StorageError, View};
 use tokio::time::Instant;
 
@@ -26,7 +30,7 @@ pub(super) fn lines_from(
     view: &View<'_>,
     numbers: RangeInclusive<u64>,
     sender: &str,
-    host_of: impl Fn(u64) -> Option<String>,
+    host_of: impl Fn(&AuditRecord) -> Option<String>,
 ) -> Result<(u64, Vec<String>), StorageError> {
     let (chain, (from, to)) = (view.audit_chain(), numbers.into_inner());
     let first = chain.head.first.max(from);
@@ -39,13 +43,38 @@ pub(super) fn lines_from(
         }
         records => records?,
     };
-    let lines = records.iter().filter_map(|(number, record)| {
-        Some(syslog_line(&host_of(record.origin().0)?, *number, record))
-    });
+    let lines = records
+        .iter()
+        .filter_map(|(number, record)| Some(syslog_line(&host_of(record)?, *number, record)));
     Ok((
         records.last().map_or(first, |(number, _)| number + 1),
         gap.into_iter().chain(lines).collect(),
     ))
+}
+
+/// Where a record of an edge comes from.
+pub(super) struct EdgeOrigin {
+    /// The full ID of its host, which cannot be the name of a member.
+    pub(super) name: String,
+    /// The member that has received the record. A gap names none.
+    pub(super) member: Option<String>,
+}
+
+impl EdgeOrigin {
+    /// `None` if the record is not from an edge.
+    pub(super) fn of(state: &State, record: &AuditRecord) -> Option<Self> {
+        if !is_edge_source(record.node) {
+            return None;
+        }
+        // The record still names an edge that has been replaced or removed.
+        let stored = StoredRecord::from_text(&record.text);
+        let field = |name: &str| Some(stored.as_ref()?.field(name)?.to_owned());
+        let name = field(REPORTED_BY).unwrap_or_else(|| {
+            let found = state.edges().find(|(_, edge)| edge.audit_source == record.node);
+            found.map_or_else(|| format!("edge-{}", record.node), |(host, _)| host.to_text())
+        });
+        Some(Self { name, member: field(RECEIVED_BY) })
+    }
 }
 
 /// The records that were sent over one connection, and do not count as delivered yet.

@@ -4,7 +4,7 @@
 //! Each output has a position in the chain, stored in a file, and continues from there. So nothing
 //! waits for a collector or is kept in memory for it, and a collector that was down for days gets
 //! everything it missed. If the chain has deleted records meanwhile, one line says which.
-//! Checkpoints are copied too.
+//! Checkpoints are copied too, and so are the records that edges have sent to this node.
 //!
 //! After an interruption, or when a promotion replaces the end of the chain, some records are
 //! [sent again](super::audit_delivery).
@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use conclave_api_core::timeline::promotion;
 use conclave_control::Backoff;
-use conclave_domain::model::audit::AuditHead;
+use conclave_domain::model::audit::{AuditHead, AuditRecord};
 use conclave_domain::model::site::Promotion;
+use conclave_domain::state::State;
 use conclave_storage::StateStore;
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
 
-use super::audit_delivery::{LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
+use super::audit_delivery::{EdgeOrigin, LOOK_EVERY, SETTLE_TIME, Unsettled, lines_from};
 use super::audit_marks::ChainMarks;
 use super::audit_sink::Sink;
 use crate::config::AuditOutput;
@@ -118,9 +119,11 @@ async fn copy_records(
         if next <= head.last {
             let (state, host, own) = (source.state.clone(), source.host.clone(), source.node);
             let read = tokio::task::spawn_blocking(move || {
-                // The cluster's own records, such as checkpoints, have the node 0.
-                let host_of = |node| (node == own || node == 0).then(|| host.clone());
-                state.read(|view| lines_from(view, next..=u64::MAX, &host, host_of))
+                state.read(|view| {
+                    lines_from(view, next..=u64::MAX, &host, |record| {
+                        host_in_output(view.state, record, own, &host)
+                    })
+                })
             });
             let lines;
             (next, lines) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
@@ -137,6 +140,15 @@ async fn copy_records(
             sink.wait(LOOK_EVERY).await?;
         }
     }
+}
+
+/// The host name of a record in the outputs of a member; `None` if it belongs in those of another.
+fn host_in_output(state: &State, record: &AuditRecord, own: u64, name: &str) -> Option<String> {
+    if let Some(edge) = EdgeOrigin::of(state, record) {
+        return edge.member.is_none_or(|member| member == name).then_some(edge.name);
+    }
+    // The cluster's own records, such as checkpoints, have the node 0.
+    [own, 0].contains(&record.origin().0).then(|| name.to_owned())
 }
 
 /// The position of an output in the chain.
@@ -232,8 +244,9 @@ mod tests {
     use std::sync::Arc;
 
     use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
-    use conclave_domain::model::audit::AuditTexts;
+    use conclave_domain::model::audit::{AuditTexts, FIRST_EDGE_SOURCE, gap_text};
     use conclave_domain::model::command::Command;
+    use conclave_domain::model::records::Digest;
     use conclave_domain::types::time::Timestamp;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
     use rustls_pki_types::PrivateKeyDer;
@@ -462,6 +475,27 @@ mod tests {
         assert_eq!(position.delivered, 9);
         position.mark_sent(12, start + 3 * SETTLE_TIME).await.unwrap();
         assert_eq!(OutputPosition::open(file, 100, true).await.unwrap().delivered, 12);
+    }
+
+    #[test]
+    fn record_of_an_edge_is_only_in_the_outputs_of_the_member_that_received_it() {
+        let state = TestState::new();
+        let hosts = |node, text: &str| {
+            let record =
+                AuditRecord { node, sequence: 1, text: text.to_owned(), hash: Digest([0; 32]) };
+            state.store.read(|view| {
+                [(1, "n1"), (2, "n2")]
+                    .map(|(own, name)| host_in_output(view.state, &record, own, name))
+            })
+        };
+        let text = r#"{"at":"2026-11-22T05:28:19.123Z","request_id":"r","priority":86,"msgid":"fetch",
+            "operation":"fetch","result":"success","client_ip":"::1","message":"m",
+            "subject":{"reported_by":"demo:host:branch","received_by":"n2"}}"#;
+        assert_eq!(hosts(FIRST_EDGE_SOURCE, text), [None, Some("demo:host:branch".to_owned())]);
+        // The source decides whether a record is from an edge, not its subjects.
+        assert_eq!(hosts(1, text), [Some("n1".to_owned()), None]);
+        let gap = gap_text(FIRST_EDGE_SOURCE, 1, 1);
+        assert!(hosts(FIRST_EDGE_SOURCE, &gap).iter().all(Option::is_some));
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::cluster::monitor::{Observation, Observations, REPORT_MS_MAX};
 use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
 use crate::cluster::{job_status, site_health};
 use crate::cluster_ca::inventory::REPORT_TTL;
+use crate::edge_status;
 use crate::running_node::RunningNode;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -46,9 +47,11 @@ impl Job for Monitor {
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let leadership = Some(control.raft().leadership());
         if std::mem::replace(&mut self.seen, leadership) != leadership {
+            self.node.core.peer_service.edges.leader_changed();
             return Ok(Next::After(NEW_LEADER_DELAY));
         }
         refresh(&self.node).await;
+        edge_status::refresh(&self.node).await;
         let has_stopped = control.raft().status().state == NodeState::Stopped;
         Ok(if has_stopped { Next::Done } else { Next::Idle })
     }

@@ -19,6 +19,7 @@ use crate::cluster::host_health::DISK_HANGS;
 use crate::cluster::monitor::{Observations, stale_member};
 use crate::cluster::site_health;
 use crate::cluster_ca::plan;
+use crate::edge_status;
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
@@ -79,6 +80,7 @@ pub(super) fn problems(
     problems.extend(clock_behind(node));
     problems.extend(retention_lag(node, status));
     problems.extend(manual_renewal(status));
+    problems.extend(edge_status::problems(&status.edges));
     problems
 }
 

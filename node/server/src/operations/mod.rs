@@ -11,6 +11,7 @@ mod certificates;
 mod change;
 mod deletions;
 pub mod dispatch;
+mod edges;
 mod exposure;
 mod health;
 pub mod history;

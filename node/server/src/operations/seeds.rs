@@ -131,7 +131,7 @@ pub async fn issue(
 
 /// A seed leads to the new root key, so it must not be available for a stolen API key. The key of `admin` matters
 /// for every caller, because it can create another role.
-fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
+pub(super) fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
     let Some(compromise) = state.compromise() else { return Ok(()) };
     for role in [&admin_role(caller.account()), caller] {
         if state

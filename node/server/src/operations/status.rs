@@ -17,6 +17,7 @@ use crate::admin::protocol;
 use crate::cluster::host_health::DISK_HANGING;
 use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
+use crate::edge_status;
 use crate::jobs::leases::issuer_statuses;
 use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::jobs::relocation::MOVE_FAILING;
@@ -34,6 +35,7 @@ impl Perform for GetStatus {
             status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
             // Files and CAs of other accounts are left out as well.
             status.expiring.retain(|one| one.name.starts_with(&prefix));
+            status.edges.retain(|edge| edge.summary.host.starts_with(&prefix));
             status.issuers.retain(|issuer| issuer.account == account.as_str());
         }
         if let Some(health) = &mut status.health {
@@ -76,13 +78,15 @@ impl Perform for GetClusterHistory {
 
 pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let raft = node.core.raft.status();
-    let (observations, inventory, issuers) = tokio::join!(
+    let (observations, inventory, issuers, edges) = tokio::join!(
         survey(node, &raft),
         read_inventory(node, CALL_TIMEOUT),
-        issuer_statuses(node, None, CALL_TIMEOUT)
+        issuer_statuses(node, None, CALL_TIMEOUT),
+        edge_status::statuses(node)
     );
     let (control, name) = (&node.core.control, &node.identity.name);
     let mut status = describe(node, raft, &observations);
+    status.edges = edges;
     status.jobs = job_status::statuses(control, name, |scope| scope == Scope::Member);
     let mut problems = health::problems(node, &status, &observations, inventory);
     for observation in observations.into_values() {
@@ -194,6 +198,7 @@ fn describe(
             })
             .collect(),
         clients: Vec::new(),
+        edges: Vec::new(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! A running node: what its jobs and the handlers of requests work with. [`crate::startup::compose`] builds it.
 
 mod as_member;
+pub(crate) mod edge_port;
 pub(crate) mod exposure;
 pub(crate) mod issuers;
 pub mod member;

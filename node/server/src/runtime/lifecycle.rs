@@ -73,6 +73,9 @@ pub async fn serve(
         unsealed = unseal(config) => unsealed?,
         _ = ends.recv() => return Ok(()),
     };
+    if config.edge.is_some() {
+        return Box::pin(crate::edge::run(config, master, metrics_text, (ends, hang_ups))).await;
+    }
     let mut repaired = None;
     let building = async {
         repaired = Some((repair_if_damaged(config, &master).await?, Instant::now()));
@@ -118,7 +121,7 @@ pub async fn serve(
 async fn unseal(config: &Config) -> Result<(MasterKey, Option<UnsealedBy>), Failure> {
     // Check this before a person is asked for a passphrase.
     let folder = NodeDir::new(&config.node.data);
-    drop(folder.read_node(&config.node.name)?);
+    drop(folder.read_identity(&config.node.name, config.edge.is_some())?);
     folder.ensure_not_recovering()?;
     // A later failure would be reported to the voters as that of the running member.
     Datadir::ensure_unused(&config.node.data).context(Exit::Fault, "data directory")?;
@@ -165,6 +168,7 @@ async fn run(
     node.app.set_certificate_issuer(service_cas.clone());
     node.app.set_cluster_port(Arc::new(Port::new(&node)));
     LeaseService::install(&node);
+    crate::running_node::edge_port::install(&node);
     jobs::monitor::serve_observations(&node);
     crate::lost::install(&node);
     remote::install(&node);

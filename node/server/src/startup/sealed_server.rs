@@ -80,7 +80,8 @@ impl SealedServer {
         reason: String,
         ask: Option<mpsc::Sender<Attempt>>,
     ) -> Result<Self, Failure> {
-        let identity = NodeDir::new(&config.node.data).read_node(&config.node.name)?;
+        let identity = NodeDir::new(&config.node.data)
+            .read_identity(&config.node.name, config.edge.is_some())?;
         let public_reason: SealedReason = Arc::new(ArcSwap::from_pointee(public_reason));
         let reason: Reason = Arc::new(ArcSwap::from_pointee(reason));
         let (stop, stopped) = watch::channel(false);
@@ -252,5 +253,6 @@ fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
         health: Some(Health::of(vec![Problem::sealed(reason)])),
         writes_refused: None,
         clients: Vec::new(),
+        edges: Vec::new(),
     }
 }

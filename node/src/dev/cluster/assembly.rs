@@ -1,7 +1,7 @@
 //! Creates a development cluster, lets its nodes join, and adds and removes members.
 
 use std::ffi::OsString;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
@@ -11,6 +11,7 @@ use conclave_server::admin::client as admin;
 use conclave_server::membership::seed::SeedRole;
 use tokio::time::{Instant, sleep};
 
+use super::process::Process;
 use super::{DevCluster, DevNode, POLL};
 use crate::dev::layout::{NodeLayout, RaftTiming, free_addresses};
 use crate::dev::options::{NodeOptions, certificate_names};
@@ -64,11 +65,17 @@ impl DevCluster {
         layout.write(&self.dir)
     }
 
-    async fn name_first_site(&self, site: &str) -> Result<(), Failure> {
+    /// If the level is not reached in time, the operation that needs it reports the error.
+    pub(super) async fn wait_feature_level(&self, index: usize, level: u32) -> Result<(), Failure> {
         let deadline = Instant::now() + ASSEMBLE_DEADLINE;
-        while self.status(0).await?.level < feature_level::SITES && Instant::now() < deadline {
+        while self.status(index).await?.level < level && Instant::now() < deadline {
             sleep(POLL).await;
         }
+        Ok(())
+    }
+
+    async fn name_first_site(&self, site: &str) -> Result<(), Failure> {
+        self.wait_feature_level(0, feature_level::SITES).await?;
         admin::send(&self.data_dir(0), &NameSite { name: site.to_owned() }).await.map(drop)
     }
 
@@ -116,7 +123,7 @@ impl DevCluster {
             None,
         )?;
         self.layout().nodes.push(layout.clone());
-        let node = DevNode { layout, command_prefix: Vec::new(), child: Mutex::new(None) };
+        let node = DevNode { layout, command_prefix: Vec::new(), process: Process::default() };
         let index = self.nodes.len();
         self.nodes.push(Arc::new(node));
         self.join(index).await.map(|()| index)

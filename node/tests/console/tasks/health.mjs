@@ -129,4 +129,32 @@ async function testSites(browser) {
   });
 }
 
-await inBrowser(testOrdinaryUsers, testRedirect, testSites, testAdministrator);
+async function testEdges(browser) {
+  await test('edges are listed only if there are any, those with problems first, and their texts stay text', async () => {
+    const page = await browser.openAs(admin, 'cluster');
+    const list = page.getByRole('region', { name: 'Edges', exact: true });
+    await sees(page, 'Background jobs');
+    assert.equal(await list.count(), 0);
+    const status = JSON.parse(await api('GET', '/cluster/status'));
+    const usual = { phase: 'joined', names: ['edge.example.com'], lag_ms: null, version: null, problem: null, problem_codes: [] };
+    const edge = (host, fields) => ({ ...usual, host, certificate_expires_at: '2040-01-02T03:04:05Z', ...fields });
+    const edges = [
+      edge('current', { lag_ms: 12 }),
+      edge('new'),
+      edge('stolen', { phase: 'revoked' }),
+      edge('broken', { lag_ms: 90_000, version: '<i>1</i>', problem: '<b>disk</b> `full`', problem_codes: ['edge-lagging', 'edge-failing'] }),
+    ];
+    await page.route('**/ui/api/cluster/status', (route) => route.fulfill({ json: { ...status, edges } }));
+    await visit(page, 'cluster');
+    await sees(page, 'The edge reports: <b>disk</b> `full`');
+    assert.deepEqual(await list.locator('strong').allTextContents(), ['broken', 'current', 'new', 'stolen']);
+    assert.deepEqual(await list.locator('[data-label=Lag]').allTextContents(), ['90 s', '12 ms', 'unknown', '']);
+    assert.deepEqual(await list.locator('.tag').allTextContents(), ['lagging', 'failing']);
+    assert.equal(await list.locator('time[datetime="2040-01-02T03:04:05Z"]').count(), edges.length);
+    assert.equal(await list.locator('b, i, code').count(), 0);
+    await browser.check(page, 'cluster with edges');
+    await page.context().close();
+  });
+}
+
+await inBrowser(testOrdinaryUsers, testRedirect, testSites, testEdges, testAdministrator);

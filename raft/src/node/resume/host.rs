@@ -32,7 +32,7 @@ pub struct Moment {
 
 impl Moment {
     /// The time since `earlier`; `None` if the clocks contradict each other.
-    pub(super) fn since(&self, earlier: &Self) -> Option<Duration> {
+    pub fn since(&self, earlier: &Self) -> Option<Duration> {
         let by_wall = self.wall.saturating_sub(earlier.wall);
         if self.boot_id == earlier.boot_id {
             // The uptime may stand still while a virtual machine is paused.

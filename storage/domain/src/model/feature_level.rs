@@ -174,6 +174,9 @@ pub const VAULT_SEMANTICS: u32 = 28;
 /// An import can create enrolled hosts, and set the API keys that roles have on another server.
 pub const CONJUR_MIGRATION: u32 = 28;
 
+/// Edges can be added.
+pub const EDGES: u32 = 28;
+
 /// The feature level from which a role can be disabled and enabled.
 pub fn of_disabling(role: &ResourceId) -> u32 {
     if role.kind() == ResourceKind::Host { DISABLED_HOSTS } else { DISABLED_USERS }

@@ -9,6 +9,7 @@ pub mod cluster_ca;
 pub mod command;
 pub mod declare;
 pub mod derived;
+pub mod edge;
 pub mod effect;
 pub mod event;
 pub mod facet;

@@ -18,6 +18,7 @@ mod cluster_ca;
 pub mod consent;
 mod context;
 pub(crate) mod credentials;
+mod edge;
 pub mod folder_write;
 pub mod holds;
 pub mod host_factory;
@@ -187,6 +188,10 @@ impl DecisionContext<'_> {
             Command::ChainAudit { node, first, lost, texts } => {
                 self.append_audit(*node, *first, *lost, texts)
             }
+            Command::ChainEdgeAudit { host, key, first, lost, texts } => {
+                self.append_edge_audit((host, *key), *first, *lost, texts)
+            }
+            Command::Edge(host, command) => self.change_edge(host, command),
             Command::CheckpointAudit { checkpoint } => self.checkpoint_audit(checkpoint),
             Command::TrimAudit { first, base } => self.trim_audit(*first, *base),
             Command::MarkAuditDelivered(_) => self.mark_audit_delivered(),
@@ -250,6 +255,7 @@ impl EffectWriter<'_> {
                 self.binding_changed(role, webservice, binding.as_ref());
             }
             Event::HoldLifted { role, webservice } => self.hold_lifted(role, webservice),
+            Event::EdgeChanged { host, edge } => self.edge_changed(host, edge.as_deref()),
             Event::UserDisabled { role, disabled } => self.user_disabled(role, *disabled),
             Event::Access(event) => {
                 self.extend(access_request::effects_of_event(self.state, event));

@@ -52,8 +52,10 @@ impl Extent {
         index: LogIndex,
         envelope: &Envelope,
     ) -> Result<Option<Interference>, A::Error> {
-        if matches!(envelope.unwrapped().1, Command::Stage(_) | Command::ChainAudit { .. })
-            || refuse_if_grown(state, envelope).is_some()
+        if matches!(
+            envelope.unwrapped().1,
+            Command::Stage(_) | Command::ChainAudit { .. } | Command::ChainEdgeAudit { .. }
+        ) || refuse_if_grown(state, envelope).is_some()
         {
             return Ok(None);
         }

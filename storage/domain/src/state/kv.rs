@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::kv_rows::KvRows;
 use super::{KV_ANNOTATION, ROTATOR_ANNOTATION, State};
 use crate::model::facet::Facet;
 use crate::model::kv::{KvHistory, KvLifecycle, KvPath, KvSettings, KvTrash};
@@ -10,6 +11,21 @@ use crate::model::tables::rows::Table;
 use crate::types::id::{AccountName, ResourceId, ResourceKind};
 
 impl State {
+    /// Whether a row of a path or mount has been written since [`Self::kv_rows`] returned these.
+    pub const fn has_kv_changes_since(&self, rows: &KvRows) -> bool {
+        self.kv_changes != rows.changes
+    }
+
+    /// Takes constant time.
+    pub fn kv_rows(&self) -> KvRows {
+        KvRows {
+            changes: self.kv_changes,
+            histories: self.plain.kv_histories.clone(),
+            lifecycles: self.plain.kv_lifecycles.clone(),
+            configs: self.plain.kv_configs.clone(),
+        }
+    }
+
     /// The variables of an account whose identifier is `first` or greater, sorted.
     pub fn variables_from<'a>(
         &'a self,

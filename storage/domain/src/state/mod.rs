@@ -11,12 +11,14 @@
 mod access_requests;
 pub mod builder;
 mod closure;
+mod edges;
 mod folders;
 mod handle;
 pub(crate) mod held_roles;
 mod identities;
 mod issued;
 mod kv;
+mod kv_rows;
 mod leases;
 mod logins;
 mod lookup;
@@ -37,6 +39,7 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use self::kv_rows::KvRows;
 use crate::model::access_request::{TemporaryKey, TemporaryMembership};
 use crate::model::annotation;
 use crate::model::audit::AuditHead;
@@ -130,6 +133,8 @@ pub struct State {
     login_revocations: Map<ResourceId, BTreeMap<ResourceId, i64>>,
     /// See [`Self::login_changes`].
     login_changes: u64,
+    /// Counts the writes to the rows of [`KvRows`].
+    kv_changes: u64,
     /// See [`Self::recording`].
     reads: Option<Arc<Mutex<ReadSet>>>,
 }

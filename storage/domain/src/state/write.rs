@@ -80,6 +80,10 @@ impl State {
             Row::TemporaryMembership(key, row) => self.set_temporary_membership(key, Some(row)),
             Row::CountedToken(token, role) => self.leases.put_counted(*token, role),
             Row::LeaseToken(id, token) => self.leases.put_token(*id, token.clone()),
+            Row::KvHistory(..) | Row::KvLifecycle(..) | Row::KvConfig(..) => {
+                self.kv_changes += 1;
+                row.put_into(&mut self.plain);
+            }
             _ => row.put_into(&mut self.plain),
         }
     }
@@ -111,6 +115,10 @@ impl State {
             RowKey::LoginRevocation(key) => self.delete_login_revocation(key),
             RowKey::CountedToken(token) => self.leases.delete_counted(*token),
             RowKey::LeaseToken(id) => self.leases.delete_token(*id),
+            RowKey::KvHistory(_) | RowKey::KvLifecycle(_) | RowKey::KvConfig(_) => {
+                self.kv_changes += 1;
+                key.delete_from(&mut self.plain);
+            }
             _ => key.delete_from(&mut self.plain),
         }
     }

@@ -24,16 +24,16 @@ use conclave_domain::types::codec::DecodeError;
 
 use crate::support::{
     ACCESS_COMMANDS, ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS,
-    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, FACTOR_EVENTS, IDENTITY_COMMANDS,
-    JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS,
-    LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS, TIME_CAUSES,
-    USER_ACTIONS, WEBHOOK_COMMANDS, access_command_name, acme_command_name, acme_event_name,
-    ca_command_name, ca_event_name, certificate_command_name, certificate_event_name,
-    cluster_command_name, cluster_event_name, envelopes, events, factor_event_name, id,
-    identity_command_name, journal_command_name, journal_event_name, key_command_name,
-    key_event_name, kv_command_name, kv_event_name, lease_command_name, lease_event_name,
-    policy_load_with, replies, reply_name, site_command_name, stage_command_name, time_cause_name,
-    user_action_name, webhook_command_name, without_ciphertext,
+    CERTIFICATE_EVENTS, CLUSTER_COMMANDS, CLUSTER_EVENTS, EDGE_COMMANDS, FACTOR_EVENTS,
+    IDENTITY_COMMANDS, JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS,
+    KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS, STAGE_COMMANDS,
+    TIME_CAUSES, USER_ACTIONS, WEBHOOK_COMMANDS, access_command_name, acme_command_name,
+    acme_event_name, ca_command_name, ca_event_name, certificate_command_name,
+    certificate_event_name, cluster_command_name, cluster_event_name, edge_command_name, envelopes,
+    events, factor_event_name, id, identity_command_name, journal_command_name, journal_event_name,
+    key_command_name, key_event_name, kv_command_name, kv_event_name, lease_command_name,
+    lease_event_name, policy_load_with, replies, reply_name, site_command_name, stage_command_name,
+    time_cause_name, user_action_name, webhook_command_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -75,6 +75,7 @@ fn names(
                 | "Stage"
                 | "Identity"
                 | "Webhook"
+                | "Edge"
         )
     };
     outer.iter().map(|(_, name)| name).chain(inner).filter(has_own).chain(more).copied().collect()
@@ -96,6 +97,7 @@ fn nested_commands() -> Vec<&'static str> {
         STAGE_COMMANDS,
         IDENTITY_COMMANDS,
         WEBHOOK_COMMANDS,
+        EDGE_COMMANDS,
     ]
     .concat()
 }
@@ -161,6 +163,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         stage_command_name(command)
     } else if let Command::Webhook(_, command) = body {
         webhook_command_name(command)
+    } else if let Command::Edge(_, command) = body {
+        edge_command_name(command)
     } else if let Command::Identity(_, command) = body {
         identity_command_name(command)
     } else if let Command::User(command) = body {

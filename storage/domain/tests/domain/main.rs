@@ -6,6 +6,7 @@ mod apply;
 mod audited_jobs;
 mod certificates;
 mod declared_cas;
+mod edges;
 mod folder_writes;
 #[path = "../support/founding.rs"]
 mod founding;

@@ -565,6 +565,8 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::CheckpointAudit { .. }
                 | Command::TrimAudit { .. }
                 | Command::MarkAuditDelivered(_)
+                | Command::Edge(..)
+                | Command::ChainEdgeAudit { .. }
                 | Command::Webhook(_, WebhookCommand::Record(..))
                 | Command::InstallCertificates { .. }
                 | Command::MarkCertificate { .. }

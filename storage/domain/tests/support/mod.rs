@@ -10,6 +10,7 @@ use conclave_domain::model::cluster_ca::{
 use conclave_domain::model::command::{
     Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege,
 };
+use conclave_domain::model::edge::EdgeCommand;
 use conclave_domain::model::event::Event;
 use conclave_domain::model::factor::{Factor, FactorEvent, FactorKind, Totp};
 use conclave_domain::model::identity::IdentityCommand;
@@ -44,6 +45,7 @@ pub(crate) mod acme;
 pub(crate) mod certificates;
 mod cluster;
 mod delivery;
+mod edges;
 mod identities;
 mod journal;
 mod keys;
@@ -77,6 +79,7 @@ variants!(WEBHOOK_COMMANDS, webhook_command_name, WebhookCommand, "Webhook": Set
 variants!(IDENTITY_COMMANDS, identity_command_name, IdentityCommand, "Identity":
     Bind, CreateUser, Rebind, Unbind, Confirm,
 );
+variants!(EDGE_COMMANDS, edge_command_name, EdgeCommand, "Edge": Add, Join, Certify, Revoke, Remove);
 variants!(STAGE_COMMANDS, stage_command_name, StageCommand, "Stage": Add, Commit, Discard);
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
@@ -460,6 +463,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(access::notifications())
         .chain(import_commands())
         .chain([delivery::lease_for_token()])
+        .chain(edges::commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -629,6 +633,7 @@ pub(crate) fn events() -> Vec<Event> {
     });
     events.extend(identities::events());
     events.extend(delivery::token_events());
+    events.push(edges::event());
     events
 }
 

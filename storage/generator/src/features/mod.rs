@@ -6,6 +6,7 @@ mod audit;
 mod certificates;
 mod cluster_ca;
 mod credentials;
+mod edges;
 mod folders;
 mod host_factories;
 mod identities;
@@ -52,6 +53,7 @@ pub enum Feature {
     Acme,
     Accounts,
     Audit,
+    Edges,
     Members,
     Sites,
     Settings,
@@ -83,9 +85,10 @@ impl Feature {
         Self::Acme,
     ];
 
-    const OF_CLUSTER: [Self; 9] = [
+    const OF_CLUSTER: [Self; 10] = [
         Self::Accounts,
         Self::Audit,
+        Self::Edges,
         Self::Members,
         Self::Sites,
         Self::Settings,
@@ -126,6 +129,7 @@ impl Feature {
             Self::Acme => &acme::WORKLOAD,
             Self::Accounts => &accounts::WORKLOAD,
             Self::Audit => &audit::WORKLOAD,
+            Self::Edges => &edges::WORKLOAD,
             Self::Members => &members::WORKLOAD,
             Self::Sites => &sites::WORKLOAD,
             Self::Settings => &settings::WORKLOAD,

@@ -126,7 +126,10 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
             // These are decided again, and may succeed in a later state.
             let is_open = matches!(
                 envelope.body,
-                Command::AppendAudit { .. } | Command::ChainAudit { .. } | Command::Stage(_)
+                Command::AppendAudit { .. }
+                    | Command::ChainAudit { .. }
+                    | Command::ChainEdgeAudit { .. }
+                    | Command::Stage(_)
             );
             if !is_stale && !is_open {
                 answered.push((envelope, reply));

@@ -109,6 +109,7 @@ fn assert_no_dangling_references(state: &State) {
             Row::Credential(id, _)
             | Row::Bindings(id, _)
             | Row::Holds(id, _)
+            | Row::Edge(id, _)
             | Row::CredentialIssuers(id, _) => {
                 role(&id);
             }

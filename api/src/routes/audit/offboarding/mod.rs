@@ -3,6 +3,7 @@
 //! The audit trail says what the user saw and when, and the state says when each secret was set. The list is therefore
 //! stored nowhere, and shrinks as secrets are rotated.
 
+pub(crate) mod edge;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};

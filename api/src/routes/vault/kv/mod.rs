@@ -40,6 +40,15 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     call.refuse_ignored_protections()?;
     let is_list =
         call.query.value("list") == Some("1") || call.boolean("list")? || call.method == "LIST";
+    if call.services.is_edge() && target.endpoint != Endpoint::Config {
+        let whole = call.require_whole(&target.path().unwrap_or(&target.mount).folder(), is_list);
+        refusal::record(
+            call,
+            &target,
+            "fetch",
+            whole.map(|()| ApiResponse::empty(StatusCode::OK)),
+        )?;
+    }
     let outcome = match (target.endpoint, is_list) {
         (Endpoint::Unversioned | Endpoint::Data | Endpoint::Subkeys, false) => {
             read::show(call, &target).await

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::time::Duration;
 
 use conclave_api_types::folders::Folder;
 use conclave_common::environment::is_set;
@@ -19,6 +20,8 @@ use crate::events::{EventStream, Subscription};
 use crate::routes::batch::Secret;
 use crate::session::Session;
 use crate::terminal::output::print_note;
+
+const EDGE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) struct Keys<'a> {
     /// Later folders override earlier ones.
@@ -208,8 +211,16 @@ pub(super) async fn notify_changes(server: &Server, path: &str, changed: &Notify
     let mut outage = Outage::default();
     loop {
         if let Err(failure) = Box::pin(subscribe(server, path, changed)).await {
+            if server.is_edge().await {
+                break;
+            }
             sleep(outage.report(&format!("watch {path}"), &failure)).await;
         }
+    }
+    // An edge has no event stream.
+    loop {
+        sleep(EDGE_POLL_INTERVAL).await;
+        changed.notify_one();
     }
 }
 

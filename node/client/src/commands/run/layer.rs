@@ -84,8 +84,9 @@ pub(super) async fn read(
     let request = ClientRequest::new(Method::GET, format!("/v1/conjur/{escaped}"));
     let response = server.send_vault(request.without_printed_warnings()).await?;
     // Without a visible key, a misspelled path is as likely as a missing privilege.
-    let is_unknown =
-        response.status == StatusCode::FORBIDDEN && (listing.is_none() || is_listed_empty);
+    let is_unknown = response.status == StatusCode::FORBIDDEN
+        && (listing.is_none() || is_listed_empty)
+        && (is_one_of_several || !server.is_edge().await);
     if response.status != StatusCode::NOT_FOUND && !is_unknown {
         return parse_in(path, response);
     }

@@ -4,7 +4,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use conclave_common::exit::{Exit, Failure};
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::api::staleness::SyncStatus;
@@ -33,6 +34,14 @@ impl Server {
 
     pub(super) async fn is_out_of_sync(&self) -> bool {
         self.sync.lock().await.is_out_of_sync
+    }
+
+    pub(super) async fn is_edge(&self) -> bool {
+        let health =
+            self.api.send(Caller::Anonymous, ClientRequest::new(Method::GET, "/health")).await;
+        let health =
+            health.ok().and_then(|health| serde_json::from_slice::<Value>(&health.body).ok());
+        health.is_some_and(|health| health["role"] == "edge")
     }
 
     /// Requires later responses to be at least as recent as this log index.

@@ -42,6 +42,16 @@ pub const CHECKPOINT_LAG_MAX: usize = 65_536;
 /// the number exactly.
 const JOB_RECORDS: u64 = 1 << 52;
 
+/// The source of the first edge's records. No node has such a large ID.
+pub const FIRST_EDGE_SOURCE: u64 = (1 << 51) + 1;
+/// The highest sequence number that an edge can use.
+pub const EDGE_SEQUENCE_MAX: u64 = 1 << 50;
+
+/// Whether the `node` field of a record in the chain stands for an edge.
+pub const fn is_edge_source(source: u64) -> bool {
+    FIRST_EDGE_SOURCE <= source && source < JOB_RECORDS
+}
+
 /// The source of the records that this node's jobs append together with their changes.
 pub const fn job_source(node: u64) -> u64 {
     node | JOB_RECORDS

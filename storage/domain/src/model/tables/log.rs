@@ -36,6 +36,7 @@ use crate::model::declare::log::{
 };
 use crate::model::declare::show::{Show as _, Shown};
 use crate::model::declare::wire::{Extension, Nestable, Nested, Redacted, Texts, wire_enum};
+use crate::model::edge::{Edge, EdgeCommand, EdgePhase};
 use crate::model::factor::FactorEvent;
 use crate::model::feature_level::{IDENTITIES, of_permit_on};
 use crate::model::identity::{Binding, IdentityCommand};
@@ -715,6 +716,33 @@ variants! {
             level: CONJUR_MIGRATION, journal: None, ends_logins: false, stores_reply: true,
             site_lease: true, staging: false, reauthentication: Always,
         },
+        /// Changes the edge that a host runs.
+        62: Edge(host: RoleId, command: EdgeCommand) => match command {
+            EdgeCommand::Add { .. } => {
+                level: EDGES, journal: Some(System), ends_logins: false, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Always,
+            },
+            EdgeCommand::Join { .. } | EdgeCommand::Certify { .. } | EdgeCommand::Revoke | EdgeCommand::Remove => {
+                level: EDGES, journal: None, ends_logins: false, stores_reply: true,
+                site_lease: true, staging: false, reauthentication: Never,
+            },
+        },
+        /// As [`Self::ChainAudit`], for the records of an edge.
+        63: ChainEdgeAudit {
+            /// The edge.
+            host: RoleId,
+            /// The digest of the key that it has presented.
+            key: Digest,
+            /// The number of the first record in the edge's spool.
+            first: u64,
+            /// How many records before it the edge has lost.
+            lost: u64,
+            /// The records, as the member has rewritten them.
+            texts: AuditTexts as Texts,
+        } => {
+            level: EDGES, journal: None, ends_logins: false, stores_reply: false,
+            site_lease: false, staging: false, reauthentication: Never,
+        },
     }
 }
 
@@ -1257,6 +1285,18 @@ variants! {
         /// A role that a restore had held back can be bound by its name again.
         56: HoldLifted { role: RoleId, webservice: ResourceId } => {
             name: "hold-lifted", history: true, revokes: false, scope: Resource(role), shows: [role, webservice],
+        },
+        /// An edge was added, changed or removed.
+        57: EdgeChanged { host: RoleId, edge: Option<Box<Edge>> } => {
+            name: "edge-changed", history: true,
+            // An invitation ends the key of a machine that has had a certificate.
+            revokes: edge.as_ref().is_none_or(|one| match one.phase {
+                EdgePhase::Invited(_) => one.certificate_expires_at.is_some(),
+                EdgePhase::Joined => false,
+                EdgePhase::Revoked(_) => true,
+            }),
+            scope: Resource(host),
+            shows: [host, phase = edge.as_ref().map_or("removed", |one| one.phase.as_str())],
         },
     }
 }

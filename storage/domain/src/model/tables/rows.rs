@@ -23,6 +23,7 @@ use crate::model::declare::rows::{
     Accounts, FacetsOfKey, Journaled, LogIndexes, Memory, at_most_two, rows,
 };
 use crate::model::declare::store::{Single, SmallMap, Store as _};
+use crate::model::edge::Edge;
 use crate::model::facet::Facet;
 use crate::model::identity::{BindingTable, Bindings, CredentialIssuers, Holds};
 use crate::model::journal::Retention;
@@ -341,6 +342,11 @@ rows! {
         0x67 LeaseToken(token: TokenId) -> LeaseToken {
             format: derived, memory: Indexed,
             revision: [], journal: No, facets: [], log_index: None,
+        }
+        /// The edge that a host runs.
+        0x68 Edge(host: RoleId) -> Edge {
+            format: derived, memory: PerResource(edges: Map<RoleId, Edge>),
+            revision: [], journal: Disposable, facets: [(Settings, host)], log_index: None,
         }
     }
 

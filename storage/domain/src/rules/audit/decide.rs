@@ -24,6 +24,17 @@ impl DecisionContext<'_> {
         if !self.state.cluster_members().contains_key(&node) {
             return Err(Rejection::Invalid(reason::batch_of_stranger(node)));
         }
+        self.append_batch(node, first, lost, texts)
+    }
+
+    /// As [`Self::append_audit`], for any source whose sender has been checked.
+    pub(crate) fn append_batch(
+        &self,
+        node: u64,
+        first: u64,
+        lost: u64,
+        texts: &AuditTexts,
+    ) -> Decision {
         check_batch(texts)?;
         let count = texts.len() as u64;
         let (Some(start), Some(end)) = (first.checked_sub(lost), first.checked_add(count)) else {

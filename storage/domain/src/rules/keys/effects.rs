@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::edge::{Edge, EdgePhase};
 use crate::model::effect::{Effect, Row, RowKey};
 use crate::model::keys::{Compromise, KeyEvent, RetiredRootKey, RootKeys};
 use crate::model::records::{Account, Credential};
@@ -46,7 +47,17 @@ fn evolve(state: &State, index: LogIndex, at: Timestamp, event: &KeyEvent) -> Ve
             // A node that joined with one of them would receive the new root key.
             let revoked =
                 state.join_tokens().map(|(digest, _)| Effect::Delete(RowKey::JoinToken(*digest)));
-            revoked.chain([update(state, |keys| keys.compromise = Some(compromise))]).collect()
+            // The unused seed of an edge may be the thief's too.
+            let invited =
+                state.edges().filter(|(_, edge)| matches!(edge.phase, EdgePhase::Invited(_)));
+            let invited = invited.map(|(host, edge)| {
+                let edge = Edge { phase: EdgePhase::Revoked(at), ..edge.clone() };
+                Effect::put(Row::Edge(host.clone(), edge))
+            });
+            revoked
+                .chain(invited)
+                .chain([update(state, |keys| keys.compromise = Some(compromise))])
+                .collect()
         }
         KeyEvent::PasswordRemoved(role) => {
             let Some(credential) = state.credential(role) else { return Vec::new() };
