@@ -34,7 +34,7 @@ struct Cli {
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, damage, diagnosis, garbage, all-routes, certificates,
-    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness, mixed,
+    /// failover, hand-over, upgrade, converge, audit, jobs, theft, edge, leases, sites, passive-site, witness, mixed,
     /// company, growth, distance.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.

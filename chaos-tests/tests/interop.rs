@@ -113,6 +113,8 @@ fn no_team_of_a_company_fails_because_of_another_or_a_failover() {
         "KV write",
         "LDAP Sync",
         "revocation holds on n4",
+        "revocation holds on branch",
+        "read at the edge",
         "load of 1000 users",
     ] {
         assert!(

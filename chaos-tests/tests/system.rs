@@ -1,4 +1,4 @@
-//! Short runs of the drills that need root, for network namespaces or loop devices.
+//! Short runs of the drills that need root, for network namespaces, loop devices or the memory of a server.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -83,6 +83,16 @@ fn every_answered_request_is_in_the_audit_chain_once() {
     let found = report["audited"].as_array().expect("a finding for each durability");
     assert_eq!(found.len(), 3);
     assert!(found.iter().all(|found| found["answers"].as_u64() > Some(40)), "{report:#}");
+}
+
+#[test]
+fn edge_serves_through_faults_and_holds_nothing_outside_its_part() {
+    require_root();
+    let report = drill("edge", &["--trials", "1", "--seed", "7", "--slow-elections"]);
+    for work in ["Conjur reads", "KV reads", "conclave run", "KiB searched"] {
+        assert!(report["work"][work].as_u64() > Some(0), "{work}: {report:#}");
+    }
+    assert!(report["audited"][0]["answers"].as_u64() > Some(20), "{report:#}");
 }
 
 #[test]

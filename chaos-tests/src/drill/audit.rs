@@ -254,26 +254,30 @@ async fn count_records(
     data: &std::path::Path,
     succeeded: &HashMap<AuditedRequest, usize>,
 ) -> Result<(HashMap<AuditedRequest, usize>, u64), HarnessError> {
-    let mut counts = HashMap::new();
-    let (mut from, mut records) = (1, 0);
+    let (chain, mut counts) = (read_chain(data).await?, HashMap::new());
+    for record in &chain {
+        let known = OPERATIONS.into_iter().find(|known| record["operation"] == *known);
+        let (Some(id), Some(operation)) = (record["request_id"].as_str(), known) else { continue };
+        let answered = (id.to_owned(), operation);
+        if succeeded.contains_key(&answered) {
+            *counts.entry(answered).or_default() += 1;
+        }
+    }
+    Ok((counts, chain.len() as u64))
+}
+
+/// All records in the chain of the node with that data directory.
+pub(super) async fn read_chain(
+    data: &std::path::Path,
+) -> Result<Vec<serde_json::Value>, HarnessError> {
+    let (mut from, mut chain) = (1, Vec::new());
     loop {
         let page = AuditPage::try_from(send(data, &ReadAudit { from, first: None }).await?)?;
-        let Some((last, _)) = page.records.last() else { return Ok((counts, records)) };
+        let Some((last, _)) = page.records.last() else { return Ok(chain) };
         from = last + 1;
         for (_, record) in &page.records {
-            records += 1;
-            let text: serde_json::Value = serde_json::from_str(&record.text)
-                .map_err(|error| HarnessError(error.to_string()))?;
-            let field = |name: &str| text.get(name).and_then(serde_json::Value::as_str);
-            let (Some(id), Some(operation)) = (field("request_id"), field("operation")) else {
-                continue;
-            };
-            let known = OPERATIONS.into_iter().find(|known| *known == operation);
-            let Some(operation) = known else { continue };
-            let answered = (id.to_owned(), operation);
-            if succeeded.contains_key(&answered) {
-                *counts.entry(answered).or_default() += 1;
-            }
+            let parsed = serde_json::from_str(&record.text);
+            chain.push(parsed.map_err(|error| HarnessError(error.to_string()))?);
         }
     }
 }

@@ -171,12 +171,12 @@ type Form = (Vec<u8>, Arc<str>);
 
 /// The canaries in all encodings, indexed by their first bytes.
 #[derive(Default)]
-struct CanaryIndex {
+pub(super) struct CanaryIndex {
     forms: HashMap<[u8; KEY_BYTES], Vec<Form>>,
 }
 
 impl CanaryIndex {
-    fn add(&mut self, name: &str, value: &[u8]) {
+    pub(super) fn add(&mut self, name: &str, value: &[u8]) {
         let upper = hex(value).to_uppercase().into_bytes();
         let mut forms = vec![value.to_vec(), hex(value).into_bytes(), upper];
         // In base64 a value looks different at each of three alignments; the characters that it
@@ -196,7 +196,7 @@ impl CanaryIndex {
     }
 
     /// The first canary in these bytes.
-    fn find(&self, bytes: &[u8]) -> Option<Arc<str>> {
+    pub(super) fn find(&self, bytes: &[u8]) -> Option<Arc<str>> {
         bytes.windows(KEY_BYTES).enumerate().find_map(|(at, window)| {
             let key: &[u8; KEY_BYTES] = window.try_into().ok()?;
             let hit = |(form, _): &&(Vec<u8>, Arc<str>)| {

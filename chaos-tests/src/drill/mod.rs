@@ -23,6 +23,7 @@ mod damage;
 mod diagnosis;
 pub mod disk_faults;
 mod distance;
+mod edge;
 pub mod failover;
 pub mod fault;
 mod fault_trials;
@@ -55,7 +56,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 29] = [
+pub const DRILL_NAMES: [&str; 30] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -77,6 +78,7 @@ pub const DRILL_NAMES: [&str; 29] = [
     "audit",
     "jobs",
     "theft",
+    "edge",
     "leases",
     "sites",
     "passive-site",
@@ -143,6 +145,7 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
             failover::run(&options, &mut report).await
         }
         "theft" => theft::run(&options, &mut report).await,
+        "edge" => Box::pin(edge::run(&options, &mut report)).await,
         "leases" => leases::run(&options, &mut report).await,
         "sites" => Box::pin(sites::run(&options, &mut report)).await,
         "passive-site" => Box::pin(sites::passive::run(&options, &mut report)).await,

@@ -94,10 +94,10 @@ pub struct DrillReport {
     /// From the last fault until all members had the same state; drill `converge`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub converged_ms: Option<Percentiles>,
-    /// For how long faults were injected; drill `mixed`.
+    /// For how long faults were injected; drills `mixed` and `edge`.
     #[serde(skip_serializing_if = "is_zero")]
     pub fault_seconds: u64,
-    /// Large changes and backups; drill `mixed`.
+    /// Large changes and backups in the drill `mixed`; reads and checks in the drill `edge`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub work: BTreeMap<&'static str, u64>,
     /// Number of faults by kind; drills `converge` and `mixed`.
@@ -107,7 +107,7 @@ pub struct DrillReport {
     /// `converge`.
     #[serde(skip_serializing_if = "is_zero")]
     pub restarts: u64,
-    /// Results for each durability mode; drill `audit`.
+    /// Results for each durability mode; drills `audit` and `edge`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub audited: Vec<AuditResult>,
     /// Results of each operator job; drill `jobs`.

@@ -199,12 +199,15 @@ async fn read_all_versions(
     Ok(found)
 }
 
+pub(super) fn add_panics(lines: Vec<String>, report: &mut DrillReport) {
+    report.add_violations(
+        lines.into_iter().map(|detail| Violation { invariant: "I13 no panic", detail }),
+    );
+}
+
 /// Ends a drill: checks the logs for panics, and keeps the data if asked and needed.
 pub(super) fn finish(mut cluster: Cluster, options: &DrillOptions, report: &mut DrillReport) {
-    let panics = cluster.panic_lines();
-    report.add_violations(
-        panics.into_iter().map(|detail| Violation { invariant: "I13 no panic", detail }),
-    );
+    add_panics(cluster.panic_lines(), report);
     if options.keep && report.verdict != Verdict::Valid {
         let folder = cluster.keep_folder();
         report.reasons.push(format!("logs and data: {}", folder.display()));

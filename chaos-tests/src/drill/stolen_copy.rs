@@ -21,7 +21,7 @@ use conclave_server::cluster_ca::issuer::{self, ClusterIssuer};
 use conclave_server::cluster_ca::{CertificateWithKey, check, tls::peer_material};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::keys::KeySet;
-use conclave_storage::seal::{Keyring, MasterKey};
+use conclave_storage::seal::{Keyring, MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use http::{Method, StatusCode};
 
@@ -41,6 +41,7 @@ pub(super) struct StolenCopy {
     cluster_id: String,
     keys: KeySet,
     node_key: NodeKey,
+    token_key: Secret,
     token: Asked,
     cookie: Asked,
     certificate: CertificateWithKey,
@@ -62,6 +63,9 @@ impl StolenCopy {
 
         let admin: RoleId = format!("{ACCOUNT}:user:admin").parse().map_err(failed)?;
         let account = state.account(admin.account()).ok_or_else(|| failed("no account"))?;
+        let token_key = cipher
+            .open_labelled(&format!("token-signing key of {ACCOUNT}"), &account.signing_key.private)
+            .map_err(failed)?;
         let tokens = TokenService::new(1, 1)?;
         let token = tokens
             .mint(
@@ -89,7 +93,16 @@ impl StolenCopy {
 
         let issuer = ClusterIssuer { cluster_id: &cluster_id, state: &state, cipher: &cipher, now };
         let certificate = issuer.stopgap(MemberRole::Voter, &node.name).map_err(failed)?;
-        Ok(Self { cluster_id, keys, node_key, token, cookie, certificate })
+        Ok(Self { cluster_id, keys, node_key, token_key, token, cookie, certificate })
+    }
+
+    pub(super) fn root_key(&self) -> Secret {
+        self.keys.root.to_secret()
+    }
+
+    /// The private key that signs the account's tokens, as PKCS #8.
+    pub(super) fn token_key(&self) -> &Secret {
+        &self.token_key
     }
 
     /// Presents each credential to a running member. Only an explicit refusal counts as one.

@@ -155,7 +155,7 @@ impl Cluster {
         self.config.shared_machine
     }
 
-    fn node_spec(&self, number: u8, role: SeedRole) -> NodeSpec {
+    pub(super) fn node_spec(&self, number: u8, role: SeedRole) -> NodeSpec {
         let name = format!("n{number}");
         let folder = self.folder.path().join(&name);
         let namespace = self.network.as_ref().map(|network| network.namespace(number));
@@ -631,14 +631,7 @@ impl Cluster {
 
     /// Panic messages in the nodes' logs.
     pub fn panic_lines(&self) -> Vec<String> {
-        let mut found = Vec::new();
-        for node in &self.nodes {
-            let log = std::fs::read(node.spec.log()).unwrap_or_default();
-            let log = String::from_utf8_lossy(&log);
-            let panics = log.lines().filter(|line| line.contains("panicked at"));
-            found.extend(panics.map(|line| format!("{}: {line}", node.spec.name)));
-        }
-        found
+        self.nodes.iter().flat_map(|node| node.spec.panic_lines()).collect()
     }
 
     /// Keeps the directory with the data and logs of all nodes after the drop.

@@ -6,6 +6,7 @@
 //!   its own for each node, so that its power can be cut; `wan`: distance between nodes
 //! - [`balancer`]: HAProxy in front of the voters; [`ldap_server`]: an OpenLDAP server; [`ca`]: a
 //!   certificate authority
+//! - [`edge`]: an edge of the cluster; `edge_relay`: its link, which can be recorded and cut
 //! - [`command`]: system commands and their cleanup
 //!
 //! Safety: traffic goes only to loopback or to namespaces created here; only processes started here
@@ -18,6 +19,8 @@ pub(crate) mod clock;
 pub mod cluster;
 pub mod command;
 pub mod disk;
+pub mod edge;
+pub(crate) mod edge_relay;
 pub mod ldap_server;
 pub mod network;
 pub mod node;

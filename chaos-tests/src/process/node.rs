@@ -97,6 +97,14 @@ impl NodeSpec {
         self.folder.with_extension("log")
     }
 
+    /// Panic messages in its log.
+    pub fn panic_lines(&self) -> Vec<String> {
+        let log = std::fs::read(self.log()).unwrap_or_default();
+        let log = String::from_utf8_lossy(&log);
+        let panics = log.lines().filter(|line| line.contains("panicked at"));
+        panics.map(|line| format!("{}: {line}", self.name)).collect()
+    }
+
     /// A `conclave` command in the node's namespace.
     pub fn command(&self, program: &Program, args: &[&str]) -> Command {
         let mut command = match &self.namespace {

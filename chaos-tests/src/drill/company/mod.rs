@@ -16,14 +16,17 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use self::recorder::Recorder;
-use self::setup::Company;
+use self::setup::{Company, EDGE};
 use super::cpu_times::CpuTimes;
 use super::report::DrillReport;
 use super::results::WorkResult;
-use super::steps::{DrillOptions, finish};
+use super::steps::{DrillOptions, add_panics, finish};
 use crate::checker::{Violation, convergence};
-use crate::process::cluster::{Cluster, ClusterConfig, Environment};
+use crate::node_client::{NodeClient, result_summary};
+use crate::process::cluster::{Cluster, ClusterConfig, Environment, HEALTH_TIMEOUT};
 use crate::process::command::HarnessError;
+use crate::process::edge::{Edge, EdgeLink};
+use crate::process::poll::poll_until;
 
 const EVERYDAY: &str = "everyday work";
 const LARGE_LOADS: &str = "large loads";
@@ -33,6 +36,7 @@ const VALUE_FLOOD: &str = "flood of values";
 const FOLLOWER_BYTES_PER_SECOND: u64 = 12_500_000;
 const REVOCATION_P99_MS_MAX: f64 = 1_000.0;
 const SLOWDOWN_MAX: f64 = 10.0;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const FAULT_INTERVAL: Duration = Duration::from_secs(5);
 const API_SETTINGS: &str = "outbound_networks = [\"127.0.0.0/8\"]\n\
                             proxy_protocol_from = [\"127.0.0.0/8\"]\n\
@@ -69,17 +73,24 @@ async fn run_on(
     let directory = cluster.start_ldap_server().await?;
     let company = Company::found(cluster, &directory, options.secrets).await?;
     cluster.wait_healthy().await?;
+    let link = EdgeLink::direct(cluster);
+    let mut edge = Edge::join(cluster, &options.program()?, EDGE, &link).await?;
+    edge.start().await?;
+    let at_edge = edge.client.with_node_id(0).with_connect_timeout(CONNECT_TIMEOUT);
+    company.kiosk.store_token(&at_edge.succeed(company.kiosk.login_request()).await?);
     let balancer = cluster.start_generated_balancer(&options.program()?).await?;
     let client = cluster
         .client(0)?
         .with_address(0, balancer.address())
-        .with_connect_timeout(Duration::from_secs(30));
+        .with_connect_timeout(CONNECT_TIMEOUT);
     let recorder = Recorder::new(client, EVERYDAY, options);
     let names = cluster.nodes.iter().map(|node| node.spec.name.clone());
     let members: Vec<_> = names.zip(cluster.targets()?).collect();
     let watchers = members
         .iter()
-        .map(|(name, target)| company.watch_revocations(&recorder, name, &target.client));
+        .map(|(name, target)| (name.as_str(), &*target.client, &company.contractor))
+        .chain([(EDGE, &at_edge, &company.kiosk)])
+        .map(|(name, node, reader)| company.watch_revocations(&recorder, name, node, reader));
     cluster.regions.set_distant(FOLLOWER_BYTES_PER_SECOND);
     let phases = async {
         let result = run_phases(cluster, &company, &recorder, options, report).await;
@@ -88,13 +99,35 @@ async fn run_on(
         result
     };
     let (result, (), _) =
-        tokio::join!(phases, Box::pin(company.work(&recorder)), join_all(watchers));
+        tokio::join!(phases, Box::pin(company.work(&recorder, &at_edge)), join_all(watchers));
     report.company = recorder.into_results();
     report.add_violations(violations(&report.company, options));
+    add_panics(edge.process.spec.panic_lines(), report);
     result?;
     report.trials = 1;
     cluster.wait_healthy().await?;
     report.add_violations(convergence::check(&cluster.node_states().await?));
+    check_edge(cluster, &company, &at_edge, report).await
+}
+
+/// An edge has no state hash to compare, so this compares the value that keeps changing.
+async fn check_edge(
+    cluster: &Cluster,
+    company: &Company,
+    edge: &NodeClient,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    cluster.log_in().await?;
+    let last = cluster.client(0)?.succeed(company.admin.read_request("setting", None)).await?;
+    let arrived = poll_until(HEALTH_TIMEOUT, async || {
+        match edge.request(company.kiosk.read_request("setting", None)).await {
+            Ok(response) if response.body == last.body => Ok(()),
+            result => Err(HarnessError(result_summary(&result))),
+        }
+    });
+    let violation =
+        |error: HarnessError| Violation { invariant: "edge: changes arrive", detail: error.0 };
+    report.add_violations(arrived.await.err().map(violation));
     Ok(())
 }
 

@@ -84,15 +84,35 @@ impl Recorder {
     }
 
     /// Returns the response if the request has succeeded.
-    pub(super) async fn send(&self, work: &str, mut request: Asked) -> Option<ApiResponse> {
-        let (start, retries) = (self.start(), self.retries && work != FLOOD);
+    pub(super) async fn send(&self, work: &str, request: Asked) -> Option<ApiResponse> {
+        self.exchange(&self.client, self.retries && work != FLOOD, work, request).await
+    }
+
+    /// The same for an edge, without retries, because no fault of the cluster may affect it.
+    pub(super) async fn send_to(
+        &self,
+        edge: &NodeClient,
+        work: &str,
+        request: Asked,
+    ) -> Option<ApiResponse> {
+        self.exchange(edge, false, work, request).await
+    }
+
+    async fn exchange(
+        &self,
+        client: &NodeClient,
+        retries: bool,
+        work: &str,
+        mut request: Asked,
+    ) -> Option<ApiResponse> {
+        let start = self.start();
         let _in_progress = self.requests.borrow().subscribe();
         if retries {
             request = request.with_idempotency_key(self.rng.borrow_mut().next_u64().to_string());
         }
         let mut first_error = None;
         loop {
-            let result = self.client.send(request.clone(), LONG_REQUEST_TIMEOUT, || {}).await;
+            let result = client.send(request.clone(), LONG_REQUEST_TIMEOUT, || {}).await;
             let status = result.as_ref().ok().map(|response| response.status);
             if retries
                 && status.is_none_or(|status| status.is_server_error())

@@ -11,6 +11,7 @@ use crate::process::cluster::{ACCOUNT, Cluster};
 use crate::process::command::HarnessError;
 use crate::process::ldap_server::{BASE, BIND_DN, BIND_PASSWORD, LdapServer};
 
+pub(super) const EDGE: &str = "branch";
 const TEAMS: usize = 20;
 /// The most that one request can write.
 const FOLDER_KEYS: usize = 1_000;
@@ -21,6 +22,11 @@ const POLICY: &str = "\
 - [!policy people, !policy imports, !policy contracts, !policy archive, !variable setting]
 - !variable {id: flooded, owner: !user flooder}
 - !permit {role: !host app, privileges: [execute, update], resource: !variable setting}
+- [!host branch, !host kiosk]
+- !permit {role: !host branch, privilege: serve, resource: !host kiosk}
+- !permit {role: !host branch, privilege: execute, resource: !folder contracts}
+- !permit {role: !host branch, privilege: execute, resource: !variable setting}
+- !permit {role: !host kiosk, privilege: execute, resource: !variable setting}
 ";
 
 pub(super) struct Team {
@@ -34,10 +40,12 @@ pub(super) struct Company {
     pub(super) admin: Arc<Identity>,
     pub(super) teams: Vec<Team>,
     pub(super) app: Identity,
+    /// An application that reads at the edge.
+    pub(super) kiosk: Identity,
     pub(super) employee: Identity,
     pub(super) flooder: Identity,
     pub(super) contractor: Identity,
-    /// The variables that the contractor has lost, each with the time when that was requested.
+    /// The variables that the contractor and the kiosk have lost, each with the time when that was requested.
     pub(super) revocations: RefCell<Vec<(usize, Start)>>,
 }
 
@@ -93,6 +101,7 @@ impl Company {
             admin,
             teams,
             app: identity("host", "app").await?,
+            kiosk: identity("host", "kiosk").await?,
             employee: identity("user", "employee").await?,
             flooder: identity("user", "flooder").await?,
             contractor: identity("user", "contractor").await?,

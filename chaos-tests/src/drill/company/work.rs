@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Company {
     /// Does the everyday work until the drill ends.
-    pub(super) async fn work(&self, recorder: &Recorder) {
+    pub(super) async fn work(&self, recorder: &Recorder, edge: &NodeClient) {
         let pipelines = self.teams.iter().map(|team| &team.pipeline);
         let all: Vec<_> =
             pipelines.chain([&*self.admin, &self.app, &self.flooder, &self.contractor]).collect();
@@ -42,6 +42,13 @@ impl Company {
             recorder.repeat(500, async |_| recorder
                 .send("password login", password_login(&self.employee))
                 .await),
+            recorder.repeat(1_000, async |_| recorder
+                .send_to(edge, "login at the edge", self.kiosk.login_request())
+                .await
+                .map(|token| self.kiosk.store_token(&token))),
+            recorder.repeat(20, async |_| recorder
+                .send_to(edge, "read at the edge", self.kiosk.read_request("setting", None))
+                .await),
             recorder.repeat(1_000, async |_| self.synchronize(recorder).await),
             recorder.repeat(200, async |number| self.revoke(recorder, number).await),
         );
@@ -59,36 +66,33 @@ impl Company {
 
     async fn revoke(&self, recorder: &Recorder, number: usize) -> Option<()> {
         let load = |text| self.admin.load_request(Method::PATCH, "contracts", text);
-        let permit = |privilege| {
-            format!(
-                "{{role: !user /contractor, privilege: {privilege}, resource: !variable v{number}}}"
-            )
+        let statements = |verb: &str, privilege: &str| {
+            let rest = format!("privilege: {privilege}, resource: !variable v{number}");
+            let roles = ["!user /contractor", "!host /kiosk"];
+            roles.map(|role| format!("- !{verb} {{role: {role}, {rest}}}\n")).concat()
         };
-        recorder
-            .send(
-                LOAD,
-                load(format!("[!variable v{number}, !permit {}]", permit("[read, execute]"))),
-            )
-            .await?;
+        let permits = statements("permit", "[read, execute]");
+        recorder.send(LOAD, load(format!("- !variable v{number}\n{permits}"))).await?;
         let start = recorder.start();
-        recorder.send(REVOCATION, load(format!("- !deny {}", permit("execute")))).await?;
+        recorder.send(REVOCATION, load(statements("deny", "execute"))).await?;
         self.revocations.borrow_mut().push((number, start));
         Some(())
     }
 
-    /// Measures when a member's own state has each revocation. Before that, the variable is missing or has no value.
+    /// Measures when a node's own state has each revocation. Before that, the variable is missing or has no value.
     pub(super) async fn watch_revocations(
         &self,
         recorder: &Recorder,
         name: &str,
-        member: &NodeClient,
+        node: &NodeClient,
+        reader: &Identity,
     ) {
         let (mut seen, mut deadline) = (0, None);
         while !recorder.has_ended() || seen < self.revocations.borrow().len() {
             let next = self.revocations.borrow().get(seen).copied();
             if let Some((number, start)) = next {
-                let read = self.contractor.read_request(&format!("contracts/v{number}"), None);
-                let result = member.request(read.with_local_reads()).await;
+                let read = reader.read_request(&format!("contracts/v{number}"), None);
+                let result = node.request(read.with_local_reads()).await;
                 let holds =
                     result.as_ref().is_ok_and(|response| response.status == StatusCode::FORBIDDEN);
                 if holds
