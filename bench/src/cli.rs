@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 
 use crate::benchmarks::{
-    audit, cost, delivery, events, idle, layers, ldap_sync, paging, revocation, scale, stalls,
+    audit, cost, delivery, edge, events, idle, layers, ldap_sync, paging, revocation, scale, stalls,
 };
 use crate::compare;
 use crate::compare::Timing;
@@ -86,6 +86,8 @@ enum Command {
     Review(FigureArgs<audit::review::Sizes>),
     /// Measure reads at followers, and what they cost the leader.
     Followers(FigureArgs<audit::followers::Sizes>),
+    /// Measure how soon changes reach an edge, their traffic, its reads, and what 200 edges cost writes.
+    Edge(FigureArgs<edge::Sizes>),
     /// Measure the CPU time of an idle node, alone and in a cluster.
     Idle(FigureArgs<idle::Sizes>),
     /// Count the instructions for one read, one write and one login with Callgrind, on one node.
@@ -356,6 +358,10 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::Followers(args) => {
             let run = audit::followers::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Edge(args) => {
+            let run = edge::run(args.sizes, args.server.as_deref(), &scratch, say);
             args.report(arguments.json, Box::pin(run)).await
         }
         Command::Idle(args) => {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 30] = [
+const REPORTS: [(&str, &str); 31] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
@@ -32,6 +32,7 @@ const REPORTS: [(&str, &str); 30] = [
     ("revocation", "revocation"),
     ("followers", "followers"),
     ("followers-15", "followers --followers 15 --reads 100000"),
+    ("edge", "edge"),
     ("idle", "idle"),
     ("delivery", "delivery"),
     ("certificates", "certificates"),

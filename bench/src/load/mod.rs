@@ -146,6 +146,29 @@ impl ClientStats {
     }
 }
 
+/// The rate of a closed loop at Conclave, in which no request may fail.
+pub(crate) async fn peak_rate(
+    clients: &[Client],
+    warm_up: Duration,
+    measured: Duration,
+) -> Result<f64, BenchError> {
+    let plan = LoadPlan {
+        clients: clients.to_vec(),
+        loop_kind: LoopKind::Closed,
+        warm_up,
+        measured,
+        threads: 1,
+    };
+    let result = run(plan, async || {}).await?;
+    let (failed, sent) = (result.failed, result.failed + result.succeeded);
+    match result.first_failure {
+        Some(first) => {
+            Err(BenchError::TooManyFailures { name: "conclave".to_owned(), failed, sent, first })
+        }
+        None => Ok(result.rate()),
+    }
+}
+
 /// Runs a load. `at_edges` is called when the measured part begins and when it ends.
 ///
 /// # Errors

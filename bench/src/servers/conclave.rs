@@ -253,6 +253,12 @@ impl ApiClient {
         Self { endpoint: self.endpoint.clone(), account: account.to_owned() }
     }
 
+    /// A client of another server of the same cluster.
+    pub(crate) fn at(&self, address: SocketAddr) -> Self {
+        let endpoint = Endpoint { address, ..self.endpoint.clone() };
+        Self { endpoint, account: self.account.clone() }
+    }
+
     /// Where it is.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint

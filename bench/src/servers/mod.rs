@@ -1,10 +1,12 @@
 //! The servers under test. Each is started fresh for one round and stopped afterwards, so that all work on new data.
 
 pub(crate) mod conclave;
+pub(crate) mod edge;
 mod etcd;
 pub(crate) mod fleet;
 mod jwt;
 pub(crate) mod ldap;
+pub(crate) mod link;
 mod nginx;
 mod openbao;
 pub(crate) mod postgres;

@@ -3,6 +3,7 @@
 //! The generator shares the processors with the servers, so requests must be cheap: their bytes are built in advance,
 //! each is one TLS record, and only the part of a response that shows success is read.
 
+mod edge;
 mod fleet;
 mod grpc;
 mod http1;
@@ -21,6 +22,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+pub use edge::SyncStream;
 pub use fleet::{SecretRead, SecretsApi};
 pub use grpc::{put_message, range_message};
 pub use http1::Response;
@@ -52,6 +54,11 @@ impl Endpoint {
     /// Sends a request for server-sent events on a new connection.
     pub async fn subscribe(&self, request: &Request) -> io::Result<EventStream> {
         EventStream::open(self.connect().await?, &request.bytes).await
+    }
+
+    /// Sends the sync request of an edge on a new connection.
+    pub async fn sync(&self, request: &Request) -> io::Result<SyncStream> {
+        SyncStream::open(self.connect().await?, &request.bytes).await
     }
 
     /// Sends one request on a new connection and returns the whole response; for setup.

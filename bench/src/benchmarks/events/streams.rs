@@ -10,7 +10,7 @@ use super::sizes::Sizes;
 use crate::benchmarks::scale::steps::resident_bytes;
 use crate::benchmarks::stalls::writer::exchange;
 use crate::error::BenchError;
-use crate::load::{self, Client, LoadPlan, LoopKind};
+use crate::load::{self, Client};
 use crate::metrics::calibrate::to_millis;
 use crate::metrics::histogram::Histogram;
 use crate::report::figures::Figure;
@@ -120,19 +120,5 @@ async fn deliver(
 }
 
 async fn write_rate(clients: &[Client]) -> Result<f64, BenchError> {
-    let plan = LoadPlan {
-        clients: clients.to_vec(),
-        loop_kind: LoopKind::Closed,
-        warm_up: WARM_UP,
-        measured: MEASURED,
-        threads: 1,
-    };
-    let result = load::run(plan, async || {}).await?;
-    let (failed, sent) = (result.failed, result.failed + result.succeeded);
-    match result.first_failure {
-        Some(first) => {
-            Err(BenchError::TooManyFailures { name: "conclave".to_owned(), failed, sent, first })
-        }
-        None => Ok(result.rate()),
-    }
+    load::peak_rate(clients, WARM_UP, MEASURED).await
 }

@@ -131,7 +131,7 @@ async function testSites(browser) {
 
 async function testEdges(browser) {
   await test('edges are listed only if there are any, those with problems first, and their texts stay text', async () => {
-    const page = await browser.openAs(admin, 'cluster');
+    const page = await browser.openAs(admin, '#/cluster');
     const list = page.getByRole('region', { name: 'Edges', exact: true });
     await sees(page, 'Background jobs');
     assert.equal(await list.count(), 0);
