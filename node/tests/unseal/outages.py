@@ -101,6 +101,8 @@ def rejected_secret_id_does_not_lock_the_role(bao):
     path, settings = f"auth/{transit.path('approle')}", transit.sources["approle"]
     transit.call(f"sys/{path}/tune", user_lockout_config={"lockout_threshold": "2"})
     node = Node("lockout", transit, "approle").found()
+    # That check could also send the next secret ID, and the reload would then allow a second attempt.
+    node.wait_for_first_check()
     secret_file("not-registered", settings["credentials_file"])
     node.check_now()
     # The warning follows several failed checks.

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import math
 import os
 import re
 import signal
@@ -81,15 +82,17 @@ class Node(Machine):
         """A reload runs the hourly check."""
         self.run("config", "reload")
 
+    def check_metric(self, name):
+        metrics = self.admin.patiently(lambda: self.admin.ask(self.url, "/metrics")).decode()
+        [value] = re.findall(rf'^conclave_job_{name}\{{[^}}]*name="unseal-check"[^}}]*\}} (\S+)', metrics, re.MULTILINE)
+        return float(value)
+
+    def wait_for_first_check(self):
+        until(f"{self.name}'s first check", lambda: not math.isnan(self.check_metric("last_success_age_seconds")))
+
     def wait_for_warning(self, is_expected):
         """Polls the metric first, which costs less than a command."""
-
-        def is_failing():
-            metrics = self.admin.patiently(lambda: self.admin.ask(self.url, "/metrics")).decode()
-            [value] = re.findall(r'^conclave_job_failing\{[^}]*name="unseal-check"[^}]*\} (\S+)', metrics, re.MULTILINE)
-            return float(value) == 1
-
-        until(f"{self.name}'s metric is {is_expected:d}", lambda: is_failing() == is_expected)
+        until(f"{self.name}'s metric is {is_expected:d}", lambda: self.check_metric("failing") == is_expected)
         severity = "warning" if is_expected else None
         until(lambda: f"{self.name} has {self.problems()}", lambda: self.problems().get("unseal-failing") == severity)
 
