@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_api_core::capacity::{Lane, Share};
 use conclave_api_core::edge::profile::Profile;
 use conclave_api_core::edge::tracker::{Inputs, Tracker};
-use conclave_api_core::edge::wire::{Frame, Inventory, summary};
+use conclave_api_core::edge::wire::{Frame, Inventory, ROWS_MAX, summary};
 use conclave_api_core::edge_hub::limits::StreamPlace;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::budget::off_runtime;
@@ -25,13 +25,15 @@ use super::batch::Batch;
 use super::reader::{Hub, Reader};
 use super::topic::{self, Topic};
 
-const HEARTBEAT: Duration = Duration::from_secs(1);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
 /// The pause after entries that woke the feed in vain. It bounds what a stream of them costs for each edge.
 const REST: Duration = Duration::from_millis(100);
 /// The profile can change without a log entry.
 const PROFILE_CHECK: Duration = Duration::from_secs(5);
 /// A change to a KV path that changes no value wakes nobody.
 const PATH_CHECK: Duration = Duration::from_millis(500);
+/// A stream that has omitted something ends at this age, so that the edge asks another member.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
 const DELIVERY_BYTES: usize = 256 << 10;
 /// With more events to examine, the part is computed again instead.
 const EVENTS_MAX: usize = 8_192;
@@ -93,22 +95,32 @@ impl EdgeFeed {
         Ok(Some(feed))
     }
 
-    /// The frames that are due.
-    pub(crate) async fn next_frames(
-        &mut self,
-        call: &mut RequestContext,
-    ) -> Result<Vec<Frame>, ApiError> {
+    /// Whether to call [`Self::changes`] next. Otherwise, call [`Self::heartbeat`].
+    pub(crate) fn has_changes(&mut self, services: &Services) -> Result<bool, ApiError> {
         if self.stream.is_replaced() {
             return Err(ApiError::unavailable("the edge has opened another stream"));
         }
-        let services = Arc::clone(&call.services);
-        if !self.needs_refresh(&services)? {
-            let now = Instant::now();
-            self.rests_until = now + REST;
-            let synced_at =
-                self.reader.synced_at(self.position).filter(|_| now >= self.heartbeat_at);
-            return Ok(Vec::from_iter(synced_at.map(|at| self.commit(at))));
+        let is_due = self.tracker.omission().is_some() && self.opened_at.elapsed() > RETRY_AFTER;
+        if is_due && self.tracker.is_complete() {
+            return Err(ApiError::unavailable("this node could not send all of the part"));
         }
+        self.needs_refresh(services)
+    }
+
+    /// A commit without changes, if one is due.
+    pub(crate) fn heartbeat(&mut self) -> Option<Frame> {
+        let now = Instant::now();
+        self.rests_until = now + REST;
+        let synced_at = self.reader.synced_at(self.position).filter(|_| now >= self.heartbeat_at);
+        synced_at.map(|at| self.commit(at))
+    }
+
+    /// The next frames. This waits for the work of other watchers.
+    pub(crate) async fn changes(
+        &mut self,
+        call: &mut RequestContext,
+    ) -> Result<Vec<Frame>, ApiError> {
+        let services = Arc::clone(&call.services);
         let _turn = call.turn_in(Lane::Watchers).await?;
         // In this order, the view is at least as new as that time.
         let synced_at =
@@ -181,7 +193,8 @@ impl EdgeFeed {
         self.tracker.observe_paths(view.state);
         let is_new = self.tracker.part().is_none();
         let (cipher, settings) = (&*services.cipher()?, &**services.settings());
-        self.tracker.refresh(view.state, Inputs { cipher, settings, profile })?;
+        self.tracker
+            .refresh(view.state, Inputs { cipher, settings, profile, rows_max: ROWS_MAX })?;
         if let Some(part) = self.tracker.part().filter(|_| is_new) {
             self.topics = topic::of_edge(view.state, part);
         }

@@ -63,7 +63,7 @@ impl Cacheable for Entry {
 }
 
 /// The stored events of a deletion do not list the resources and grants that it removed as a consequence.
-pub(super) fn add_cascaded_removals(history: &mut HistoryEntry, delta: &Delta) {
+pub fn add_cascaded_removals(history: &mut HistoryEntry, delta: &Delta) {
     let listed: BTreeSet<RowKey> = history.events.iter().filter_map(removed_row).collect();
     let unlisted = delta
         .changes

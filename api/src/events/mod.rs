@@ -25,6 +25,7 @@ pub use self::batch::{Recent, ScanError};
 pub use conclave_operations::results::HistoryEvent;
 
 pub use self::describe::describe_event;
+pub use self::entry::add_cascaded_removals;
 pub use self::filter::Filter;
 pub use self::history::read_history;
 pub use self::message::{Change, EndReason, Message};

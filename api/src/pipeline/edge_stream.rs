@@ -10,11 +10,13 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_domain::model::effect::Row;
 use tokio::sync::mpsc::Sender;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout_at};
 use zeroize::Zeroizing;
 
 use super::audit;
 use super::stream::{Deliver, Stream, room};
-use crate::events::edge_feed::EdgeFeed;
+use crate::events::edge_feed::{EdgeFeed, HEARTBEAT};
 use crate::routes::secrets::get::add_audit_event;
 
 impl Deliver for Stream<EdgeFeed> {
@@ -22,13 +24,13 @@ impl Deliver for Stream<EdgeFeed> {
     async fn deliver(&mut self, sender: &Sender<Bytes>) -> Option<()> {
         let services = Arc::clone(&self.call.services);
         loop {
-            let room = room(sender, &services).await?;
+            drop(room(sender, &services).await?);
             if Box::pin(self.verify()).await.is_err() {
                 return Some(());
             }
-            match Box::pin(self.next_delivery()).await {
-                Ok(bytes) if bytes.is_empty() => drop(room),
-                Ok(bytes) => room.send(bytes),
+            match Box::pin(self.next_delivery(sender)).await {
+                Ok(bytes) if bytes.is_empty() => {}
+                Ok(bytes) => room(sender, &services).await?.send(bytes),
                 Err(error) => {
                     tracing::warn!(edge = self.call.user(), reason = %error.reason(), "edge.stream_ended");
                     return Some(());
@@ -40,8 +42,15 @@ impl Deliver for Stream<EdgeFeed> {
 }
 
 impl Stream<EdgeFeed> {
-    async fn next_delivery(&mut self) -> Result<Bytes, ApiError> {
-        let frames = self.feed.next_frames(&mut self.call).await;
+    async fn next_delivery(&mut self, sender: &Sender<Bytes>) -> Result<Bytes, ApiError> {
+        let frames = if self.feed.has_changes(&self.call.services)? {
+            // The task ends with this block, or at the deadline if this node hangs.
+            let _busy =
+                JoinSet::from_iter([timeout_at(self.call.deadline, keep_alive(sender.clone()))]);
+            self.feed.changes(&mut self.call).await
+        } else {
+            Ok(Vec::from_iter(self.feed.heartbeat()))
+        };
         self.call.release_view();
         let mut encoded = Vec::new();
         for frame in frames? {
@@ -55,6 +64,16 @@ impl Stream<EdgeFeed> {
         }
         let parts: Vec<&[u8]> = encoded.iter().map(|frame| frame.as_slice()).collect();
         Ok(into_wiped_bytes(Zeroizing::new(parts.concat())))
+    }
+}
+
+/// An edge leaves a silent member, and would start the same work again at the next one.
+async fn keep_alive(sender: Sender<Bytes>) {
+    while let Ok(nothing) = Frame::Remove(Vec::new()).encode() {
+        sleep(HEARTBEAT).await;
+        if sender.send(into_wiped_bytes(nothing)).await.is_err() {
+            break;
+        }
     }
 }
 

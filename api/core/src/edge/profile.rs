@@ -16,11 +16,14 @@ const ROW_NAME: &str = "conjur/edge-profile";
 
 /// It is stored as JSON, so only add fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Profile {
     /// The cluster.
     pub cluster: ClusterFacts,
     /// The ID of the account's token-signing key. When it changes, the edge replaces its own.
     pub token_key_id: String,
+    /// Whether the part has too many rows, so that the edge has received none of them.
+    pub is_too_large: bool,
     host_token_seconds: u32,
     vault_token_seconds: u32,
     vault_host_token_seconds_max: u32,
@@ -36,6 +39,7 @@ impl Profile {
         Self {
             cluster,
             token_key_id: account.map_or_default(|account| account.signing_key.id.clone()),
+            is_too_large: false,
             host_token_seconds: settings.host_token_seconds,
             vault_token_seconds: settings.vault_token_seconds,
             vault_host_token_seconds_max: settings.vault_host_token_seconds_max,

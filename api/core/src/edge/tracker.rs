@@ -1,4 +1,7 @@
 //! Knows, on a member, which rows one edge has, and which it has yet to receive.
+//!
+//! Nothing may keep a revocation from an edge, so a part that cannot be sent is not an error. An unreadable value is left
+//! out, and a part that is too large is withdrawn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
@@ -8,13 +11,13 @@ use conclave_domain::edge::{Context, Impact, Part};
 use conclave_domain::model::effect::Row;
 use conclave_domain::model::event::Event;
 use conclave_domain::model::kv::KvPath;
-use conclave_domain::model::records::Version;
+use conclave_domain::model::records::{SecretVersion, Version};
 use conclave_domain::rules::kv;
 use conclave_domain::state::{KvRows, State};
 use conclave_domain::types::id::{ResourceId, RoleId};
 
 use super::profile::Profile;
-use super::wire::{Frame, ROWS_MAX, RowDigest, WireError, digest};
+use super::wire::{Frame, RowDigest, WireError, digest};
 use crate::authenticator_names::is_enabled;
 use crate::error::ApiError;
 use crate::ports::{Cipher, Secret, View};
@@ -28,6 +31,7 @@ const ROW_BYTES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
     Access,
+    Host(RoleId),
     Versions(ResourceId),
     Path(KvPath),
 }
@@ -47,6 +51,24 @@ pub struct Inputs<'a> {
     pub settings: &'a Settings,
     /// The profile of the edge.
     pub profile: &'a Profile,
+    /// The maximum number of rows in a part.
+    pub rows_max: usize,
+}
+
+/// What a tracker has failed to send. Only a new one tries again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Omission {
+    /// At least one value, which the member cannot read.
+    Value,
+    /// The whole part, which is too large.
+    Part,
+}
+
+/// The digests of the units that a refresh has replaced so far, and of their replacements.
+#[derive(Default)]
+struct Replaced {
+    before: BTreeSet<RowDigest>,
+    after: BTreeSet<RowDigest>,
 }
 
 /// The edge has the rows of `units` except those in `unsent`, and also those in `removed`.
@@ -56,6 +78,9 @@ pub struct Tracker {
     /// `None` if it must be computed again.
     part: Option<Part>,
     units: BTreeMap<Unit, Vec<RowDigest>>,
+    /// The number of digests in `units`.
+    row_count: usize,
+    omission: Option<Omission>,
     outdated: BTreeSet<Unit>,
     unsent: BTreeMap<RowDigest, Row>,
     removed: Vec<RowDigest>,
@@ -65,9 +90,15 @@ pub struct Tracker {
 impl Tracker {
     /// For an edge that has these rows.
     pub fn new(edge: RoleId, rows: BTreeSet<RowDigest>) -> Self {
+        let row_count = rows.len();
         let units = BTreeMap::from([(Unit::Access, rows.into_iter().collect())]);
-        let (outdated, unsent, removed, kv) = Default::default();
-        Self { edge, part: None, units, outdated, unsent, removed, kv }
+        let (omission, outdated, unsent, removed, kv) = Default::default();
+        Self { edge, part: None, units, row_count, omission, outdated, unsent, removed, kv }
+    }
+
+    /// What the edge lacks even when the tracker [is complete](Self::is_complete).
+    pub fn omission(&self) -> Option<Omission> {
+        self.omission
     }
 
     /// The part as of the last refresh; `None` if an event may have changed it since.
@@ -92,7 +123,7 @@ impl Tracker {
 
     /// Whether an event since the last refresh may have changed a row.
     pub fn is_outdated(&self) -> bool {
-        self.part.is_none() || !self.outdated.is_empty()
+        self.omission != Some(Omission::Part) && (self.part.is_none() || !self.outdated.is_empty())
     }
 
     /// Makes the next refresh compute everything, because not all events are known.
@@ -107,6 +138,9 @@ impl Tracker {
             Impact::Variable(id) => {
                 self.outdated.insert(Unit::Versions(id.clone()));
                 self.outdated.extend(KvPath::of(id).map(|(path, _)| Unit::Path(path)));
+            }
+            Impact::Host(id) => {
+                self.outdated.insert(Unit::Host(id.clone()));
             }
             Impact::Everything => self.invalidate(),
         }
@@ -136,37 +170,72 @@ impl Tracker {
     /// Computes the rows that may have changed.
     pub fn refresh(&mut self, state: &State, inputs: Inputs<'_>) -> Result<(), ApiError> {
         self.observe_paths(state);
-        let (mut before, mut after, mut outdated) =
-            (BTreeSet::new(), BTreeSet::new(), take(&mut self.outdated));
+        if !self.is_outdated() {
+            return Ok(());
+        }
+        let (mut replaced, mut outdated) = (Replaced::default(), take(&mut self.outdated));
         let part = self.part.take().unwrap_or_else(|| {
             let part = Part::of(state, &self.edge);
-            before = take(&mut self.units).into_values().flatten().collect();
+            self.forget_units(&mut replaced);
             outdated =
                 part.variables().cloned().map(Unit::Versions).chain([Unit::Access]).collect();
+            outdated.extend(part.hosts.iter().cloned().map(Unit::Host));
             outdated.extend(part.whole_paths(state).into_iter().map(Unit::Path));
             part
         });
         for unit in outdated {
-            before.extend(self.units.remove(&unit).into_iter().flatten());
-            let mut digests = Vec::new();
-            for row in rows_of(&unit, &part, state, inputs) {
-                let digest = digest(&row).map_err(|error| unencodable(&error))?;
-                if after.insert(digest) {
-                    digests.push(digest);
-                    self.unsent.extend((!before.contains(&digest)).then_some((digest, row)));
-                }
+            let rows = rows_of(&unit, &part, state, inputs);
+            self.replace_unit(unit, rows, &mut replaced)?;
+            if self.row_count > inputs.rows_max {
+                self.withdraw_part(inputs.profile, &mut replaced)?;
+                break;
             }
-            if after.len() > ROWS_MAX {
-                return Err(ApiError::Unprocessable(format!(
-                    "the part of this edge has more than {ROWS_MAX} records; grant it fewer secrets or hosts"
-                )));
-            }
-            self.units.extend((!digests.is_empty()).then_some((unit, digests)));
         }
-        let gone = before.difference(&after).filter(|gone| self.unsent.remove(*gone).is_none());
-        self.removed.extend(gone);
-        self.part = Some(part);
+        let gone = replaced.before.difference(&replaced.after);
+        self.removed.extend(gone.filter(|gone| self.unsent.remove(*gone).is_none()));
+        self.part = (self.omission != Some(Omission::Part)).then_some(part);
         Ok(())
+    }
+
+    fn forget_units(&mut self, replaced: &mut Replaced) {
+        replaced.before.extend(take(&mut self.units).into_values().flatten());
+        replaced.after.clear();
+        self.row_count = 0;
+    }
+
+    fn replace_unit(
+        &mut self,
+        unit: Unit,
+        rows: Vec<Row>,
+        Replaced { before, after }: &mut Replaced,
+    ) -> Result<(), ApiError> {
+        let (earlier, mut digests) = (self.units.remove(&unit).unwrap_or_default(), Vec::new());
+        self.row_count -= earlier.len();
+        before.extend(earlier);
+        for row in rows {
+            let digest = digest(&row).map_err(|error| unencodable(&error))?;
+            if after.insert(digest) {
+                digests.push(digest);
+                self.unsent.extend((!before.contains(&digest)).then_some((digest, row)));
+            }
+        }
+        self.row_count += digests.len();
+        self.units.extend((!digests.is_empty()).then_some((unit, digests)));
+        Ok(())
+    }
+
+    /// With only some of its rows, an edge could serve old values, or miss a restriction.
+    fn withdraw_part(
+        &mut self,
+        profile: &Profile,
+        replaced: &mut Replaced,
+    ) -> Result<(), ApiError> {
+        tracing::warn!(edge = %self.edge, "edge.part_too_large");
+        self.omission = Some(Omission::Part);
+        self.forget_units(replaced);
+        let mut profile = profile.clone();
+        profile.is_too_large = true;
+        self.replace_unit(Unit::Access, vec![profile.to_row(&self.edge)], replaced)
     }
 
     /// The next frames, of about `bytes_max` bytes. The view must be that of the last refresh.
@@ -179,39 +248,65 @@ impl Tracker {
         let removed = Some(take(&mut self.removed)).filter(|removed| !removed.is_empty());
         let (mut frames, mut bytes) = (Vec::from_iter(removed.map(Frame::Remove)), 0);
         while bytes < bytes_max
-            && let Some((_, row)) = self.unsent.pop_first()
+            && let Some((row_digest, mut row)) = self.unsent.pop_first()
         {
-            let value = if let Row::SecretVersion(id, version, _) = &row {
-                self.open(view, cipher, id, *version)?
-            } else {
-                None
-            };
+            let mut value = None;
+            if let Row::SecretVersion(id, version, record) = &row {
+                match self.open(view, cipher, id, *version)? {
+                    Ok(opened) => value = opened,
+                    Err(error) => {
+                        tracing::error!(edge = %self.edge, ?error, "edge.value_unreadable");
+                        row = self.omit_value(row_digest, id, *version, record.clone())?;
+                    }
+                }
+            }
             bytes += ROW_BYTES + value.as_ref().map_or(0, Secret::len);
             frames.push(Frame::Add(Box::new(row), value));
         }
         Ok(frames)
     }
 
+    /// The outer error means that the edge may not have the value, and the inner one that it is unreadable.
     fn open(
         &self,
         view: &View<'_>,
         cipher: &Cipher,
         id: &ResourceId,
         version: Version,
-    ) -> Result<Option<Secret>, ApiError> {
+    ) -> Result<Result<Option<Secret>, ApiError>, ApiError> {
         if self.part.as_ref().is_some_and(|part| part.settings.contains(id)) {
-            return open_setting(view, cipher, id, Some(version));
+            return Ok(open_setting(view, cipher, id, Some(version)));
         }
         let permit = authorize(view.state, &self.edge, "execute", id);
         let outdated = |_| ApiError::Internal(format!("{id} has left the part of {}", self.edge));
-        open_value(view, cipher, &permit.map_err(outdated)?, Some(version))
+        Ok(open_value(view, cipher, &permit.map_err(outdated)?, Some(version)))
+    }
+
+    /// The row to send in place of a version whose value is unreadable. Reads of it fail at the edge as they do here.
+    /// It has another digest, so that the edge asks for the version again.
+    fn omit_value(
+        &mut self,
+        original: RowDigest,
+        id: &ResourceId,
+        version: Version,
+        mut record: SecretVersion,
+    ) -> Result<Row, ApiError> {
+        record.fingerprint.0[15] ^= 1;
+        let row = Row::SecretVersion(id.clone(), version, record);
+        let digests = self.units.entry(Unit::Versions(id.clone())).or_default();
+        if let Some(known) = digests.iter_mut().find(|one| **one == original) {
+            *known = digest(&row).map_err(|error| unencodable(&error))?;
+        }
+        self.omission = Some(Omission::Value);
+        Ok(row)
     }
 }
 
 fn rows_of(unit: &Unit, part: &Part, state: &State, inputs: Inputs<'_>) -> Vec<Row> {
-    let Inputs { cipher, settings, profile } = inputs;
+    let Inputs { cipher, settings, profile, .. } = inputs;
     match unit {
         Unit::Versions(id) => part.version_rows(state, id),
+        Unit::Host(host) => part.host_rows(state, host, settings.vault_token_seconds),
         Unit::Path(path) => part.path_rows(state, path),
         Unit::Access => {
             let edge = part.edge.to_text();
@@ -223,7 +318,6 @@ fn rows_of(unit: &Unit, part: &Part, state: &State, inputs: Inputs<'_>) -> Vec<R
             let context = Context {
                 pseudonym: &pseudonym,
                 is_enabled: &|service| is_enabled(&settings.authenticators, state, service),
-                vault_token_seconds: settings.vault_token_seconds,
             };
             let mut rows = part.access_rows(state, context);
             rows.push(profile.to_row(&part.edge));

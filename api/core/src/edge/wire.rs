@@ -90,7 +90,7 @@ pub fn digest(row: &Row) -> Result<RowDigest, WireError> {
 
 /// One message of the stream.
 pub enum Frame {
-    /// Rows that have left the part.
+    /// Rows that have left the part. Without rows, it shows that the member is at work.
     Remove(Vec<RowDigest>),
     /// A row that has entered it. The version of a secret comes with its value, if that can be read.
     Add(Box<Row>, Option<Secret>),

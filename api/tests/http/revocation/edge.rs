@@ -25,6 +25,7 @@ use super::{SEQUENCES_MAX, runtime};
 const ROLES: &str = "
 - !policy {id: a, owner: !user ann, annotations: {kv/version: '2', kv/deletion: vault}}
 - [!host edge, !group edges, !group on-call, !group team]
+- [!webservice conjur/authn-jwt/e, !variable conjur/authn-jwt/e/issuer, !group conjur/authn-jwt/e/groups/g]
 - !grant {role: !group edges, member: !host edge}
 ";
 const FIRST_PART: &str = "
@@ -32,10 +33,12 @@ const FIRST_PART: &str = "
 - !permit {role: !group edges, privilege: execute, resource: [!variable b/x, !folder a/d ]}
 - !permit {role: !host edge, privilege: serve, resource: !policy a}
 - !permit {role: !host a/h, privilege: execute, resource: !folder a/kv }
+- !permit {role: !group edges, privilege: serve, resource: !webservice conjur/authn-jwt/e}
+- !permit {role: [!group team, !group on-call, !host b/h], privilege: authenticate, resource: !webservice conjur/authn-jwt/e}
 ";
 const GRANTEES: [&str; 5] =
     ["!host edge", "!host edge", "!group edges", "!group team", "!group on-call"];
-const PERMITS: [(&str, &str); 16] = [
+const PERMITS: [(&str, &str); 18] = [
     ("execute", "!variable a/x"),
     ("execute", "!variable b/x"),
     ("execute", "!variable b/kv/k"),
@@ -52,13 +55,33 @@ const PERMITS: [(&str, &str); 16] = [
     ("serve", "!host b/h"),
     ("serve", "!host-factory b/f"),
     ("serve", "!group team"),
+    ("serve", "!webservice conjur/authn-jwt/e"),
+    ("authenticate", "!webservice conjur/authn-jwt/e"),
 ];
-const MEMBERSHIPS: [(&str, &str); 5] = [
+/// Records and their new owners.
+const OWNERSHIPS: [(&str, &str); 6] = [
+    ("!group {id: team", "!host a/h"),
+    ("!group {id: team", "!user admin"),
+    ("!group {id: on-call", "!group edges"),
+    ("!webservice {id: conjur/authn-jwt/e", "!host a/h"),
+    ("!webservice {id: conjur/authn-jwt/e", "!user eve"),
+    ("!variable {id: conjur/authn-jwt/e/issuer", "!user ben"),
+];
+const MEMBERSHIPS: [(&str, &str); 6] = [
     ("edges", "!host edge"),
     ("team", "!host a/h"),
     ("team", "!host b/h"),
     ("team", "!group on-call"),
     ("team", "!group edges"),
+    ("team", "!group conjur/authn-jwt/e/groups/g"),
+];
+/// The method, URI and body of requests that change the JWT service, or the logins to it.
+const JWT_REQUESTS: [(&str, &str, &str); 5] = [
+    ("PATCH", "/authn-jwt/e/demo?enabled=false", ""),
+    ("PATCH", "/authn-jwt/e/demo?enabled=true", ""),
+    ("POST", "/secrets/demo/variable/conjur%2Fauthn-jwt%2Fe%2Fissuer", "https://issuer.example"),
+    ("PATCH", "/policies/demo/policy/a", "- !host {id: h, annotations: {authn-jwt/e/sub: one}}"),
+    ("PATCH", "/policies/demo/policy/a", "- !host {id: h, annotations: {authn-jwt/e/sub: two}}"),
 ];
 /// The method, endpoint and body of requests for the KV path of a branch.
 const KV_REQUESTS: [(&str, &str, &str); 7] = [
@@ -80,10 +103,12 @@ enum EdgeStep {
     Permit(&'static str, &'static str, Pair),
     /// `grant` or `revoke`, and the group with its member.
     Grant(&'static str, Pair),
+    Own(Pair),
     /// Makes a host a member of `on-call` for some seconds. Every request takes one.
     Temporary(&'static str, u32),
     SetDisabled(Branch, bool),
     Kv(Branch, (&'static str, &'static str, &'static str)),
+    Jwt((&'static str, &'static str, &'static str)),
 }
 
 fn sequence() -> impl Strategy<Value = Vec<(EdgeStep, Delivery)>> {
@@ -96,9 +121,11 @@ fn sequence() -> impl Strategy<Value = Vec<(EdgeStep, Delivery)>> {
         24 => step().prop_map(EdgeStep::Model),
         10 => permit.prop_map(|(verb, role, what)| EdgeStep::Permit(verb, role, what)),
         3 => grant.prop_map(|(verb, membership)| EdgeStep::Grant(verb, membership)),
+        2 => select(&OWNERSHIPS[..]).prop_map(EdgeStep::Own),
         3 => temporary.prop_map(|(host, seconds)| EdgeStep::Temporary(host, seconds)),
         2 => (branch(), any::<bool>()).prop_map(|(branch, to)| EdgeStep::SetDisabled(branch, to)),
         6 => (branch(), select(&KV_REQUESTS[..])).prop_map(|(branch, one)| EdgeStep::Kv(branch, one)),
+        3 => select(&JWT_REQUESTS[..]).prop_map(EdgeStep::Jwt),
     ];
     let delivery = prop_oneof![
         16 => Just(Delivery::Complete),
@@ -132,6 +159,9 @@ async fn take(world: &mut World, step: EdgeStep) {
             let text = format!("- !{verb} {{role: !group {group}, member: {member}}}");
             world.load(&admin, "PATCH", "root", &text).await;
         }
+        EdgeStep::Own((record, owner)) => {
+            world.load(&admin, "PATCH", "root", &format!("- {record}, owner: {owner}}}")).await;
+        }
         EdgeStep::Temporary(host, seconds) => {
             let text = "- !permit {role: !group on-call, privilege: execute, resource: !folder b }";
             world.load(&admin, "PATCH", "root", text).await;
@@ -146,6 +176,9 @@ async fn take(world: &mut World, step: EdgeStep) {
         }
         EdgeStep::Kv(branch, (method, endpoint, body)) => {
             world.call(&admin, method, &format!("/v1/{branch}/{endpoint}/kv"), body).await;
+        }
+        EdgeStep::Jwt((method, uri, body)) => {
+            world.call(&admin, method, uri, body).await;
         }
     }
 }
@@ -198,8 +231,8 @@ fn edge_in_sync_decides_as_a_voter_within_its_part() {
     }
     // An edge that holds nothing, or never loses anything, would pass too.
     let counts = counts.into_inner();
-    let Counts { allowed, denied, withdrawn, temporary, values, withheld } = counts;
-    let cases = [allowed, denied, withdrawn, temporary, values, withheld];
+    let Counts { allowed, denied, withdrawn, temporary, values, withheld, admitted } = counts;
+    let cases = [allowed, denied, withdrawn, temporary, values, withheld, admitted];
     assert!(cases.iter().all(|count| *count >= enough), "{counts:?}");
     println!("{counts:?}");
 }
@@ -231,6 +264,12 @@ fn steps_for_the_edge_take_effect_in_the_model() {
         world.load(&user("admin"), "PATCH", "root", ROLES).await;
         for step in writes.into_iter().chain(permits).chain(grants).chain(others).chain(kv) {
             take(&mut world, step).await;
+        }
+        take(&mut world, EdgeStep::Own(OWNERSHIPS[0])).await;
+        assert_eq!(world.now.state.resource(&id("group:team")).unwrap().owner, id("host:a/h"));
+        for (method, uri, body) in JWT_REQUESTS {
+            let reply = world.call(&user("admin"), method, uri, body).await;
+            assert!(reply.status.is_success(), "{uri}: {}", reply.text());
         }
         let state = &world.now.state;
         assert!(state.access_requests().has_memberships());

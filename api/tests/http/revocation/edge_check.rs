@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use conclave_api_core::ports::{Cipher, Clock as _, View};
 use conclave_api_core::request::secret_value::open_value;
-use conclave_domain::access::rbac::{authorize, holds, is_allowed};
+use conclave_domain::access::admission::is_admitted;
+use conclave_domain::access::rbac::{Subject, authorize, holds, is_allowed};
 use conclave_domain::model::effect::Row;
 use conclave_domain::state::State;
 use conclave_domain::types::id::{Id, ResourceKind};
@@ -23,6 +24,7 @@ pub(super) enum Fault {
     OtherDecision,
     OtherValue,
     OtherCredential,
+    OtherLogin,
     ForeignName,
     DiffersFromFreshCopy,
     SyncFails,
@@ -37,6 +39,7 @@ pub(super) struct Counts {
     pub(super) temporary: u32,
     pub(super) values: u32,
     pub(super) withheld: u32,
+    pub(super) admitted: u32,
 }
 
 #[derive(Default)]
@@ -51,6 +54,7 @@ struct Expected {
     secrets: BTreeSet<Id>,
     hosts: BTreeSet<Id>,
     folders: Vec<Id>,
+    services: BTreeSet<Id>,
 }
 
 impl Expected {
@@ -81,7 +85,9 @@ impl Expected {
             (is_folder && key.privilege == "execute" && holds(state, &edge, &key.role))
                 .then_some(key.resource)
         });
-        Self { secrets, hosts, folders: folders.collect() }
+        let mut services = all(state, ResourceKind::Webservice);
+        services.retain(|id| is_within(id.identifier(), "conjur/authn-jwt") && may("serve", id));
+        Self { secrets, hosts, folders: folders.collect(), services }
     }
 
     /// Besides its records, an edge knows the folders, KV paths and mounts that lead to them or lie in its folders.
@@ -94,6 +100,7 @@ impl Expected {
         self.secrets.contains(id)
             || self.hosts.contains(id)
             || *id == edge_host()
+            || self.services.iter().any(|one| is_within(id.identifier(), one.identifier()))
             || id.to_string().starts_with(PSEUDONYMS)
             || is_place && is_related && id.account() == edge_host().account()
     }
@@ -111,6 +118,7 @@ impl Check {
         let part = Expected::of(voter.view().state);
         self.check_names(&part, edge.view().state);
         self.check_credentials(&part, voter.view().state, edge.view().state);
+        self.check_logins(&part, voter.view().state, edge.view().state);
         let fresh = link.equals_fresh_copy(server);
         self.require(fresh == Ok(true), Fault::DiffersFromFreshCopy, || format!("{fresh:?}"));
 
@@ -169,6 +177,35 @@ impl Check {
             }
         }
         allowed
+    }
+
+    /// Temporary access admits nobody at an edge, which could not end the login.
+    fn check_logins(&mut self, part: &Expected, voter: &State, edge: &State) {
+        let lasting = voter.without_expired_memberships(Timestamp(i64::MAX));
+        let services = all(edge, ResourceKind::Webservice);
+        self.require(services == part.services, Fault::OtherLogin, || format!("{services:?}"));
+        for (host, service) in
+            part.hosts.iter().flat_map(|host| services.iter().map(move |one| (host, one)))
+        {
+            let mut groups = Vec::from_iter(all(voter, ResourceKind::Group));
+            groups.retain(|group| is_within(group.identifier(), service.identifier()));
+            let [expected, actual] = [lasting.as_ref().unwrap_or(voter), edge].map(|state| {
+                let bound = state.annotation(host, "authn-jwt/e/sub").map(|one| one.value.clone());
+                (is_admitted(state, host.into(), service), state.login_epoch(host, service), bound)
+            });
+            self.counts.admitted += u32::from(actual.0);
+            self.require(actual == expected, Fault::OtherLogin, || {
+                format!("{host} at {service}: {actual:?}, not {expected:?}")
+            });
+            for id in &part.secrets {
+                let member = Subject { role: host, groups: &groups };
+                let [expected, actual] =
+                    [voter, edge].map(|state| is_allowed(state, member, "execute", id));
+                self.require(actual == expected, Fault::OtherDecision, || {
+                    format!("{host} in {groups:?}, {id}")
+                });
+            }
+        }
     }
 
     fn check_credentials(&mut self, part: &Expected, voter: &State, edge: &State) {

@@ -2,16 +2,19 @@
 
 use std::sync::{Arc, OnceLock};
 
+use conclave_api::events::add_cascaded_removals;
 use conclave_api_core::edge::profile::Profile;
 use conclave_api_core::edge::replica::Replica;
 use conclave_api_core::edge::tracker::{Inputs, Tracker};
-use conclave_api_core::edge::wire::{Frame, Inventory};
+use conclave_api_core::edge::wire::{Frame, Inventory, ROWS_MAX};
 use conclave_api_core::edge_hub::port::ClusterFacts;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, StateStore};
+use conclave_domain::journal::Archive as _;
 use conclave_domain::model::declare::log::Revokes;
 use conclave_domain::model::effect::{Effect, Row};
 use conclave_domain::types::id::Id;
+use conclave_domain::types::time::LogIndex;
 use conclave_storage::seal::{Keyring, RootKey};
 
 use super::world::id;
@@ -38,8 +41,9 @@ pub(super) struct Link {
     pub(super) cipher: Arc<Cipher>,
     /// The seeded bug: the member overlooks the next entry that revokes anything.
     pub(super) misses_revocation: bool,
+    pub(super) rows_max: usize,
+    pub(super) tracker: Tracker,
     replica: Replica,
-    tracker: Tracker,
     position: u64,
 }
 
@@ -64,7 +68,8 @@ impl Link {
     fn open(store: StateStore, cipher: Arc<Cipher>) -> Self {
         let replica = Replica::open(edge_host(), store.clone(), Arc::clone(&cipher)).unwrap();
         let tracker = connect(&replica);
-        Self { store, cipher, misses_revocation: false, replica, tracker, position: 0 }
+        let (misses_revocation, rows_max) = (false, ROWS_MAX);
+        Self { store, cipher, misses_revocation, rows_max, tracker, replica, position: 0 }
     }
 
     fn reopened(&self) -> Replica {
@@ -88,13 +93,13 @@ impl Link {
     /// Whether the stored rows are those that a new edge would receive.
     pub(super) fn equals_fresh_copy(&self, server: &TestServer) -> Result<bool, ApiError> {
         let mut fresh = Tracker::new(edge_host(), [].into());
-        refresh(&mut fresh, server)?;
+        refresh(&mut fresh, server, self.rows_max)?;
         Ok(self.reopened().rows() == fresh.rows() && self.replica.rows() == fresh.rows())
     }
 
     fn send(&mut self, server: &TestServer, bytes_max: usize) -> Result<bool, ApiError> {
         self.observe(server);
-        refresh(&mut self.tracker, server)?;
+        refresh(&mut self.tracker, server, self.rows_max)?;
         let cipher = server.cipher.load_full().unwrap();
         let mut frames =
             server.state.read(|view| self.tracker.next_frames(view, &cipher, bytes_max))?;
@@ -112,9 +117,11 @@ impl Link {
     }
 
     /// The tracker must get its events from the same source as on a member, or the model would hide what that lacks.
-    fn observe(&mut self, server: &TestServer) {
+    pub(super) fn observe(&mut self, server: &TestServer) {
         let version = server.state.current();
-        for entry in server.state.history(self.position + 1, usize::MAX).unwrap() {
+        for mut entry in server.state.history(self.position + 1, usize::MAX).unwrap() {
+            let delta = version.view().journal().delta(LogIndex(entry.index)).unwrap();
+            add_cascaded_removals(&mut entry, &delta);
             let revokes = entry.events.iter().any(|event| event.revokes() == Revokes::Yes);
             if revokes && std::mem::take(&mut self.misses_revocation) {
                 continue;
@@ -135,11 +142,11 @@ fn connect(replica: &Replica) -> Tracker {
     Tracker::new(edge_host(), rows)
 }
 
-fn refresh(tracker: &mut Tracker, server: &TestServer) -> Result<(), ApiError> {
+fn refresh(tracker: &mut Tracker, server: &TestServer, rows_max: usize) -> Result<(), ApiError> {
     let (cipher, settings) = (server.cipher.load_full().unwrap(), server.app.settings());
     server.state.read(|view| {
         let profile = Profile::new(view.state, &edge_host(), &settings, ClusterFacts::default());
-        tracker
-            .refresh(view.state, Inputs { cipher: &cipher, settings: &settings, profile: &profile })
+        let inputs = Inputs { cipher: &cipher, settings: &settings, profile: &profile, rows_max };
+        tracker.refresh(view.state, inputs)
     })
 }

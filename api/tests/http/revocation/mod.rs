@@ -8,6 +8,7 @@ mod credentials;
 mod edge;
 mod edge_check;
 mod edge_link;
+mod edge_tracker;
 mod model;
 mod moves;
 mod recovery;

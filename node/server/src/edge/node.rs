@@ -14,7 +14,7 @@ use conclave_api_core::settings::{ConsoleSettings, Kubernetes};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::model::effect::{Effect, Row};
-use conclave_domain::types::id::RoleId;
+use conclave_domain::types::id::{ResourceKind, RoleId};
 use conclave_domain::types::time::Clock as _;
 use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey};
 use conclave_storage::{Datadir, FailPoints, StateStore, StorageError};
@@ -28,6 +28,11 @@ use super::proposer::EdgeProposer;
 use crate::cluster_ca::tls::server_certificates;
 use crate::config::Config;
 use crate::data_dir::NodeDir;
+
+const TOO_LARGE: &str =
+    "the part of this edge is too large, so it has no copy; grant it fewer secrets or hosts";
+const NO_HOSTS: &str = "no host can log in to this edge; grant it the serve privilege on a host, a host factory \
+                        or a policy, because on a group or layer it has no effect";
 
 /// What the loops of an edge share.
 pub(super) struct EdgeNode {
@@ -119,6 +124,13 @@ impl EdgeNode {
     pub(super) fn follow_profile(&self) {
         let Some(profile) = self.profile() else { return };
         self.app.store_settings(profile.applied_to(Settings::clone(&self.app.settings())));
+        let refusal = profile.is_too_large.then_some(TOO_LARGE);
+        self.app.set_stuck(refusal);
+        let has_hosts = self.app.state.read(|view| {
+            let mut hosts = view.state.resources(None, Some(ResourceKind::Host));
+            hosts.any(|(id, _)| *id != self.host)
+        });
+        self.note("part", refusal.or((!has_hosts).then_some(NO_HOSTS)).map(str::to_owned));
         self.app.set_cluster(&profile.cluster.id);
         self.link.set_cluster(profile.cluster);
     }

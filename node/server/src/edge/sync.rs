@@ -144,16 +144,17 @@ impl Follower {
         } else {
             self.replica.apply(commit)?;
         }
-        self.published(None);
+        self.published();
         Ok(())
     }
 
     fn delete_copy(&mut self) -> Result<(), Failure> {
         self.node.note("sync", Some(REFUSED.to_owned()));
+        self.node.app.set_stuck(Some(REFUSED));
         self.node.freshness.forget();
         self.save_progress();
         block_in_place(|| self.replica.clear()).context(Exit::Fault, "cannot delete the copy")?;
-        self.published(Some(REFUSED));
+        self.published();
         Ok(())
     }
 
@@ -169,8 +170,7 @@ impl Follower {
         }
     }
 
-    fn published(&mut self, refusal: Option<&'static str>) {
-        self.node.app.set_stuck(refusal);
+    fn published(&mut self) {
         self.node.applied.send_replace(self.node.app.state.applied_index());
         if self.replica.take_remnants() {
             self.node.remnants.notify_one();

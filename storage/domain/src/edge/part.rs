@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::access::admission::authenticator_type;
+use crate::access::admission::{AUTHENTICATE, authenticator_type, is_granted};
 use crate::access::folder::{inherited_from, is_valid_path};
 use crate::access::rbac::{held_roles, is_allowed, root_policy, visible_resources};
 use crate::model::edge::SERVE;
@@ -52,17 +52,45 @@ pub struct Part {
     pub(super) folders: BTreeSet<ResourceId>,
     /// The paths of its secrets, and whether it has all of their keys.
     pub(super) paths: BTreeMap<KvPath, bool>,
+    /// The records on which it has `serve`, other than services.
+    pub(super) served: BTreeSet<ResourceId>,
+    /// The roles that the edge or one of its [subjects](Self::subjects) holds, even temporarily.
+    pub(super) held: BTreeSet<RoleId>,
+    /// The factories of its hosts, and the hosts with which they share a secret ID.
+    pub(super) related: BTreeSet<RoleId>,
+    /// Whether rows can depend on roles that are not held. A policy or a user can inherit the records of any deleted
+    /// role, and a service admits its owners only while nobody else can configure it.
+    pub(super) has_owners: bool,
 }
 
 impl Part {
     /// The work grows with the size of the part, not with that of the state.
     pub fn of(state: &State, edge: &RoleId) -> Self {
-        let lasting = lasting(state);
-        let (state, account) = (lasting.as_ref().unwrap_or(state), edge.account());
+        let mut part = Self::granted(lasting(state).as_ref().unwrap_or(state), edge);
+        let subjects = part.subjects(state).chain([edge]);
+        part.held = subjects.flat_map(|one| held_roles(state, one)).collect();
+        let can_inherit =
+            |role: &RoleId| matches!(role.kind(), ResourceKind::Policy | ResourceKind::User);
+        part.has_owners |= part.held.iter().any(can_inherit);
+        let secret_ids = state.secret_ids();
+        for host in &part.hosts {
+            let owner = state.resource(host).map(|record| record.owner.clone());
+            part.related.extend(owner.filter(|one| one.kind() == ResourceKind::HostFactory));
+            for (_, own) in secret_ids.of_host(host) {
+                let sharing = secret_ids.with_digest(&own.digest).into_iter();
+                part.related
+                    .extend(sharing.map(|(key, _)| &key.host).filter(|one| *one != host).cloned());
+            }
+        }
+        part
+    }
+
+    fn granted(state: &State, edge: &RoleId) -> Self {
+        let account = edge.account();
         let visible = visible_resources(state, edge, Some(account), Some(ResourceKind::Variable));
         let secrets = visible.map(|(id, _)| id).filter(|id| is_allowed(state, edge, "execute", id));
         let secrets: BTreeSet<_> = secrets.cloned().collect();
-        let (mut hosts, mut services, mut folders) = Default::default();
+        let (mut served, mut services, mut folders) = Default::default();
         for role in held_roles(state, edge) {
             for (permit, _) in state.permissions_of_role(&role) {
                 let (id, privilege) = (permit.resource, permit.privilege);
@@ -74,12 +102,19 @@ impl Part {
                 } else if privilege == SERVE && authenticator_type(&id) == Some("authn-jwt") {
                     BTreeSet::insert(&mut services, id);
                 } else if privilege == SERVE {
-                    BTreeSet::extend(&mut hosts, hosts_under(state, &id));
+                    BTreeSet::insert(&mut served, id);
                 }
             }
         }
-        hosts.retain(|host: &RoleId| {
+        let mut hosts: BTreeSet<_> = served.iter().flat_map(|id| hosts_under(state, id)).collect();
+        hosts.retain(|host| {
             host != edge && state.credential(host).is_some_and(|stored| !stored.is_disabled())
+        });
+        let has_owners = services.iter().any(|service| {
+            let is_owner = |host| {
+                is_allowed(state, host, AUTHENTICATE, service) && !is_granted(state, host, service)
+            };
+            hosts.iter().any(is_owner)
         });
         let settings = services.iter().flat_map(settings_of);
         let settings = settings.filter(|id| state.resource(id).is_some()).collect();
@@ -90,7 +125,31 @@ impl Part {
                     && kv::variables(state, path).all(|(_, id)| secrets.contains(id))
             });
         }
-        Self { edge: edge.clone(), secrets, hosts, services, settings, folders, paths }
+        let (edge, (held, related)) = (edge.clone(), Default::default());
+        Self {
+            edge,
+            secrets,
+            hosts,
+            services,
+            settings,
+            folders,
+            paths,
+            served,
+            held,
+            related,
+            has_owners,
+        }
+    }
+
+    /// The hosts, and the groups into which the services can put them.
+    pub(super) fn subjects<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a RoleId> {
+        let mapped_groups = self.services.iter().flat_map(|service| {
+            let prefix = format!("{}/groups/", service.identifier());
+            state
+                .ids_with_prefix(self.edge.account(), ResourceKind::Group, &prefix)
+                .collect::<Vec<_>>()
+        });
+        self.hosts.iter().chain(mapped_groups)
     }
 
     /// The variables whose values the edge receives.
@@ -148,7 +207,7 @@ pub(super) fn lasting(state: &State) -> Option<State> {
 }
 
 /// They need not exist.
-pub(super) fn settings_of(service: &ResourceId) -> impl Iterator<Item = ResourceId> {
+fn settings_of(service: &ResourceId) -> impl Iterator<Item = ResourceId> {
     JWT_SETTINGS.iter().chain(&TOKEN_REVIEW_SETTINGS).filter_map(|name| {
         let identifier = format!("{}/{name}", service.identifier());
         ResourceId::new(service.account().clone(), ResourceKind::Variable, &identifier).ok()

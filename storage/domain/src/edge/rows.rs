@@ -1,4 +1,4 @@
-//! The rows of a part. Those of values and KV paths are separate, so that a write costs the same in a part of any size.
+//! The rows of a part. Those of values, KV paths and credentials are separate, so that a write costs the same in a part of any size.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::rules::host_factory::permitted_annotation;
 use crate::rules::kv;
 use crate::state::State;
 use crate::types::folder_scope::Scope;
-use crate::types::id::{ResourceId, ResourceKind, RoleId};
+use crate::types::id::{ResourceId, RoleId};
 
 /// What the rows depend on apart from the state.
 #[derive(Clone, Copy)]
@@ -23,19 +23,13 @@ pub struct Context<'a> {
     pub pseudonym: &'a dyn Fn(&RoleId) -> [u8; 16],
     /// Whether the member has enabled the authenticator with this webservice.
     pub is_enabled: &'a dyn Fn(&ResourceId) -> bool,
-    /// The default TTL of Vault tokens, in seconds.
-    pub vault_token_seconds: u32,
 }
 
 impl Part {
-    /// All rows except for [`Self::version_rows`] and [`Self::path_rows`].
+    /// All rows except for [`Self::version_rows`], [`Self::path_rows`] and [`Self::host_rows`].
     pub fn access_rows(&self, state: &State, context: Context<'_>) -> Vec<Row> {
         let (lasting, account) = (lasting(state), self.edge.account());
-        let mapped_groups = self.services.iter().flat_map(|service| {
-            let prefix = format!("{}/groups/", service.identifier());
-            state.ids_with_prefix(account, ResourceKind::Group, &prefix).collect::<Vec<_>>()
-        });
-        let subjects: Vec<_> = self.hosts.iter().chain(mapped_groups).collect();
+        let subjects: Vec<_> = self.subjects(state).collect();
         let states = (state, lasting.as_ref().unwrap_or(state));
         let mut roles = Roles::new(states, account, &subjects, context.pseudonym);
         let (mut rows, mounts) = (Vec::new(), self.mounts(state));
@@ -54,9 +48,6 @@ impl Part {
         let whole = whole.map(|path| path.0.folder_at(path.as_str(), Scope::Keys));
         let known = self.folders.iter().cloned().chain(whole);
         rows.extend(known.map(|folder| permit(&self.edge, "execute", &folder)));
-        for host in &self.hosts {
-            self.add_host(&mut rows, state, host, context.vault_token_seconds);
-        }
         for service in &self.services {
             self.add_service(&mut rows, states.1, service, (context.is_enabled)(service));
         }
@@ -108,8 +99,9 @@ impl Part {
         above.chain(inside).chain(&self.folders).collect()
     }
 
-    fn add_host(&self, rows: &mut Vec<Row>, state: &State, host: &RoleId, default_ttl: u32) {
-        rows.extend(state.credential(host).map(|stored| {
+    /// The credentials of a host of the part, and what bounds its logins. `default_ttl` is that of Vault tokens.
+    pub fn host_rows(&self, state: &State, host: &RoleId, default_ttl: u32) -> Vec<Row> {
+        let mut rows = Vec::from_iter(state.credential(host).map(|stored| {
             let api_key = Sealed(Vec::new());
             let digest_only =
                 Credential { api_key, password_hash: None, factors: None, ..stored.clone() };
@@ -131,6 +123,7 @@ impl Part {
             let value = if is_chosen { capped() } else { Some(stored.value.clone()) };
             rows.extend(value.map(|value| annotation_row(host, name, value)));
         }
+        rows
     }
 
     /// Whether an annotation of a host has a bearing on the logins that this edge serves.
