@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 31] = [
+const REPORTS: [(&str, &str); 30] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
@@ -39,7 +39,6 @@ const REPORTS: [(&str, &str); 31] = [
     ("folders", "folders"),
     ("audit", "audit"),
     ("audit-batches", "audit --batch 100 --clients 8"),
-    ("review", "review"),
     // Last, because it leaves this process with the memory of a million secrets.
     ("scale", "scale"),
 ];

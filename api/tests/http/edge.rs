@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use conclave_api_core::capacity::Lane;
 use conclave_api_core::credentials::api_keys::seal_api_key;
-use conclave_api_core::edge::wire::Inventory;
+use conclave_api_core::edge::wire::{Frame, Inventory};
 use conclave_api_core::edge_hub::port::{ClusterFacts, EdgePort};
 use conclave_api_types::edge::{EdgeCertificate, EdgeStatus};
-use conclave_domain::model::audit::{AuditRecord, FIRST_EDGE_SOURCE, gap_text};
+use conclave_domain::model::audit::{AuditRecord, AuditTexts, FIRST_EDGE_SOURCE, gap_text};
 use conclave_domain::model::command::{Actor, Command};
 use conclave_domain::model::edge::EdgeCommand;
 use conclave_domain::model::records::Digest;
@@ -21,11 +23,13 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use crate::events::occupy;
 use crate::harness::{NOW, Reply, TestServer, basic_header};
 
 const SEED: &str = "the-token-of-the-seed";
 const KEY: &str = "the-key-of-the-branch";
 const IN_AN_HOUR: Timestamp = Timestamp((NOW + 3600) * 1000);
+const PATIENCE: Duration = Duration::from_secs(30);
 const POLICY: &str = "
 - !host branch
 - !variable x
@@ -110,6 +114,21 @@ async fn statuses(server: &TestServer, edge: &str, key: &str) -> [u16; 4] {
     ]
 }
 
+async fn open_stream(server: &TestServer) -> Body {
+    let request = Request::post("/edge/demo/branch/sync")
+        .header("authorization", format!("Bearer {KEY}"))
+        .body(Body::from(Inventory::Rows([].into()).encode()));
+    let response = server.send_unchecked(request.unwrap()).await;
+    assert_eq!(response.status(), 200);
+    response.into_body()
+}
+
+/// The first frame of the next delivery.
+async fn next_frame(stream: &mut Body) -> Frame {
+    let delivery = timeout(PATIENCE, stream.frame()).await.unwrap().unwrap().unwrap();
+    Frame::decode(delivery.data_ref().unwrap()).unwrap().unwrap().0
+}
+
 fn record() -> Value {
     json!({
         "at": "2023-11-14T22:13:20.000Z", "request_id": "r", "priority": 86, "msgid": "fetch",
@@ -121,6 +140,7 @@ fn record() -> Value {
 /// Returns the number of the edge's last record in the chain.
 async fn report(server: &TestServer, key: &str, first: u64, records: &[Value]) -> u64 {
     let records: Vec<_> = records.iter().map(Value::to_string).collect();
+    let records = BASE64_STANDARD.encode(AuditTexts::compressed(&records).as_bytes());
     let body = json!({ "status": EdgeStatus::default(), "first": first, "records": records });
     let reply = post(server, "demo/branch/reports", key, body.to_string()).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
@@ -193,17 +213,26 @@ async fn seed_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stream_is_not_silent_while_it_waits_for_other_watchers() {
+    let server = with_joined_edge().await;
+    let mut stream = open_stream(&server).await;
+    next_frame(&mut stream).await;
+    let others = occupy(&server, Lane::Watchers);
+    server.set_variable("x", "new").await;
+    while !matches!(next_frame(&mut stream).await, Frame::Remove(rows) if rows.is_empty()) {}
+    drop(others);
+    while !matches!(next_frame(&mut stream).await, Frame::Add(_, Some(value)) if value.matches(b"new"))
+    {
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoked_edge_is_refused_and_its_stream_ends() {
     let server = with_joined_edge().await;
-    let request = Request::post("/edge/demo/branch/sync")
-        .header("authorization", format!("Bearer {KEY}"))
-        .body(Body::from(Inventory::Rows([].into()).encode()));
-    let response = server.send_unchecked(request.unwrap()).await;
-    assert_eq!(response.status(), 200);
-    let (mut stream, patience) = (response.into_body(), Duration::from_secs(30));
-    timeout(patience, stream.frame()).await.unwrap().unwrap().unwrap();
+    let mut stream = open_stream(&server).await;
+    next_frame(&mut stream).await;
     revoke(&server);
-    timeout(patience, stream.collect()).await.unwrap().unwrap();
+    timeout(PATIENCE, stream.collect()).await.unwrap().unwrap();
     assert_eq!(statuses(&server, "demo/branch", KEY).await, REFUSED);
 }
 
@@ -255,6 +284,18 @@ async fn records_are_stored_as_reported_by_the_edge_whatever_they_claim() {
     let (app, anonymous) = ("demo:host:app", json!(["edge", null]));
     let expected = json!([["fetch", app], anonymous, ["edge", app], anonymous, anonymous]);
     assert_eq!(json!(results), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn malformed_or_oversized_batch_is_refused() {
+    let server = with_joined_edge().await;
+    let too_many = AuditTexts::compressed(&vec!["{}"; 1025]);
+    for records in ["!".to_owned(), "AAAA".to_owned(), BASE64_STANDARD.encode(too_many.as_bytes())]
+    {
+        let body = json!({ "status": EdgeStatus::default(), "first": 1, "records": records });
+        assert_eq!(post(&server, "demo/branch/reports", KEY, body.to_string()).await.status, 400);
+    }
+    assert!(chain(&server).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

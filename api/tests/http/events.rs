@@ -162,7 +162,7 @@ async fn load_is_one_message_which_is_truncated_if_large() {
 }
 
 /// Takes all places of a lane.
-fn occupy(server: &TestServer, lane: Lane) -> Vec<Share> {
+pub(crate) fn occupy(server: &TestServer, lane: Lane) -> Vec<Share> {
     let quota = server.app.capacity.scans(lane);
     let clients = (0..).map(|number: u32| Client::new(None, number.to_be_bytes().into()));
     clients.map_while(|client| quota.acquire(client).now_or_never().flatten()).collect()

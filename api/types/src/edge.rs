@@ -34,9 +34,9 @@ pub struct EdgeReport {
     /// The number of records before it that the edge has lost.
     #[serde(default)]
     pub lost: u64,
-    /// Consecutive records, each as the JSON text in its spool.
+    /// Consecutive records, compressed as in the log, in Base64; null if there are none.
     #[serde(default)]
-    pub records: Vec<String>,
+    pub records: Option<String>,
 }
 
 /// What an edge says about itself. Its texts are untrusted.

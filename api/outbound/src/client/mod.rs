@@ -6,6 +6,7 @@
 //! machine and its link are refused unless the operator allows them; time and size are limited. If
 //! the operator configures an HTTP proxy, the proxy resolves the names.
 
+mod exchange;
 mod outage;
 pub mod proxy;
 pub mod server_call;
@@ -14,24 +15,19 @@ pub mod target;
 mod vault_login;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_x509::server_verifier::{NameCheck, config_builder, describe};
 use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
-use http_body::{Body, Frame};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
+use http::header::{ACCEPT, CONTENT_ENCODING};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use ipnet::IpNet;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -39,6 +35,8 @@ use zeroize::Zeroizing;
 
 use crate::client::system_roots::system_roots;
 use crate::rehearsal;
+use exchange::Outgoing;
+pub use exchange::{KeptConnection, ResponseBody};
 pub use outage::Outage;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};
 pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
@@ -209,7 +207,8 @@ impl OutboundClient {
         let method = if is_post { Method::POST } else { Method::GET };
         let body = body.unwrap_or_default();
         let identity = ClientIdentity::default();
-        let answer = self.exchange(target, method, headers, body, authorities, &identity).await?;
+        let request = Outgoing { target, method, headers, body, authorities, identity };
+        let answer = self.exchange(request, &mut KeptConnection::default()).await?;
         let status = answer.status();
         if status != StatusCode::OK && !(is_post && status == StatusCode::CREATED) {
             let error_body = Limited::new(answer.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
@@ -222,56 +221,6 @@ impl OutboundClient {
             ));
         }
         read_body(answer.into_body(), bytes_max).await
-    }
-
-    /// Sends a request; returns the response, whatever its status.
-    async fn exchange(
-        &self,
-        target: &Target,
-        method: Method,
-        headers: HeaderMap,
-        body: Bytes,
-        authorities: Option<&str>,
-        identity: &ClientIdentity,
-    ) -> Result<http::Response<ResponseBody>, OutboundError> {
-        let (mut uri, mut headers) = (target.path.clone(), headers);
-        let plain_hop = if target.is_http { self.proxy_for(target)? } else { None };
-        let stream: BoxedStream = if !target.is_http {
-            let protocols: &[&[u8]] = &[b"http/1.1"];
-            Box::new(self.connect_tls_with(target, authorities, protocols, identity).await?)
-        } else if let Some(hop) = &plain_hop {
-            uri = format!("{}{}", target.origin(), target.path);
-            headers.extend(hop.authorization_header());
-            self.connect_proxy(hop).await?
-        } else {
-            Box::new(self.connect(&target.host, target.port).await?)
-        };
-        let connection_closed = |_: hyper::Error| truncated();
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(connection_closed)?;
-        // Ends with the response, whatever happens.
-        let mut driver = JoinSet::new();
-        driver.spawn(connection);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(uri)
-            .header(HOST, &target.authority)
-            .header(ACCEPT, "application/json")
-            .header(ACCEPT_ENCODING, "identity")
-            .header(USER_AGENT, "conclave")
-            .body(Full::new(body))
-            .map_err(|_| {
-                OutboundError::Url("the URL or a header is not valid in an HTTP request")
-            })?;
-        request.headers_mut().extend(headers);
-        let sending = async move { (sender.send_request(request).await, driver) };
-        let (answer, driver) = match &plain_hop {
-            Some(hop) => Box::pin(hop.guard(target, sending)).await?,
-            None => sending.await,
-        };
-        let answer = answer.map_err(connection_closed)?;
-        Ok(answer.map(|body| ResponseBody { body, _driver: driver }))
     }
 
     /// Connects to a host, at one of its allowed addresses.
@@ -391,24 +340,6 @@ impl ClientIdentity {
         };
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         Ok(config)
-    }
-}
-
-/// The body of a response, with the connection that it comes from.
-pub struct ResponseBody {
-    body: Incoming,
-    _driver: JoinSet<Result<(), hyper::Error>>,
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
     }
 }
 

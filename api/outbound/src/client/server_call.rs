@@ -7,7 +7,10 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
 use zeroize::Zeroizing;
 
-use super::{ClientIdentity, OutboundClient, OutboundError, ResponseBody, Target, read_body};
+use super::exchange::Outgoing;
+use super::{
+    ClientIdentity, KeptConnection, OutboundClient, OutboundError, ResponseBody, Target, read_body,
+};
 
 /// Most bytes of a response.
 pub(super) const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -57,12 +60,13 @@ impl OutboundClient {
     pub async fn open_stream(
         &self,
         call: ServerCall,
+        kept: &mut KeptConnection,
     ) -> Result<Response<ResponseBody>, OutboundError> {
-        let target = parse_server_url(&call.url)?;
-        let (certificate, server_name) = (call.client_certificate, call.server_name);
-        let (identity, ca_pem) =
-            (ClientIdentity { certificate, server_name }, call.ca_pem.as_deref());
-        self.exchange(&target, call.method, call.headers, call.body, ca_pem, &identity).await
+        let ServerCall { method, url, headers, body, ca_pem, client_certificate, server_name } =
+            call;
+        let (target, authorities) = (&parse_server_url(&url)?, ca_pem.as_deref());
+        let identity = ClientIdentity { certificate: client_certificate, server_name };
+        self.exchange(Outgoing { target, method, headers, body, authorities, identity }, kept).await
     }
 
     /// As [`Self::call_server`], with other limits, and returns the headers too.
@@ -73,7 +77,8 @@ impl OutboundClient {
         time_max: Duration,
     ) -> Result<Response<Bytes>, OutboundError> {
         let exchange = async {
-            let (head, body) = self.open_stream(call).await?.into_parts();
+            let response = self.open_stream(call, &mut KeptConnection::default()).await?;
+            let (head, body) = response.into_parts();
             Ok(Response::from_parts(head, read_body(body, bytes_max).await?))
         };
         match tokio::time::timeout(time_max, exchange).await {

@@ -11,6 +11,7 @@ use conclave_domain::types::id::RoleId;
 use conclave_domain::types::time::Timestamp;
 use serde::{Serialize, Serializer};
 
+const USUAL_RECORD_BYTES: usize = 640;
 const WORD_BYTES_MAX: usize = 32;
 /// The syslog priorities of a member's records, of which the first is that of a failure.
 const PRIORITIES: [u8; 5] = [84, 85, 86, 36, 38];
@@ -117,7 +118,9 @@ impl Reporter<'_> {
             authenticator: record.authenticator,
             service: record.service,
             subject,
-            client_ip: record.client_ip.parse().map_or_default(|ip: IpAddr| ip.to_string()),
+            client_ip: Some(record.client_ip)
+                .filter(|ip| ip.parse::<IpAddr>().is_ok())
+                .unwrap_or_default(),
             message,
         })
     }
@@ -126,9 +129,11 @@ impl Reporter<'_> {
         record.subject.retain(|(name, _)| name != "account");
         record.subject.push((REPORTED_BY.to_owned(), self.edge.to_text()));
         record.subject.push((RECEIVED_BY.to_owned(), self.member.clone()));
-        record.subject.push(("account".to_owned(), self.edge.account().to_string()));
-        record.message = format!("[edge {}] {}", self.edge.identifier(), record.message);
-        serde_json::to_string(&record).unwrap_or_default()
+        record.subject.push(("account".to_owned(), self.edge.account().as_str().to_owned()));
+        record.message = ["[edge ", self.edge.identifier(), "] ", &record.message].concat();
+        let mut text = Vec::with_capacity(USUAL_RECORD_BYTES);
+        let written = serde_json::to_writer(&mut text, &record).ok();
+        written.and_then(|()| String::from_utf8(text).ok()).unwrap_or_default()
     }
 }
 

@@ -15,7 +15,8 @@ use crate::servers::wait;
 use crate::util::scratch::ScratchDir;
 
 const WARM_UP: Duration = Duration::from_millis(500);
-const MEASURED: Duration = Duration::from_millis(1500);
+/// Long enough for the flushes of the databases to fall into every turn alike.
+const MEASURED: Duration = Duration::from_secs(4);
 
 pub(super) struct Session<'a> {
     pub(super) cluster: &'a DevCluster,

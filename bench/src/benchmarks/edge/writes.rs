@@ -99,8 +99,8 @@ impl LightEdge {
             Request::http1("POST", SERVER_NAME, &path, &headers, body)
         };
         let body = json!({ "key_digest": hex(&sha256(key.as_bytes())) }).to_string();
-        let join = post("join", &seed.token, "application/json", body.as_bytes());
-        send(leader.endpoint(), join).await?;
+        let mut join = post("join", &seed.token, "application/json", body.as_bytes());
+        exchange(&mut connect(leader.endpoint()).await?, &mut join).await?;
         let status =
             json!({ "lag_ms": 0, "audit_waiting": 0, "version": "light", "problem": null });
         let body = json!({ "status": status }).to_string();
@@ -126,8 +126,9 @@ impl LightEdge {
 
     async fn report_status(&self, member: &Endpoint) -> Result<Infallible, BenchError> {
         sleep(self.first_report).await;
+        let mut connection = connect(member).await?;
         loop {
-            send(member, self.report.clone()).await?;
+            exchange(&mut connection, &mut self.report.clone()).await?;
             sleep(STATUS_INTERVAL).await;
         }
     }
@@ -142,7 +143,6 @@ async fn read_heartbeats(mut stream: SyncStream) -> Result<Infallible, BenchErro
     }
 }
 
-async fn send(member: &Endpoint, mut request: Request) -> Result<(), BenchError> {
-    let opened = Connection::open(member, Protocol::Http1).await;
-    exchange(&mut opened.map_err(BenchError::io("cannot connect"))?, &mut request).await
+async fn connect(member: &Endpoint) -> Result<Connection, BenchError> {
+    Connection::open(member, Protocol::Http1).await.map_err(BenchError::io("cannot connect"))
 }

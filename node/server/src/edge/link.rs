@@ -1,5 +1,6 @@
 //! The requests of an edge to the members of its cluster.
 
+use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::types::digest::hex;
 use conclave_domain::types::id::RoleId;
 use conclave_outbound::client::server_call::ServerCall;
-use conclave_outbound::client::{OutboundClient, ResponseBody};
+use conclave_outbound::client::{KeptConnection, OutboundClient, ResponseBody};
 use conclave_storage::seal::{Cipher, Keyring, RootKey};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
@@ -58,6 +59,8 @@ pub(super) struct Link {
     path: String,
     cluster: ArcSwap<ClusterFacts>,
     progress: Mutex<Progress>,
+    /// Without it, each batch of audit records would take several round trips.
+    idle: Mutex<KeptConnection>,
 }
 
 impl Link {
@@ -88,6 +91,7 @@ impl Link {
             path: format!("/edge/{account}/{id}"),
             cluster: ArcSwap::from_pointee(cluster),
             progress: Mutex::default(),
+            idle: Mutex::default(),
         })
     }
 
@@ -113,6 +117,14 @@ impl Link {
     pub(super) async fn open(
         &self,
         request: Request<'_>,
+    ) -> Result<Response<ResponseBody>, LinkError> {
+        self.open_on(request, &mut KeptConnection::default()).await
+    }
+
+    async fn open_on(
+        &self,
+        request: Request<'_>,
+        connection: &mut KeptConnection,
     ) -> Result<Response<ResponseBody>, LinkError> {
         let Request { url, route, key, index, body } = request;
         let failed = |reason: &dyn std::fmt::Display| LinkError::Failed(format!("{url}: {reason}"));
@@ -140,7 +152,7 @@ impl Link {
             client_certificate: None,
             server_name: None,
         };
-        let response = timeout(time_max, self.client.open_stream(call)).await;
+        let response = timeout(time_max, self.client.open_stream(call, connection)).await;
         let response = response.map_err(|_| failed(&"timed out"))?.map_err(|error| {
             let text = error.to_string();
             failed(&if text.contains("UnknownIssuer") {
@@ -180,8 +192,12 @@ impl Link {
         request: Request<'_>,
     ) -> Result<T, LinkError> {
         let failed = LinkError::Failed(format!("{}: the response is incomplete", request.url));
-        let body = read(self.open(request).await?).await;
-        body.and_then(|body| serde_json::from_slice(&body).ok()).ok_or(failed)
+        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = take(&mut *idle());
+        let body = read(self.open_on(request, &mut connection).await?).await;
+        let response = body.and_then(|body| serde_json::from_slice(&body).ok()).ok_or(failed)?;
+        *idle() = connection;
+        Ok(response)
     }
 }
 

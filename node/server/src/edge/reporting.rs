@@ -5,9 +5,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use conclave_api_core::audit::{SpoolBatch, SpoolReader};
 use conclave_api_types::edge::{EdgeReceipt, EdgeReport, EdgeStatus};
-use conclave_domain::model::audit::BATCH_RECORDS_MAX;
+use conclave_domain::model::audit::{AuditTexts, BATCH_RECORDS_MAX};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +17,7 @@ use super::node::EdgeNode;
 use crate::config::AuditDurability;
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-/// Each batch is a log entry, so records accumulate for this long.
+/// Each batch is a log entry, so records accumulate for this long, unless they fill one.
 const BATCH_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_WHEN_REFUSED: Duration = Duration::from_mins(1);
 
@@ -55,8 +56,11 @@ pub(super) async fn report(node: Arc<EdgeNode>) -> Infallible {
         if last < through && has_progressed {
             continue;
         }
-        if node.config.audit.durability != AuditDurability::Quorum || !has_progressed {
+        if !has_progressed {
             sleep(BATCH_PAUSE).await;
+        } else if node.config.audit.durability != AuditDurability::Quorum {
+            let is_full = |synced: &u64| *synced >= last + BATCH_RECORDS_MAX as u64;
+            drop(timeout(BATCH_PAUSE, synced.wait_for(is_full)).await);
         }
         if is_settled {
             let pause = STATUS_INTERVAL.saturating_sub(BATCH_PAUSE);
@@ -92,6 +96,8 @@ async fn send(
     let batch = range.map_or(Ok(SpoolBatch::default()), |range| block_in_place(|| read(range)));
     let SpoolBatch { first, lost, records } = batch.map_err(|error| unreadable(&error))?;
     status.audit_waiting = status.audit_waiting.saturating_sub(records.len() as u64);
+    let encode = || BASE64_STANDARD.encode(AuditTexts::compressed(&records).as_bytes());
+    let records = (!records.is_empty()).then(encode);
     let body = serde_json::to_vec(&EdgeReport { status, first, lost, records });
     let request = node.request(moves, "reports", body.map_err(|error| unreadable(&error))?);
     Ok(node.link.call::<EdgeReceipt>(request).await?.last)
