@@ -3,6 +3,7 @@
 mod backup;
 mod body;
 mod command;
+mod edge_frame;
 mod id;
 mod jws;
 mod peer_message;
@@ -14,7 +15,7 @@ mod url;
 use crate::target::Target;
 
 /// All targets.
-pub static TARGETS: [Target; 10] = [
+pub static TARGETS: [Target; 11] = [
     policy::TARGET,
     id::TARGET,
     url::TARGET,
@@ -23,6 +24,7 @@ pub static TARGETS: [Target; 10] = [
     token::TARGET,
     jws::TARGET,
     peer_message::TARGET,
+    edge_frame::TARGET,
     command::TARGET,
     backup::TARGET,
 ];
