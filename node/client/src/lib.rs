@@ -11,6 +11,7 @@
 //! | [`config`] | The settings in `.conjurrc`, and the saved logins in `.netrc` |
 //! | [`session`] | The settings, credentials and access token of one command |
 //! | [`args`] | Parsers of IDs, times and other common arguments |
+//! | [`rotation_check`] | The flag `--check` of the commands that list what to rotate |
 //! | [`files`] | Certificate files, and directories that are replaced in one step |
 //! | [`routes`] | Calls to the server that several commands share |
 //! | [`events`] | The client of the event stream |
@@ -24,6 +25,7 @@ pub mod environment;
 pub mod events;
 pub mod files;
 mod former_paths;
+pub mod rotation_check;
 pub mod routes;
 pub mod session;
 pub mod terminal;

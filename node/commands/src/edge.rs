@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use conclave_admin::seed;
+use conclave_client::rotation_check::{Remaining, RotationCheck};
 use conclave_client::terminal::output::{OutputFormat, print_verbatim_line, refuse_journal};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::{Text, shell_word};
@@ -43,13 +44,13 @@ Examples:
     #[command(after_help = format!("\
 Examples:
   conclave edge revoke branch
-  conclave edge revoke branch --output json
+  conclave edge revoke branch --check  # fails until everything has been rotated
 
 {OPERATE_HELP}"))]
-    Revoke(HostArgs),
+    Revoke(RevokeArgs),
     /// Remove an edge. Its host and the privileges of that host remain.
     ///
-    /// Afterward, `conclave edge revoke` can no longer list what the edge has received.
+    /// Afterward, `conclave edge revoke` can no longer tell which credentials have been replaced.
     #[command(after_help = format!("\
 Examples:
   conclave edge remove branch
@@ -99,6 +100,15 @@ pub struct AddArgs {
     minutes: u32,
 }
 
+/// Arguments of `edge revoke`.
+#[derive(Debug, Args)]
+pub struct RevokeArgs {
+    #[command(flatten)]
+    edge: HostArgs,
+    #[command(flatten)]
+    check: RotationCheck,
+}
+
 /// Arguments of `edge remove`.
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
@@ -120,9 +130,19 @@ pub async fn edge(command: EdgeCommand, output: OutputFormat) -> Result<ExitCode
             let list = send(&config, &ListEdges {}).await?;
             output.show(&list, || list_text(&list.edges))?;
         }
-        EdgeCommand::Revoke(HostArgs { config, host, account }) => {
+        EdgeCommand::Revoke(RevokeArgs { edge: HostArgs { config, host, account }, check }) => {
             let report = send(&config, &RevokeEdge { host, account }).await?;
             output.show(&report, || revocation_text(&report))?;
+            check.apply(Remaining {
+                unrotated: [
+                    (&report.secrets, "some secrets have not been rotated"),
+                    (&report.hosts, "the credentials of some hosts have not been replaced"),
+                ]
+                .into_iter()
+                .find_map(|(ids, message)| (!ids.is_empty()).then_some(message)),
+                has_deleted_values: !report.deleted_secrets.is_empty(),
+                is_incomplete: !report.warnings.is_empty(),
+            })?;
         }
         EdgeCommand::Remove(RemoveArgs { edge: HostArgs { config, host, account }, force }) => {
             send(&config, &RemoveEdge { host: host.clone(), account, force }).await?;

@@ -6,7 +6,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit
 code() { set +e; "$@" >out 2>err; echo $?; set -e; }
-revoke() { "$conclave" edge revoke "$1" --config "$config" --output json; }
+revoke() { "$conclave" edge revoke "$@" --config "$config" --output json; }
 
 cat >policy.yml <<'POLICY'
 - [!user olga, !webservice conjur/cluster, !variable other/copy, !policy own]
@@ -28,6 +28,10 @@ test "$(code add own/branch)" = 0
 revoke edge-1 >list
 grep -q '"dev:variable:app/db/password"' list
 grep -q '"dev:variable:other/copy"' list
+test "$(code revoke edge-1 --check --ignore-deleted --allow-incomplete)" = 1
+# A machine that never joined has received nothing.
+"$conclave" grant host:own/branch other/
+test "$(code revoke own/branch --check)" = 0
 "$conclave" edge remove edge-1 --config "$config"
 revoke edge-1 | grep -q '"dev:variable:app/db/password"'
 test "$(code revoke app/web-01)" = 6

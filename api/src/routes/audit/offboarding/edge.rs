@@ -1,6 +1,6 @@
 //! Lists what a revoked edge has received, and what has not changed since. As for a user, the list is stored nowhere.
 //!
-//! The state says what the edge's part is now, and the audit trail what members have sent to it before.
+//! The audit trail says what members have sent to it. If records may be missing, its present part is added.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -80,7 +80,9 @@ impl EdgeExposure {
             ));
         }
         if row.is_some() {
-            received.add_part();
+            if !received.warnings.is_empty() {
+                received.add_part();
+            }
         } else if received.has_synced {
             let text = "the edge has been removed, so credentials that were replaced since then are also listed, and \
                         its certificate is not";
@@ -99,8 +101,14 @@ impl EdgeExposure {
         received.warnings.extend(exposure.untraced.keys().map(|id| {
             format!("the value that it received of {id} is no longer stored, so copies of it cannot be found")
         }));
-        report.secrets = exposure.current.keys().map(Id::to_text).collect();
-        report.deleted_secrets = exposure.deleted.keys().map(Id::to_text).collect();
+        let has_value = |id: &&Id| {
+            let newest = state.secret(id).and_then(|secret| secret.versions.last_key_value());
+            newest.is_some_and(|(_, record)| record.has_value())
+        };
+        let (current, mut deleted): (BTreeSet<_>, _) = exposure.current.keys().partition(has_value);
+        deleted.extend(exposure.deleted.keys());
+        report.secrets = current.into_iter().map(Id::to_text).collect();
+        report.deleted_secrets = deleted.into_iter().map(Id::to_text).collect();
 
         let leaver = Leaver { view, user: edge, disabled_at: Some(revoked_at), now };
         let has_known_credential = |host: &&RoleId| {
@@ -165,7 +173,14 @@ impl<'a> Received<'a> {
 
     /// Keeps what it has found before an error.
     fn search(&mut self, since: Timestamp) -> Result<(), ApiError> {
-        self.read_records(since).map_err(|fault| ApiError::unreadable_chain(&fault))?;
+        let unreadable = |fault| ApiError::unreadable_chain(&fault);
+        // The host may have been an edge before, which was removed.
+        let mut earlier = Self::new(self.view, self.edge, self.revoked_at);
+        if since > Timestamp(0) {
+            earlier.read_records(Timestamp(0), Some(since)).map_err(unreadable)?;
+        }
+        let since = if earlier.has_synced { Timestamp(0) } else { since };
+        self.read_records(since, None).map_err(unreadable)?;
         let moves = Moves::search(self.view, self.edge.account(), since, Budget::UNLIMITED)?;
         for (id, Sighting { at, until, .. }) in self.variables.clone() {
             for name in moves.later_names(&id, at.before(CLOCK_SKEW_MAX)) {
@@ -183,11 +198,16 @@ impl<'a> Received<'a> {
         Ok(())
     }
 
-    fn read_records(&mut self, since: Timestamp) -> Result<(), StorageError> {
+    fn read_records(
+        &mut self,
+        since: Timestamp,
+        until: Option<Timestamp>,
+    ) -> Result<(), StorageError> {
         let filter = AuditFilter {
             user: Some(self.edge.to_text()),
             result: Some("success".to_owned()),
             since: Some(milliseconds(since)),
+            until: until.map(milliseconds),
             ..AuditFilter::default()
         };
         let view = self.view;

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{disable, route};
 use crate::args::ids::{short, without_account};
+use crate::rotation_check::{Remaining, RotationCheck};
 use crate::session::Session;
 use crate::terminal::output::{OutputFormat, print_note, shell_word, with_hint};
 
@@ -26,21 +27,8 @@ pub struct OffboardArgs {
     /// Only print the list, without disabling the user. This also works for a deleted user.
     #[arg(long)]
     dry_run: bool,
-    /// Exit with code 1 if the list is not empty, or may be incomplete.
-    #[arg(long)]
-    check: bool,
     #[command(flatten)]
-    waivers: Waivers,
-}
-
-#[derive(Debug, Args)]
-struct Waivers {
-    /// Let --check pass despite deleted values, once you have confirmed that they no longer work.
-    #[arg(long, requires = "check")]
-    ignore_deleted: bool,
-    /// Let --check pass although audit records are missing, or you may not search for copies.
-    #[arg(long, requires = "check")]
-    allow_incomplete: bool,
+    check: RotationCheck,
 }
 
 pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -98,23 +86,16 @@ pub(super) async fn offboard(args: &OffboardArgs, output: OutputFormat) -> Resul
         "audited_since": report.audited_since,
     });
     output.show(&document, || text(&user, &report).then(reviews(&report)))?;
-    if args.check && !report.items.is_empty() {
-        return Err(Failure::new(Exit::Failed, "some secrets have not been rotated"));
-    }
-    if args.check && !report.webhooks_to_replace.is_empty() {
-        return Err(Failure::new(Exit::Failed, "some webhooks have not been replaced"));
-    }
-    if args.check && !args.waivers.ignore_deleted && has_deleted_values(&report) {
-        let message =
-            "deleted values may still work; confirm that they do not, and add --ignore-deleted";
-        return Err(Failure::new(Exit::Failed, message));
-    }
-    if args.check && !args.waivers.allow_incomplete && is_incomplete(&report) {
-        let message =
-            "the list may be incomplete; review the warnings, and then add --allow-incomplete";
-        return Err(Failure::new(Exit::Failed, message));
-    }
-    Ok(())
+    let unrotated = if report.items.is_empty() {
+        (!report.webhooks_to_replace.is_empty()).then_some("some webhooks have not been replaced")
+    } else {
+        Some("some secrets have not been rotated")
+    };
+    args.check.apply(Remaining {
+        unrotated,
+        has_deleted_values: has_deleted_values(&report),
+        is_incomplete: is_incomplete(&report),
+    })
 }
 
 fn hint_if_refused(failure: Failure, hint: &str) -> Failure {
