@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use conclave_api::EdgeExposure;
 use conclave_api_core::capacity::Lane;
 use conclave_api_core::credentials::api_keys::seal_api_key;
 use conclave_api_core::edge::wire::{Frame, Inventory};
@@ -18,6 +19,7 @@ use conclave_domain::state::State;
 use conclave_domain::types::digest::{hex, sha256};
 use conclave_domain::types::id::{AccountName, RoleId};
 use conclave_domain::types::time::Timestamp;
+use conclave_operations::edge::RevokedEdge;
 use http::{Method, Request};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -234,6 +236,25 @@ async fn revoked_edge_is_refused_and_its_stream_ends() {
     revoke(&server);
     timeout(PATIENCE, stream.collect()).await.unwrap().unwrap();
     assert_eq!(statuses(&server, "demo/branch", KEY).await, REFUSED);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn list_after_a_theft_has_only_what_was_sent_even_to_an_edge_that_was_removed() {
+    let server = with_joined_edge().await;
+    next_frame(&mut open_stream(&server).await).await;
+    server.propose(Actor::Node, Command::Edge(host("branch"), EdgeCommand::Remove));
+    server.clock.advance(Duration::from_mins(5));
+    invite(&server, "branch", "a-new-seed");
+    let unsent =
+        "- !variable y\n- !permit {role: !host branch, privilege: execute, resource: !variable y}";
+    server.update_root(unsent).await;
+    server.set_variable("y", "never sent").await;
+    revoke(&server);
+    server.ship_audit_records();
+    let mut report = RevokedEdge::default();
+    let exposure = EdgeExposure::prepare(&server.app, true).await;
+    assert_eq!(exposure.list(&server.app, &host("branch"), &mut report), Ok(true));
+    assert_eq!((report.secrets, report.warnings), (vec!["demo:variable:x".to_owned()], vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

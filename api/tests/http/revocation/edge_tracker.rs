@@ -103,9 +103,8 @@ async fn secret_id_arrives_when_the_host_that_registered_it_first_loses_it() {
 async fn owner_of_a_service_loses_its_login_when_an_outsider_can_configure_the_service() {
     let (mut world, mut link) = edge_in_sync().await;
     let text = "
-- !webservice {id: conjur/authn-jwt/x, owner: !group team}
-- !variable {id: conjur/authn-jwt/x/public-keys, owner: !group team}
-- !grant {role: !group team, member: !host a/h}
+- !webservice {id: conjur/authn-jwt/x, owner: !host a/h}
+- !variable conjur/authn-jwt/x/public-keys
 - !permit {role: !host edge, privilege: serve, resource: !webservice conjur/authn-jwt/x}
 ";
     let outsider = "- !permit {role: !user eve, privilege: update, resource: !variable conjur/authn-jwt/x/public-keys}";
