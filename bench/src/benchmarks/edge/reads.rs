@@ -2,6 +2,7 @@
 
 use conclave_operations::ListEdges;
 use conclave_server::admin::client as admin;
+use rustix::process::Signal;
 use tokio::time::Instant;
 
 use super::session::{Session, peak_rate};
@@ -26,8 +27,7 @@ pub(super) async fn compare(session: &Session<'_>, edge: &Edge) -> Result<Vec<Fi
         // The order alternates, so that a drift in speed favors neither.
         for is_edge in [round % 2 == 1, round % 2 == 0] {
             if is_edge {
-                at_edge.push(peak_rate(&edge_clients).await?);
-                wait_for_edge_records(session).await?;
+                at_edge.push(rate_without_follower(session, &edge_clients).await?);
             } else {
                 at_follower.push(peak_rate(&follower_clients).await?);
                 wait::until("ship its audit records", async || {
@@ -43,6 +43,31 @@ pub(super) async fn compare(session: &Session<'_>, edge: &Edge) -> Result<Vec<Fi
         Figure::median("reads per second at an edge", at_edge),
         Figure::median("reads per second at a follower", at_follower),
     ])
+}
+
+/// The edge takes the place of the follower, which would otherwise use the same cores to apply the edge's audit records.
+async fn rate_without_follower(
+    session: &Session<'_>,
+    clients: &[Client],
+) -> Result<f64, BenchError> {
+    let (cluster, follower) = (session.cluster, session.cluster.len() - 1);
+    let signal =
+        |signal| cluster.signal(follower, signal).map_err(|failure| server_error(&failure));
+    signal(Signal::STOP)?;
+    let rate = peak_rate(clients).await;
+    signal(Signal::CONT)?;
+    let rate = rate?;
+    wait_for_edge_records(session).await?;
+    let applied = async |node| {
+        cluster
+            .status(node)
+            .await
+            .map(|status| status.applied)
+            .map_err(|failure| server_error(&failure))
+    };
+    let index = applied(session.standby().await?).await?;
+    wait::until("catch up", async || Ok(applied(follower).await? >= index)).await?;
+    Ok(rate)
 }
 
 /// Each host logs in at `node`, and reads secrets of the edge's part.
