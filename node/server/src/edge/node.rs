@@ -130,7 +130,7 @@ impl EdgeNode {
             let mut hosts = view.state.resources(None, Some(ResourceKind::Host));
             hosts.any(|(id, _)| *id != self.host)
         });
-        self.note("part", refusal.or((!has_hosts).then_some(NO_HOSTS)).map(str::to_owned));
+        self.note("permits", refusal.or((!has_hosts).then_some(NO_HOSTS)).map(str::to_owned));
         self.app.set_cluster(&profile.cluster.id);
         self.link.set_cluster(profile.cluster);
     }
