@@ -6,7 +6,7 @@
 //! machine and its link are refused unless the operator allows them; time and size are limited. If
 //! the operator configures an HTTP proxy, the proxy resolves the names.
 
-mod exchange;
+mod connection;
 mod outage;
 pub mod proxy;
 pub mod server_call;
@@ -21,9 +21,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_x509::server_verifier::{NameCheck, config_builder, describe};
 use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
-use http::header::{ACCEPT, CONTENT_ENCODING};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use ipnet::IpNet;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -35,8 +35,8 @@ use zeroize::Zeroizing;
 
 use crate::client::system_roots::system_roots;
 use crate::rehearsal;
-use exchange::Outgoing;
-pub use exchange::{KeptConnection, ResponseBody};
+use connection::Connection;
+pub use connection::{KeptConnection, ResponseBody};
 pub use outage::Outage;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};
 pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
@@ -47,6 +47,15 @@ const ADDRESSES_MAX: usize = 4;
 const ACCEPTED_DOCUMENTS: &str = "application/json, application/jwk-set+json, */*;q=0.1";
 /// How much of an error response is read.
 const ERROR_BODY_BYTES_MAX: usize = 4 << 10;
+
+struct Outgoing<'a> {
+    target: &'a Target,
+    method: Method,
+    headers: HeaderMap,
+    body: Bytes,
+    authorities: Option<&'a str>,
+    identity: ClientIdentity,
+}
 
 /// Connects to other servers.
 pub struct OutboundClient {
@@ -221,6 +230,54 @@ impl OutboundClient {
             ));
         }
         read_body(answer.into_body(), bytes_max).await
+    }
+
+    /// Sends a request; returns the response, whatever its status.
+    async fn exchange(
+        &self,
+        request: Outgoing<'_>,
+        kept: &mut KeptConnection,
+    ) -> Result<Response<ResponseBody>, OutboundError> {
+        let Outgoing { target, method, mut headers, body, authorities, identity } = request;
+        let plain_hop = if target.is_http { self.proxy_for(target)? } else { None };
+        let mut uri = target.path.clone();
+        if let Some(hop) = &plain_hop {
+            uri.insert_str(0, &target.origin());
+            headers.extend(hop.authorization_header());
+        }
+        let is_anonymous = identity.certificate.is_none() && identity.server_name.is_none();
+        let peer = is_anonymous.then(|| (target.origin(), authorities.map(str::to_owned)));
+        let connection = if let Some(open) = kept.take(peer.as_ref()).await {
+            open
+        } else {
+            let stream: BoxedStream = if !target.is_http {
+                let protocols: &[&[u8]] = &[b"http/1.1"];
+                Box::new(self.connect_tls_with(target, authorities, protocols, &identity).await?)
+            } else if let Some(hop) = &plain_hop {
+                self.connect_proxy(hop).await?
+            } else {
+                Box::new(self.connect(&target.host, target.port).await?)
+            };
+            Connection::open(stream, peer).await.map_err(|_| truncated())?
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .header(HOST, &target.authority)
+            .header(ACCEPT, "application/json")
+            .header(ACCEPT_ENCODING, "identity")
+            .header(USER_AGENT, "conclave")
+            .body(Full::new(body))
+            .map_err(|_| {
+                OutboundError::Url("the URL or a header is not valid in an HTTP request")
+            })?;
+        request.headers_mut().extend(headers);
+        let sending = connection.send(request);
+        let (answer, connection) = match &plain_hop {
+            Some(hop) => Box::pin(hop.guard(target, sending)).await?,
+            None => sending.await,
+        };
+        Ok(kept.keep(connection, answer.map_err(|_| truncated())?))
     }
 
     /// Connects to a host, at one of its allowed addresses.

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
 use zeroize::Zeroizing;
 
-use super::exchange::Outgoing;
 use super::{
-    ClientIdentity, KeptConnection, OutboundClient, OutboundError, ResponseBody, Target, read_body,
+    ClientIdentity, KeptConnection, OutboundClient, OutboundError, Outgoing, ResponseBody, Target,
+    read_body,
 };
 
 /// Most bytes of a response.
