@@ -115,7 +115,8 @@ async fn quorum_durability_waits_until_record_is_in_audit_chain() {
         tokio::spawn(async move { node.spool.append(&[record(SystemClock.now())]).await })
     };
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert!(!waiting.is_finished() && node.spool.status().synced == 1);
+    wait_until("the record on disk", || node.spool.status().synced == 1).await;
+    assert!(!waiting.is_finished());
     let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
     waiting.await.unwrap().unwrap();
     assert_eq!(node.core.state.read(|view| view.state.audit_head().last), 1);
