@@ -40,6 +40,8 @@ pub(super) async fn cost(session: &Session<'_>) -> Result<Vec<Figure>, BenchErro
         hash: PasswordHash::Ssha,
     };
     let clients = session.leader.secret_clients(&session.admin().await?, config).await?;
+    // Otherwise, the first turn is much faster than all later ones.
+    peak_rate(&clients).await?;
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for round in 0..session.sizes.rounds {
         // The order alternates, so that a drift in speed favors neither.
