@@ -72,6 +72,9 @@ def no_fault(ctx, response, case):
     # The CA of the service mesh reports settings that it refuses with 500 and the reason, like Consul.
     if case.operation.path.startswith(("/v1/connect/ca/", "/v1/agent/connect/ca/")):
         told = response.status_code == 500 and b"internal" not in response.content.lower()
+    # A client can choose the status of a healthy node, as in Vault.
+    if case.operation.path == "/v1/sys/health":
+        told = isinstance(case.query, dict) and str(case.query.get("activecode")) == str(response.status_code)
     assert response.status_code < 500 or told, f"server error: {response.status_code}"
 
 
