@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 
 use crate::benchmarks::{
-    audit, cost, delivery, edge, events, idle, layers, ldap_sync, paging, revocation, scale, stalls,
+    audit, cost, delivery, distance, edge, events, idle, layers, ldap_sync, paging, revocation,
+    scale, stalls,
 };
 use crate::compare;
 use crate::compare::Timing;
@@ -66,6 +67,10 @@ enum Command {
     Layers,
     /// Measure how costs grow from 1,000 to 1,000,000 secrets, in this process and in a cluster.
     Scale(ScaleArgs),
+    /// Compare the write rates of two clusters, with 1,000,000 and 1,000 secrets.
+    WriteScale(FigureArgs<scale::writes::Sizes>),
+    /// Compare write latency with etcd, with a round trip of 30 ms between the members of each cluster.
+    WriteDistance(FigureArgs<distance::Sizes>),
     /// Measure reads with 10,000 folder permits, and grants on a folder of 100,000 variables, on one node.
     Folders(FigureArgs<scale::folders::Sizes>),
     /// Measure how long costly reads and dry runs delay writes, in a cluster.
@@ -318,6 +323,14 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
             let (server, earlier) = (args.server.as_deref(), args.earlier.as_deref());
             let report = scale::capacity::run(args.secrets, server, earlier, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
+        }
+        Command::WriteScale(args) => {
+            let run = scale::writes::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::WriteDistance(args) => {
+            let run = distance::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
         }
         Command::Folders(args) => {
             let run = scale::folders::run(args.sizes, args.server.as_deref(), &scratch, say);

@@ -9,9 +9,12 @@ use tokio::time::Instant;
 use crate::error::BenchError;
 
 /// The name of each report, and its arguments.
-const REPORTS: [(&str, &str); 30] = [
+const REPORTS: [(&str, &str); 33] = [
     ("write-etcd", "write --peer etcd --interleave --seconds 6 --warm-up 1 --rounds 3"),
     ("write-one-client", "write --clients 1 --seconds 2 --warm-up 1 --rounds 3"),
+    ("write-distance", "write-distance"),
+    ("write-scale", "write-scale"),
+    ("write-scale-kv", "write-scale --route kv"),
     ("read-openbao", "read --peer openbao --interleave --seconds 4 --warm-up 1 --rounds 3"),
     ("read-nginx", "read --peer nginx --interleave --seconds 4 --warm-up 1 --rounds 3"),
     ("fleet-openbao", "fleet --peer openbao --seconds 6 --warm-up 1 --rounds 3"),

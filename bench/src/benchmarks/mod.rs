@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod cost;
 pub mod delivery;
+pub mod distance;
 pub mod edge;
 pub mod events;
 mod fixture;

@@ -98,6 +98,13 @@ impl LoadResult {
     pub fn rate(&self) -> f64 {
         self.succeeded as f64 / self.elapsed.as_secs_f64()
     }
+
+    /// Fails if the server with this name has refused any request.
+    pub(crate) fn without_failures(mut self, name: &str) -> Result<Self, BenchError> {
+        let Some(first) = self.first_failure.take() else { return Ok(self) };
+        let (failed, sent) = (self.failed, self.failed + self.succeeded);
+        Err(BenchError::TooManyFailures { name: name.to_owned(), failed, sent, first })
+    }
 }
 
 const WARMING: u8 = 0;
@@ -159,14 +166,7 @@ pub(crate) async fn peak_rate(
         measured,
         threads: 1,
     };
-    let result = run(plan, async || {}).await?;
-    let (failed, sent) = (result.failed, result.failed + result.succeeded);
-    match result.first_failure {
-        Some(first) => {
-            Err(BenchError::TooManyFailures { name: "conclave".to_owned(), failed, sent, first })
-        }
-        None => Ok(result.rate()),
-    }
+    Ok(run(plan, async || {}).await?.without_failures("conclave")?.rate())
 }
 
 /// Runs a load. `at_edges` is called when the measured part begins and when it ends.

@@ -123,8 +123,7 @@ async fn start_members(
     }
     options.dir = Some(scratch.subdirectory(NAME)?);
     let cluster = DevCluster::start(options).await.map_err(|failure| server_error(&failure))?;
-    let leader = cluster.leader().await.ok_or_else(|| server_error(&"has no leader"))?;
-    let client = ApiClient::of_node(&cluster, leader)?;
+    let client = ApiClient::of_leader(&cluster).await?;
     Ok((cluster, client))
 }
 
@@ -246,6 +245,12 @@ impl ApiClient {
             .map_err(|_error| server_error(&format!("{url} is not an address")))?;
         let endpoint = Endpoint { address, name: SERVER_NAME.to_owned(), tls: trust };
         Ok(Self { endpoint, account: cluster.account().to_owned() })
+    }
+
+    /// The client of the current leader.
+    pub(crate) async fn of_leader(cluster: &DevCluster) -> Result<Self, BenchError> {
+        let leader = cluster.leader().await.ok_or_else(|| server_error(&"has no leader"))?;
+        Self::of_node(cluster, leader)
     }
 
     /// A client of the same node for another account.
@@ -422,6 +427,14 @@ impl ApiClient {
     /// Loads a policy that declares one host, and logs that host in through Vault's API.
     async fn vault_host(&self, admin: &AuthHeader, policy: &str) -> Result<AuthHeader, BenchError> {
         let (login, key) = self.load_policy(admin, policy).await?.pop().unwrap_or_default();
+        self.log_in_to_vault(&login, &key).await
+    }
+
+    pub(crate) async fn log_in_to_vault(
+        &self,
+        login: &str,
+        key: &str,
+    ) -> Result<AuthHeader, BenchError> {
         let body = json!({ "role_id": login, "secret_id": key }).to_string();
         let path = "/v1/auth/approle/login";
         let response = request_ok(NAME, &self.endpoint, "POST", path, &[], body.as_bytes()).await?;

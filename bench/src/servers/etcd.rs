@@ -25,6 +25,15 @@ pub(super) async fn start(
     setting: BenchConfig,
     scratch: &ScratchDir,
 ) -> Result<RunningServer, BenchError> {
+    start_advertising(setting, scratch, async |address| Ok(address)).await
+}
+
+/// `advertise` maps the address at which a member listens for its peers to the one that they dial.
+pub(super) async fn start_advertising(
+    setting: BenchConfig,
+    scratch: &ScratchDir,
+    mut advertise: impl AsyncFnMut(SocketAddr) -> Result<SocketAddr, BenchError>,
+) -> Result<RunningServer, BenchError> {
     let path = match setting.workload {
         Workload::Write => PUT,
         Workload::Read => RANGE,
@@ -45,11 +54,13 @@ pub(super) async fn start(
     let found = free_ports::<{ 2 * MEMBERS }>()?;
     let ports: Vec<(u16, u16)> =
         found.as_chunks::<2>().0.iter().map(|&[one, other]| (one, other)).collect();
-    let cluster: Vec<String> = ports
-        .iter()
-        .enumerate()
-        .map(|(number, (_, peer))| format!("m{number}=https://127.0.0.1:{peer}"))
-        .collect();
+    let mut dialed_urls = Vec::new();
+    for (_, peer) in &ports {
+        let address = advertise(SocketAddr::from(([127, 0, 0, 1], *peer))).await?;
+        dialed_urls.push(format!("https://{address}"));
+    }
+    let cluster: Vec<String> =
+        dialed_urls.iter().enumerate().map(|(number, url)| format!("m{number}={url}")).collect();
     let file = |path: &std::path::Path| path.display().to_string();
     let (ca, certificate, key) =
         (file(&material.ca), file(&material.certificate), file(&material.key));
@@ -64,7 +75,7 @@ pub(super) async fn start(
             ("--listen-client-urls", &client_url),
             ("--advertise-client-urls", &client_url),
             ("--listen-peer-urls", &peer_url),
-            ("--initial-advertise-peer-urls", &peer_url),
+            ("--initial-advertise-peer-urls", dialed_urls[number].as_str()),
             ("--initial-cluster", &cluster.join(",")),
             ("--initial-cluster-state", "new"),
             ("--trusted-ca-file", &ca),

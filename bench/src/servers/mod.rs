@@ -1,6 +1,7 @@
 //! The servers under test. Each is started fresh for one round and stopped afterwards, so that all work on new data.
 
 pub(crate) mod conclave;
+pub(crate) mod distant;
 pub(crate) mod edge;
 mod etcd;
 pub(crate) mod fleet;

@@ -33,6 +33,18 @@ pub(crate) async fn until(
     Ok(())
 }
 
+/// Waits until a new cluster has enabled all features of its version.
+pub(crate) async fn for_highest_level(cluster: &DevCluster) -> Result<(), BenchError> {
+    for node in 0..cluster.len() {
+        until("reach its highest feature level", async || {
+            let status = cluster.status(node).await.map_err(|failure| server_error(&failure))?;
+            Ok(status.level >= status.level_max)
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// Waits until all audit records are in the chain of every node, and indexed if the server has an index. Returns the
 /// length of the chain.
 pub(crate) async fn for_records(cluster: &DevCluster) -> Result<f64, BenchError> {

@@ -149,8 +149,14 @@ impl Request {
     ///
     /// A server may skip a write of bytes that it already holds, so values must not repeat.
     #[must_use]
-    pub fn stamped(mut self) -> Self {
-        self.stamp_at = self.bytes.len().checked_sub(STAMP_DIGITS);
+    pub fn stamped(self) -> Self {
+        self.stamped_before(0)
+    }
+
+    /// As [`Request::stamped`], but keeps the last `kept` bytes, such as the end of a JSON document.
+    #[must_use]
+    pub fn stamped_before(mut self, kept: usize) -> Self {
+        self.stamp_at = self.bytes.len().checked_sub(STAMP_DIGITS + kept);
         self
     }
 
@@ -158,7 +164,7 @@ impl Request {
     pub fn stamp(&mut self, count: u64) {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let Some(at) = self.stamp_at else { return };
-        for (place, byte) in self.bytes[at..].iter_mut().rev().enumerate() {
+        for (place, byte) in self.bytes[at..at + STAMP_DIGITS].iter_mut().rev().enumerate() {
             *byte = DIGITS[(count >> (4 * place) & 0xf) as usize];
         }
     }

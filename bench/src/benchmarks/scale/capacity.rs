@@ -6,10 +6,10 @@ use std::time::Duration;
 use conclave::dev::DevCluster;
 use conclave_operations::TakeSnapshot;
 use conclave_server::admin::client as admin;
-use futures::future::try_join_all;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use super::fill::Filler;
 use super::policies::VARIABLES;
 use super::steps::{resident_bytes, scale_error};
 use crate::benchmarks::fixture;
@@ -19,7 +19,7 @@ use crate::metrics::calibrate::to_millis;
 use crate::report::Provenance;
 use crate::servers::conclave::{ApiClient, AuthHeader, program, start_node};
 use crate::util::scratch::ScratchDir;
-use crate::wire::{Connection, Protocol, Request, RequestOutcome};
+use crate::wire::{Protocol, Request};
 
 const CLIENTS: usize = 64;
 /// Secrets that each client reads in turn, from all over the store.
@@ -131,25 +131,13 @@ impl Node {
 
     async fn fill(&self, say: impl Fn(String)) -> Result<(), BenchError> {
         let began = Instant::now();
-        let open = (0..CLIENTS).map(|_| Connection::open(self.client.endpoint(), Protocol::Http1));
-        let mut connections = try_join_all(open).await.map_err(BenchError::io("connect"))?;
+        let mut filler = Filler::connect(self.client.endpoint()).await?;
         for first in (0..self.secrets).step_by(VARIABLES) {
             let (token, end) = (self.log_in().await?, first + VARIABLES);
             let policy =
                 fixture::app_policy(&format!("app{}", first / VARIABLES), VARIABLES, HOSTS);
             self.client.load_policy(&token, &policy).await?;
-            let writers = connections.iter_mut().zip(first..).map(async |(connection, first)| {
-                for secret in (first..end).step_by(CLIENTS) {
-                    let mut request = self.request("POST", secret, &token, &VALUE);
-                    let outcome = connection.exchange(&mut request).await;
-                    match outcome.map_err(BenchError::io("write a secret"))? {
-                        RequestOutcome::Success => {}
-                        RequestOutcome::Failure(response) => return Err(scale_error(response)),
-                    }
-                }
-                Ok(())
-            });
-            try_join_all(writers).await?;
+            filler.write(first..end, |secret| self.request("POST", secret, &token, &VALUE)).await?;
             if end.is_multiple_of(100_000) {
                 say(format!("{end} secrets after {:.0} s", began.elapsed().as_secs_f64()));
             }

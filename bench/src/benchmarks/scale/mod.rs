@@ -7,10 +7,13 @@
 pub mod capacity;
 pub mod certificates;
 mod cluster;
+mod fill;
+mod filled;
 pub mod folders;
 mod policies;
 pub(crate) mod steps;
 mod store;
+pub mod writes;
 
 use std::fmt::Write;
 use std::path::Path;
