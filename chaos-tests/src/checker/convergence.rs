@@ -1,6 +1,7 @@
 //! I10: after the faults, members at the same applied index must have the same state.
 //!
-//! See G10 and I10 in `node/docs/reference/security.md`. The hash covers every row of the state machine.
+//! See G10 in `node/docs/reference/security.md`, and I10 in `node/docs/development/invariants.md`.
+//! The hash covers every row of the state machine.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! I2: every acknowledged write must be in the final versions, unless retention evicted it.
 //!
-//! See G1 and I2 in `node/docs/reference/security.md`.
+//! See G1 in `node/docs/reference/security.md`, and I2 in `node/docs/development/invariants.md`.
 
 use std::collections::HashSet;
 

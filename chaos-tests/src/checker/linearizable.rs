@@ -1,7 +1,8 @@
 //! I1, by search: is the history of one secret linearizable? That is, is there *any* order of its
 //! operations that is consistent with real time and with what clients saw?
 //!
-//! See G2 and I1 in `node/docs/reference/security.md`. The search is that of Wing and Gong ("Testing and
+//! See G2 in `node/docs/reference/security.md`, and I1 in `node/docs/development/invariants.md`.
+//! The search is that of Wing and Gong ("Testing and
 //! verifying concurrent objects", 1993) with Lowe's memo of configurations seen ("Testing for
 //! linearizability", 2017): operations are linearized one at a time in an order consistent with
 //! real time, and a pair (set of linearized operations, state) is never explored twice.

@@ -1,6 +1,6 @@
 //! I3: every value that was read, or found at the end, must have been written by some client.
 //!
-//! See I3 in `node/docs/reference/security.md`. Values are unique, so a value that no client wrote to this
+//! See I3 in `node/docs/development/invariants.md`. Values are unique, so a value that no client wrote to this
 //! secret was invented by the servers or belongs to another secret. A rejected write never
 //! happened.
 

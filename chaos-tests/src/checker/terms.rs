@@ -4,7 +4,7 @@
 //! A node may report a term that is not yet on disk, and lose it in a power cut. It has promised a
 //! term once it has voted in it, led it, or accepted entries of its leader.
 //!
-//! See G9 and I6 in `node/docs/reference/security.md`.
+//! See G9 in `node/docs/reference/security.md`, and I6 in `node/docs/development/invariants.md`.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 //! I4: versions of a secret increase by one, never repeat a value, and are the same on every node.
 //!
-//! See G4 and I4 in `node/docs/reference/security.md`. Values are unique in a run, so a value in two versions
+//! See G4 in `node/docs/reference/security.md`, and I4 in `node/docs/development/invariants.md`.
+//! Values are unique in a run, so a value in two versions
 //! was applied twice.
 
 use std::collections::HashMap;

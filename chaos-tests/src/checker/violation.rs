@@ -3,7 +3,7 @@
 /// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant, by its number in `node/docs/reference/security.md`, such as `I2 no lost write`.
+    /// The invariant, by its number in `node/docs/development/invariants.md`, such as `I2 no lost write`.
     pub invariant: &'static str,
     /// What happened, with ids and both values.
     pub detail: String,

@@ -1,7 +1,7 @@
 //! I1, in linear time: the final versions give the order of the writes; is the history consistent
 //! with it?
 //!
-//! See I1 in `node/docs/reference/security.md`. Each operation limits how many versions there were when it
+//! See I1 in `node/docs/development/invariants.md`. Each operation limits how many versions there were when it
 //! took effect: a write of version `p` made them `p`, a read of the latest that saw version `p`
 //! found exactly `p`, a read of version `n` found at least `n`, or fewer when it found none. When
 //! one operation returned before another was sent, the count known from the first must not exceed

@@ -1,7 +1,7 @@
 //! Damaged, foreign and outdated disks: a node must refuse to start on such a disk, with an error
 //! that says what to do. One standby at a time is affected; the cluster keeps running.
 //!
-//! See "Fault model" in `node/docs/reference/security.md`.
+//! See "Fault model" in `node/docs/development/invariants.md`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! Nodes must return a client error or close the connection, must not panic or exit, and must keep
 //! serving.
 //!
-//! See "Threat model" and I13 in `node/docs/reference/security.md`.
+//! See "Threat model" in `node/docs/reference/security.md`, and I13 in `node/docs/development/invariants.md`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! A separate file system for each node, on a loop device, that can simulate a power cut: everything
 //! that was not synced is lost.
 //!
-//! See "Fault model" in `node/docs/reference/security.md`.
+//! See "Fault model" in `node/docs/development/invariants.md`.
 //! An ioctl shuts ext4 down without flushing its journal, so that the device
 //! keeps only what has reached it. Canary files verify each cut: an unsynced file must be lost, a
 //! synced one must be there. Needs root.

@@ -2,7 +2,7 @@
 //! an address outside the nodes' half of the subnet, so that it still reaches a node that is isolated
 //! from its peers.
 //!
-//! See "Fault model" in `node/docs/reference/security.md`. Needs root, `ip` and `iptables`.
+//! See "Fault model" in `node/docs/development/invariants.md`. Needs root, `ip` and `iptables`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,4 +1,4 @@
-//! The jobs workload, which checks the invariants J1 to J4 of `node/docs/reference/security.md`.
+//! The jobs workload, which checks the invariants J1 to J4 of `node/docs/development/invariants.md`.
 //!
 //! The members of a `cluster` run the server's own jobs, whose time passes much faster than Raft's. A `client` writes data
 //! that expires within seconds. The `nemesis` sets clocks wrong, and switches machines off for up to years. The `observer`

@@ -1,4 +1,4 @@
-//! The journal workload, which checks the invariants E1 to E4 and E11 of `node/docs/reference/security.md`.
+//! The journal workload, which checks the invariants E1 to E4 and E11 of `node/docs/development/invariants.md`.
 //!
 //! An `editor` changes one account. Throughout the run, members are compared with a `model` of that account: `watcher`
 //! checks the event stream, `past` access and diffs, `contents` the rows and the trash, and `scrubber` the disks. In

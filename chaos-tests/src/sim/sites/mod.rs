@@ -1,4 +1,4 @@
-//! The sites workload, which checks the invariants E5 to E10 of `node/docs/reference/security.md`.
+//! The sites workload, which checks the invariants E5 to E10 of `node/docs/development/invariants.md`.
 //!
 //! Each seed creates a `cluster` with two sites and runs one short `scenario` under load, in which an `operator`
 //! switches or promotes sites and the `nemesis` aims faults at the steps of the protocol. The server's own jobs
