@@ -69,8 +69,7 @@ pub fn apply<A: Archive>(
     }
     let (_, command) = envelope.unwrapped();
     let origin = journal::origin(state, command);
-    let is_compared = state.retention().is_some() && (origin.is_some() || command.can_end_logins());
-    let before = is_compared.then(|| state.clone());
+    let before = journal::is_compared(state, command).then(|| state.clone());
     let reads_archive = journal::reads_archive(state, envelope);
     let is_kv_upgrade = legacy::is_kv_upgrade(state, command);
 

@@ -19,7 +19,7 @@ use conclave_storage::StateStore;
 use conclave_storage::disk::sim::SimDisk;
 
 use crate::crash::copy_snapshot;
-use crate::fixtures::{account, simulated_datadir};
+use crate::fixtures::{account, command_entry, simulated_datadir};
 use crate::journal::{Node, id};
 
 type Keys = BTreeMap<String, u8>;
@@ -53,18 +53,13 @@ fn change(node: &Node, command: KvCommand) {
     node.run(Actor::Role(id("user:alice")), Command::Kv(command)).unwrap();
 }
 
-fn patch(node: &Node, keys: &[(&str, u8)]) {
+fn patch_of(keys: &[(&str, u8)]) -> KvCommand {
     let values = keys.iter().map(|&(key, byte)| (key.to_owned(), Some(value(byte)))).collect();
-    change(
-        node,
-        KvCommand::Write {
-            path: path(),
-            values,
-            replace: false,
-            check_and_set: None,
-            as_version: None,
-        },
-    );
+    KvCommand::Write { path: path(), values, replace: false, check_and_set: None, as_version: None }
+}
+
+fn patch(node: &Node, keys: &[(&str, u8)]) {
+    change(node, patch_of(keys));
 }
 
 fn keep_versions(node: &Node, count: u32) {
@@ -85,6 +80,21 @@ fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
         };
         history.versions.iter().map(|version| (version.number, keys(version.number))).collect()
     })
+}
+
+#[test]
+fn writes_of_existing_keys_share_one_write_to_the_database() {
+    let (batched, single) = (mounted(Node::new()), mounted(Node::new()));
+    // The write that adds `y` is journaled, so it starts the second batch.
+    let keys = (2..60).map(|byte| (if byte < 30 || byte % 2 == 1 { "x" } else { "y" }, byte));
+    let entries = (batched.store.applied_index() + 1..).zip(keys.clone()).map(|(index, key)| {
+        command_entry(index, Actor::Role(id("user:alice")), Command::Kv(patch_of(&[key])))
+    });
+    let before = batched.store.counters().writes;
+    batched.store.apply(&entries.collect::<Vec<_>>()).unwrap();
+    assert_eq!(batched.store.counters().writes - before, 2);
+    keys.for_each(|key| patch(&single, &[key]));
+    assert_eq!(stored_versions(&batched), stored_versions(&single));
 }
 
 #[test]

@@ -34,8 +34,8 @@ pub use self::delta::{
 };
 pub use self::memory::MemoryArchive;
 pub use self::paths::{PathChanges, PathPart};
-pub(crate) use self::readers::origin;
 pub use self::readers::reads_archive;
+pub(crate) use self::readers::{is_compared, origin};
 pub(crate) use self::record::Applied;
 pub use self::record::{TRASH_BYTES_MAX, check_trash_size};
 pub(crate) use self::retention::next_retention;
