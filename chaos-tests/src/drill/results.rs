@@ -43,6 +43,11 @@ pub struct WorkResult {
     pub requests: usize,
     /// Those that failed.
     pub failures: usize,
+    /// Those whose first attempt got no response or a server error, so that it may or may not have taken effect.
+    pub unknown: usize,
+    /// The number of repeated attempts, by the error that preceded them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub retried_after: BTreeMap<String, usize>,
     /// Their latency, including any retries.
     pub ms: Percentiles,
     /// The first error.
@@ -52,10 +57,11 @@ pub struct WorkResult {
 
 impl fmt::Display for WorkResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { phase, work, requests, failures, ms: Percentiles { p50, p99, .. }, .. } = self;
+        let Self { phase, work, requests, failures, unknown, ms, .. } = self;
+        let Percentiles { p50, p99, .. } = ms;
         write!(
             f,
-            "{phase:16} {work:26} {failures:4} of {requests:5} failed; p50 {p50:.0} ms, p99 {p99:.0} ms"
+            "{phase:16} {work:26} {failures:4} of {requests:5} failed, {unknown:3} unknown; p50 {p50:.0} ms, p99 {p99:.0} ms"
         )
     }
 }

@@ -166,7 +166,7 @@ async fn run_phases(
 fn violations(results: &[WorkResult], options: &DrillOptions) -> Vec<Violation> {
     let is_timed = !options.shared_machine && options.faults.is_empty();
     let details = results.iter().filter(|one| one.work != recorder::FLOOD).filter_map(|one| {
-        let WorkResult { phase, work, requests, failures, ms, first_failure } = one;
+        let WorkResult { phase, work, requests, failures, ms, first_failure, .. } = one;
         let usual = results.iter().find(|other| other.phase == EVERYDAY && other.work == *work);
         let slowdown = usual.map_or(1.0, |usual| ms.p50 / usual.ms.p50);
         let is_flood = [LOGIN_FLOOD, VALUE_FLOOD].contains(phase);

@@ -1,6 +1,6 @@
 //! Sends the requests through the load balancer, and counts their results by phase and kind of work.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 struct Tally {
     nanos: Vec<u64>,
     failures: Vec<String>,
+    unknown: usize,
+    retried_after: BTreeMap<String, usize>,
 }
 
 /// When some work began.
@@ -76,9 +78,14 @@ impl Recorder {
         Start(self.phase.get(), Instant::now())
     }
 
+    fn tally(&self, phase: &'static str, work: &str) -> RefMut<'_, Tally> {
+        RefMut::map(self.tallies.borrow_mut(), |all| {
+            all.entry((phase, work.to_owned())).or_default()
+        })
+    }
+
     pub(super) fn count(&self, work: &str, Start(phase, at): Start, failure: Option<String>) {
-        let mut tallies = self.tallies.borrow_mut();
-        let tally = tallies.entry((phase, work.to_owned())).or_default();
+        let mut tally = self.tally(phase, work);
         tally.nanos.push(at.elapsed().as_nanos().try_into().unwrap_or(u64::MAX));
         tally.failures.extend(failure);
     }
@@ -114,10 +121,16 @@ impl Recorder {
         loop {
             let result = client.send(request.clone(), LONG_REQUEST_TIMEOUT, || {}).await;
             let status = result.as_ref().ok().map(|response| response.status);
+            let is_unknown = status.is_none_or(|status| status.is_server_error());
+            if is_unknown && first_error.is_none() {
+                self.tally(start.0, work).unknown += 1;
+            }
             if retries
-                && status.is_none_or(|status| status.is_server_error())
+                && is_unknown
                 && first_error.get_or_insert_with(Instant::now).elapsed() < 2 * RECOVERY_TIMEOUT
             {
+                let cause = result_summary(&result);
+                *self.tally(start.0, work).retried_after.entry(cause).or_default() += 1;
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
@@ -163,6 +176,8 @@ impl Recorder {
                 work,
                 requests: tally.nanos.len(),
                 failures: tally.failures.len(),
+                unknown: tally.unknown,
+                retried_after: tally.retried_after,
                 ms: Percentiles::from_nanos(tally.nanos).unwrap_or_default(),
                 first_failure: tally.failures.into_iter().next(),
             });
