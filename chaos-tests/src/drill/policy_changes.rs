@@ -4,12 +4,13 @@
 //!
 //! A follower may lag behind. Its lag can be measured.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -45,6 +46,10 @@ pub struct PolicyChangeResult {
     pub revocations: u64,
     /// API keys replaced.
     pub rotations: u64,
+    /// Logins that were repeated because a voter had refused the new token.
+    pub refused_tokens: u64,
+    /// Rounds that could not be completed, by their last error.
+    pub failed_rounds: BTreeMap<String, u64>,
     /// Nanoseconds from the acknowledgement of a revocation until the follower applies it.
     pub follower_lags_ns: Vec<u64>,
     /// Requests that succeeded but should have been rejected.
@@ -157,8 +162,8 @@ impl ChangeWorker {
             let at = self.rng.index(self.hosts.len());
             if let Err(error) = self.round(at).await {
                 // Not a violation here: liveness is checked elsewhere.
-                eprintln!("turnover: {error}");
-                // Either of two tries may have set the last key, so set a new one.
+                *self.result().failed_rounds.entry(error).or_default() += 1;
+                // A rotation without a response may have replaced the key.
                 if let Ok(key) = self.rotate(at).await {
                     self.hosts[at].key = key;
                 }
@@ -170,10 +175,7 @@ impl ChangeWorker {
     /// Grants, uses and revokes the role of one host, and replaces its API key.
     async fn round(&mut self, at: usize) -> Result<(), String> {
         self.change_membership(at, "grant").await?;
-        let subject = self.login(at);
-        subject.store_token(&self.send_until_ok(subject.login_request()).await?);
-        let read = subject.read_request(&format!("{BRANCH}/secret"), None);
-        self.send_until_ok(read.clone()).await?;
+        let read = self.successful_read(at).await?;
 
         self.change_membership(at, "revoke").await?;
         let acknowledged = Instant::now();
@@ -196,40 +198,65 @@ impl ChangeWorker {
         self.send_until_ok(self.login(at).login_request()).await.map(drop)
     }
 
+    /// Logs in again after a 401, as clients do: a voter with a wrong clock issues tokens that the others refuse.
+    async fn successful_read(&self, at: usize) -> Result<Asked, String> {
+        let (subject, deadline) = (self.login(at), Instant::now() + CHANGE_TIMEOUT);
+        loop {
+            subject.store_token(&self.send_until_ok(subject.login_request()).await?);
+            let read = subject.read_request(&format!("{BRANCH}/secret"), None);
+            let may_log_in =
+                |status| status == StatusCode::UNAUTHORIZED && Instant::now() < deadline;
+            let answer =
+                self.send_until(read.clone(), |status| status.is_success() || may_log_in(status));
+            if answer.await?.status.is_success() {
+                return Ok(read);
+            }
+            self.result().refused_tokens += 1;
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
     fn login(&self, at: usize) -> Identity {
         let subject = &self.hosts[at];
         Identity::new(self.admin.account(), &subject.login, &subject.key)
     }
 
     async fn change_membership(&self, at: usize, tag: &str) -> Result<(), String> {
-        static CHANGES: AtomicU64 = AtomicU64::new(0);
-        // Without a key, a delayed first attempt of a grant could take effect after the revocation.
-        let key = format!("{BRANCH}-change-{:016}", CHANGES.fetch_add(1, Ordering::Relaxed));
         let text =
             format!("- !{tag}\n  role: !group {BRANCH}/readers\n  member: !host {BRANCH}/h{at}\n");
         let path = format!("/policies/{}/policy/root", self.admin.account());
-        let request = Asked::new(Method::PATCH, path, text).with_idempotency_key(key);
+        let request = Asked::new(Method::PATCH, path, text).with_idempotency_key(new_key());
         self.send_until_ok(self.admin.authorize(request)).await?;
         self.result().loads += 1;
         Ok(())
     }
 
-    /// Replaces a host's API key. With retries the last response has the valid key.
+    /// Replaces a host's API key.
     async fn rotate(&self, at: usize) -> Result<String, String> {
         let account = self.admin.account();
         let path = format!("/authn/{account}/api_key?role=host:{BRANCH}%2Fh{at}");
-        let request = self.admin.authorize(Asked::new(Method::PUT, path, Bytes::new()));
-        Ok(self.send_until_ok(request).await?.text())
+        let request = Asked::new(Method::PUT, path, Bytes::new()).with_idempotency_key(new_key());
+        Ok(self.send_until_ok(self.admin.authorize(request)).await?.text())
     }
 
-    /// Sends a request to all voters in turn until one succeeds. The request may take effect twice.
     async fn send_until_ok(&self, request: Asked) -> Result<ApiResponse, String> {
+        self.send_until(request, |status| status.is_success()).await
+    }
+
+    /// Sends a request to all voters in turn until a response has such a status.
+    async fn send_until(
+        &self,
+        request: Asked,
+        is_final: impl Fn(StatusCode) -> bool,
+    ) -> Result<ApiResponse, String> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         for client in self.voters.iter().cycle() {
             let answer = client.send(request.clone(), DEADLINE, || {}).await;
             match answer {
-                Ok(answer) if answer.status.is_success() => return Ok(answer),
-                other if Instant::now() >= deadline => return Err(result_summary(&other)),
+                Ok(answer) if is_final(answer.status) => return Ok(answer),
+                other if Instant::now() >= deadline => {
+                    return Err(format!("{}: {}", request.path(), result_summary(&other)));
+                }
                 Ok(_) | Err(_) => sleep(RETRY_DELAY).await,
             }
         }
@@ -268,4 +295,10 @@ impl ChangeWorker {
     fn result(&self) -> std::sync::MutexGuard<'_, PolicyChangeResult> {
         self.result.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Without an idempotency key, a delayed first attempt could undo a revocation, or replace the API key once more.
+fn new_key() -> String {
+    static CHANGES: AtomicU64 = AtomicU64::new(0);
+    format!("{BRANCH}-change-{:016}", CHANGES.fetch_add(1, Ordering::Relaxed))
 }

@@ -70,6 +70,12 @@ pub struct DrillReport {
     pub revocations: u64,
     /// API keys replaced; the old ones must be rejected.
     pub rotations: u64,
+    /// Logins between them that were repeated because a voter had refused the new token, as after a wrong clock.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub refused_tokens: u64,
+    /// Rounds of these changes that could not be completed, by their last error.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_rounds: BTreeMap<String, u64>,
     /// From the acknowledgement of a revocation until the follower applies it; drill `revocation`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revocation_on_follower_ms: Option<Percentiles>,
@@ -187,6 +193,8 @@ impl DrillReport {
             policy_loads: 0,
             revocations: 0,
             rotations: 0,
+            refused_tokens: 0,
+            failed_rounds: BTreeMap::new(),
             revocation_on_follower_ms: None,
             connections: 0,
             connections_refused: 0,
@@ -245,6 +253,10 @@ impl DrillReport {
         self.policy_loads += turned.loads;
         self.revocations += turned.revocations;
         self.rotations += turned.rotations;
+        self.refused_tokens += turned.refused_tokens;
+        for (error, rounds) in turned.failed_rounds {
+            *self.failed_rounds.entry(error).or_default() += rounds;
+        }
         self.add_violations(turned.violations);
         turned.follower_lags_ns
     }
@@ -301,6 +313,11 @@ impl DrillReport {
         text += &format!(
             "changes     {} policies loaded, {} revocations, {} API keys replaced\n",
             self.policy_loads, self.revocations, self.rotations
+        );
+        text.extend(
+            self.failed_rounds
+                .iter()
+                .map(|(why, count)| format!("gave up     {count} times: {why}\n")),
         );
         if self.stalls > 0 {
             text += &format!(
