@@ -12,8 +12,8 @@ pub(super) const TARGET: Target = Target {
     seeds,
     dictionary: include_str!("../../dictionaries/binary.json"),
     check,
-    // A row can announce a list of a size that is allocated at once.
-    memory_bytes_max: 2 << 20,
+    // Rows have the decoder of commands, which allocates the declared length of a value, up to its limit.
+    memory_bytes_max: conclave_domain::types::codec::DECODED_BYTES_MAX as u64 + (2 << 20),
 };
 
 fn seeds() -> Vec<Vec<u8>> {
