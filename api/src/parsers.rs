@@ -13,8 +13,10 @@ use conclave_api_types::file_writer::{Format, Style};
 use conclave_domain::types::id::{AccountName, RoleId};
 use conclave_domain::types::time::Timestamp;
 use ipnet::IpNet;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::routes::edge::record::Reporter;
+use crate::routes::vault::aws_login;
 use crate::secret_files::read::{format_of, read};
 
 /// The names and values in a query or form; `None` if there are too many.
@@ -75,6 +77,17 @@ fn write_secret_file(format: Format, values: &BTreeMap<String, String>) -> Optio
     let pairs = values.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
     let written = format.write(Style::Plain, pairs);
     (written.count == values.len()).then(|| written.text.as_str().to_owned())
+}
+
+/// The audit record of an edge, as a member adds it to the chain.
+pub fn edge_record(edge: &RoleId, text: &str, now: Timestamp) -> String {
+    Reporter { edge, member: "member".to_owned(), times: Timestamp(0)..=now }.rewrite(1, text)
+}
+
+/// The host that is asked to verify the fields of Vault's AWS login; `None` if they are refused before that.
+pub fn aws_login_destination(fields: Map<String, Value>, now: Timestamp) -> Option<String> {
+    let request = aws_login::signed_request(&fields.into()).ok()??;
+    conclave_authn::destination_of_post(&request.headers, now)
 }
 
 /// The claims of an access token.

@@ -36,7 +36,7 @@ pub use attempt::{Attempt, Denied, StatusError, UNKNOWN_ROLE};
 pub use authenticator::Authenticator;
 pub use basic_auth::basic_credentials;
 pub use dry_run::LoginDryRun;
-pub use iam::sigv4::{SignedPost, sts_host};
+pub use iam::sigv4::{SignedPost, destination_of_post, sts_host};
 pub use jwt_verification::TOKEN_BYTES_MAX;
 pub use ldap::test_ldap_password;
 pub use registry::{Registry, check_at_edge};

@@ -21,6 +21,7 @@ mod fields;
 pub(crate) mod files;
 mod index;
 mod page;
+pub mod parsers;
 mod search;
 pub(crate) mod segment_file;
 mod transfer;

@@ -155,6 +155,11 @@ impl SignedRequest {
     }
 }
 
+/// The host to which a signed POST request with these headers would be sent, for the fuzz targets.
+pub fn destination_of_post(headers: &[u8], now: Timestamp) -> Option<String> {
+    SignedRequest::parse(headers, &POST_SIGNED_HEADERS, now).ok().map(|request| request.host)
+}
+
 /// Parses the further headers that policy allows clients to sign, separated by semicolons.
 pub(crate) fn extra_headers(list: &str) -> Result<Vec<HeaderName>, String> {
     let names = list.split(';').map(str::trim).filter(|name| !name.is_empty());

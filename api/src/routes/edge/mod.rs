@@ -2,7 +2,7 @@
 
 pub(crate) mod certificate;
 pub(crate) mod join;
-mod record;
+pub(crate) mod record;
 pub(crate) mod report;
 pub(crate) mod sync;
 

@@ -31,12 +31,12 @@ const READS: [(&str, &str); 11] = [
     ("status", "show"),
 ];
 
-pub(super) struct Reporter<'a> {
-    pub(super) edge: &'a RoleId,
+pub(crate) struct Reporter<'a> {
+    pub(crate) edge: &'a RoleId,
     /// The name of this member, whose audit outputs get the records.
-    pub(super) member: String,
+    pub(crate) member: String,
     /// When its records can have been made.
-    pub(super) times: RangeInclusive<Timestamp>,
+    pub(crate) times: RangeInclusive<Timestamp>,
 }
 
 /// The fields of a member's record, in the same order.
@@ -63,7 +63,7 @@ struct Rewritten {
 
 impl Reporter<'_> {
     /// A record that cannot be read is replaced, so that it does not hold up the later ones.
-    pub(super) fn rewrite(&self, seq: u64, text: &str) -> String {
+    pub(crate) fn rewrite(&self, seq: u64, text: &str) -> String {
         let record = StoredRecord::from_text(text).and_then(|record| self.checked(record));
         let text = record.map(|record| self.marked(Rewritten { seq, ..record }));
         text.filter(|text| text.len() <= RECORD_BYTES_MAX).unwrap_or_else(|| {

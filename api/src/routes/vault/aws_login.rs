@@ -13,14 +13,14 @@ const URL: &str = "iam_request_url";
 const BODY: &str = "iam_request_body";
 const HEADERS: &str = "iam_request_headers";
 
-pub(super) struct SignedRequest {
+pub(crate) struct SignedRequest {
     pub(super) post: SignedPost,
     /// A JSON object of strings.
-    pub(super) headers: Zeroizing<Vec<u8>>,
+    pub(crate) headers: Zeroizing<Vec<u8>>,
 }
 
 /// `None` if the fields are those of another login method.
-pub(super) fn signed_request(fields: &Fields) -> Result<Option<SignedRequest>, ApiError> {
+pub(crate) fn signed_request(fields: &Fields) -> Result<Option<SignedRequest>, ApiError> {
     let Some(headers) = fields.value(HEADERS) else { return Ok(None) };
     if fields.text(METHOD).is_none_or(|method| *method != "POST") {
         return Err(refused(format!("{METHOD} must be POST; sign a POST request to STS")));

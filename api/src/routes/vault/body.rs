@@ -22,7 +22,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 const WRAP_HEADER: &str = "X-Vault-Wrap-TTL";
 
 /// The fields of a request.
-pub(super) struct Fields {
+pub(crate) struct Fields {
     values: Map<String, Value>,
     unread: UnreadFields,
 }
@@ -30,6 +30,12 @@ pub(super) struct Fields {
 impl Drop for Fields {
     fn drop(&mut self) {
         self.values.values_mut().for_each(json::zeroize_strings);
+    }
+}
+
+impl From<Map<String, Value>> for Fields {
+    fn from(values: Map<String, Value>) -> Self {
+        Self { values, unread: UnreadFields::default() }
     }
 }
 

@@ -2,7 +2,7 @@
 //! server. A profile is a role, a CA or a policy a mount, an account a namespace.
 
 mod approle;
-mod aws_login;
+pub(crate) mod aws_login;
 pub(crate) mod body;
 pub(crate) mod caller;
 pub(crate) mod capabilities;

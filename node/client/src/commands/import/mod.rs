@@ -7,7 +7,7 @@ mod policy_files;
 mod remote;
 mod send;
 mod values;
-mod vault_access;
+pub(crate) mod vault_access;
 pub(crate) mod yaml;
 
 use std::fs;

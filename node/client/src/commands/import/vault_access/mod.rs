@@ -17,6 +17,7 @@ mod engines;
 mod hcl;
 mod inventory;
 mod lifetimes;
+pub mod parsers;
 mod pattern;
 mod permits;
 mod principals;
