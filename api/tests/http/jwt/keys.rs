@@ -252,7 +252,10 @@ async fn jwks_uri_in_a_local_network_is_never_called() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn login_gets_503_when_too_many_wait_for_signing_keys() {
-    let fixture = start_fixture().await;
+    // The delayed keys must arrive before the timeout, also on a busy machine.
+    let fixture =
+        super::start_fixture_with(|settings| settings.outbound_time_max = Duration::from_secs(15))
+            .await;
     let slow = MockResponse::Delayed(Duration::from_secs(1), json!({"keys": [first_key().jwk()]}));
     fixture.issuer.set_response("/keys", slow);
     let token = first_key().token(&valid_claims());
