@@ -161,6 +161,24 @@ def is_failing(on):
     return "audit-collector" in newcomers.conclave("cluster", "status", on=on).stdout
 
 
+def leader_keeps_reporting_the_outage():
+    """Only a change of leader may interrupt the report, because the job then starts again."""
+    leader = newcomers.leader()
+    if leader is None:
+        return False
+
+    def leadership():
+        status = newcomers.status(on=leader)
+        return status["part"], status["term"]
+
+    before = leadership()
+    if not is_failing(leader):
+        return False
+    is_steady = all(is_failing(leader) for _ in range(20))
+    assert is_steady or leadership() != before, f"the report ends while {leader} is {before}"
+    return is_steady
+
+
 def wait_until_chained(asked, on):
     def is_chained():
         trail = newcomers.done("audit", "query", "--operation", "fetch", "--output", "json", on=on)
@@ -194,8 +212,7 @@ def cluster_collector():
     # This collector completes each handshake, and then refuses the cluster certificate.
     (SCRATCH / "ca.crt").write_text(ca)
     with collector(port, lines_port):
-        until("status does not name the job", lambda: is_failing(lost))
-        assert all(is_failing(lost) for _ in range(20))
+        until("status does not name the job", leader_keeps_reporting_the_outage)
     (SCRATCH / "ca.crt").write_text(trusted)
     around.kill_for_good(by_name()[lost])
     until("nobody else leads", lambda: newcomers.leader() not in (None, lost))
