@@ -48,6 +48,7 @@ pub use commands::identity::ldap_sync::{
 };
 pub use commands::identity::secret_ids::{SecretIdAddArgs, SecretIdCommand};
 pub use commands::identity::users::{UserCommand, user};
+pub use commands::import::remote::key_file::key_file_entries;
 pub use commands::import::vault_access::parsers as vault_parsers;
 pub use commands::import::{ImportArgs, import};
 pub use commands::init::{InitArgs, init};

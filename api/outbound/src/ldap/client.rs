@@ -10,7 +10,7 @@ pub use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
 pub use crate::ldap::filter::{
-    compact_filter, is_valid_filter, validate_login_attribute, validate_template,
+    compact_filter, is_valid_filter, login_filter, validate_login_attribute, validate_template,
 };
 pub use crate::ldap::groups::DirectoryGroup;
 pub use crate::ldap::search_user::SearchUser;
@@ -26,7 +26,7 @@ use crate::ldap::account::{AccountState, STATE_ATTRIBUTES, ShadowExpire, bind_re
 use crate::ldap::binding::Binding;
 use crate::ldap::connection::{connect, with_deadline};
 use crate::ldap::entry::{DirectoryEntry, ID_ATTRIBUTES, PRIMARY_GROUP_ATTRIBUTE, SID_ATTRIBUTE};
-use crate::ldap::filter::{LoginPattern, attribute_filter, login_filter};
+use crate::ldap::filter::{LoginPattern, attribute_filter};
 use crate::ldap::groups::{self, find_groups};
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
 use crate::ldap::{kerberos_lockout, password_policy, ranged_attributes};

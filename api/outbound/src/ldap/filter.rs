@@ -33,7 +33,7 @@ pub fn compact_filter(text: &str) -> String {
 }
 
 /// The filter for one login, which is escaped, so that it can only be a value (RFC 4515).
-pub(super) fn login_filter(template: &str, login: &str) -> String {
+pub fn login_filter(template: &str, login: &str) -> String {
     template.replace(LOGIN_PLACEHOLDER, &ldap_escape(login))
 }
 

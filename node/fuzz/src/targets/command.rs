@@ -1,6 +1,7 @@
-//! Commands that a node forwards to the leader, and the replies: those that decode round-trip.
+//! Commands that a node forwards to the leader, their premises and the replies: those that decode round-trip.
 
 use conclave_domain::model::{command, outcome};
+use conclave_storage::Premise;
 
 use crate::seeds;
 use crate::target::Target;
@@ -26,6 +27,9 @@ fn check(input: &[u8]) -> bool {
     if let Ok(reply) = outcome::codec::decode(input) {
         let bytes = outcome::codec::encode(&reply, conclave_domain::model::feature_level::NEWEST);
         assert_eq!(outcome::codec::decode(&bytes), Ok(reply));
+    }
+    if let Some((premise, rest)) = Premise::decode(input) {
+        assert_eq!(Premise::decode(&premise.encode_with(rest)), Some((premise, rest)));
     }
     let Ok(envelope) = command::codec::decode(input) else { return false };
     assert_eq!(command::codec::decode(&command::codec::encode(&envelope)), Ok(envelope));

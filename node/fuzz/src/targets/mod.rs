@@ -10,9 +10,11 @@ mod edge_report;
 mod id;
 mod jws;
 mod ldap_entry;
+mod ldap_filter;
 mod peer_message;
 mod policy;
 mod secret_file;
+mod supplied_key;
 mod token;
 mod url;
 mod vault_import;
@@ -20,7 +22,7 @@ mod vault_import;
 use crate::target::Target;
 
 /// All targets.
-pub static TARGETS: [Target; 16] = [
+pub static TARGETS: [Target; 18] = [
     policy::TARGET,
     id::TARGET,
     url::TARGET,
@@ -30,7 +32,9 @@ pub static TARGETS: [Target; 16] = [
     jws::TARGET,
     aws_login::TARGET,
     ldap_entry::TARGET,
+    ldap_filter::TARGET,
     vault_import::TARGET,
+    supplied_key::TARGET,
     peer_message::TARGET,
     edge_frame::TARGET,
     edge_report::TARGET,

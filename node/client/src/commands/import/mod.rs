@@ -4,7 +4,7 @@
 
 mod journal;
 mod policy_files;
-mod remote;
+pub(crate) mod remote;
 mod send;
 mod values;
 pub(crate) mod vault_access;

@@ -64,6 +64,12 @@ impl KeyFile {
     }
 }
 
+/// The roles and keys in a file, or the error message, for the fuzz targets in `node/fuzz`.
+pub fn key_file_entries(bytes: &[u8], account: &str) -> Result<Vec<(String, String)>, String> {
+    let file = KeyFile::parse(Path::new("keys"), bytes, account).map_err(|why| why.message)?;
+    Ok(file.entries.iter().map(|one| (one.role.to_string(), one.key.0.to_string())).collect())
+}
+
 /// An ID can contain spaces, so the key is the last field.
 fn parse_line<'a>(text: &'a str, account: &str) -> Result<(LocalId, &'a str), String> {
     if text.contains('\r') {

@@ -8,7 +8,7 @@ mod concurrent;
 mod conjur;
 mod contents;
 mod existing_keys;
-mod key_file;
+pub(crate) mod key_file;
 mod kv;
 mod kv_api;
 mod kv_changes;
