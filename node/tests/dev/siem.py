@@ -214,6 +214,7 @@ def cluster_collector():
     with collector(port, lines_port):
         until("status does not name the job", leader_keeps_reporting_the_outage)
     (SCRATCH / "ca.crt").write_text(trusted)
+    newcomers.hand_over(lost)
     around.kill_for_good(by_name()[lost])
     until("nobody else leads", lambda: newcomers.leader() not in (None, lost))
     newcomers.done("cluster", "remove", lost, on=others[0])
