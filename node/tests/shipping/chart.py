@@ -12,6 +12,7 @@ from typing import Any
 from chart_member import ASSIGNED_ID, Member, secret_entries
 from chart_rollout import (
     add_ready_voters,
+    feature_level_is_limited_and_released,
     pods_fit_a_quota_and_have_the_given_metadata,
     voters_restart_only_if_all_are_ready,
 )
@@ -169,4 +170,4 @@ with api_server():
     run_all([backups_are_configured, platform_values_are_optional, install_and_upgrade,
              Case(form_cluster, needs=[install_and_upgrade]), every_kms_method_is_rendered,
              wrong_unseal_values_are_refused, release_unseals_with_transit, voters_restart_only_if_all_are_ready,
-             pods_fit_a_quota_and_have_the_given_metadata])
+             feature_level_is_limited_and_released, pods_fit_a_quota_and_have_the_given_metadata])

@@ -1,6 +1,7 @@
 """The cases of `chart.py` about the pods that the chart's templates produce, and about when it may restart them."""
 
 import json
+import tomllib
 from typing import Any
 
 from control_plane import get
@@ -59,6 +60,19 @@ def voters_restart_only_if_all_are_ready() -> None:
     run("kubectl", "patch", "pod", "guard-voter-1", "-p", '{"metadata": {"finalizers": ["conclave.test/keep"]}}')
     run("kubectl", "delete", "--wait=false", "pod/guard-voter-1", "statefulset/guard-voter")
     assert "while guard-voter-1 is not ready" in refusal(1, *upgrade)
+
+
+def feature_level_is_limited_and_released() -> None:
+    def limit_after(value: str) -> Any:
+        run("helm", "upgrade", "level", *CHART, "--reset-then-reuse-values", value)
+        settings = tomllib.loads(get("configmap", "level-voter")["data"]["level-voter-0.toml"])
+        return settings.get("cluster", {}).get("feature_level_max")
+
+    run("helm", "install", "level", *CHART)
+    add_ready_voters("level", 3)
+    assert repr(limit_after("--set=config.cluster.feature_level_max=27")) == "27"
+    assert repr(limit_after("--set=image.tag=other")) == "27"
+    assert limit_after("--set=config.cluster.feature_level_max=null") is None
 
 
 def pods_fit_a_quota_and_have_the_given_metadata() -> None:

@@ -1,4 +1,10 @@
 {{- $config := deepCopy .Values.config }}
+{{- /* Helm removes a null only if it replaces a default, and TOML has no null. */}}
+{{- range $settings := $config }}
+  {{- range $key, $value := $settings }}
+    {{- if kindIs "invalid" $value }}{{ $_ := unset $settings $key }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- if .Values.backupSecret }}
   {{- $to := dig "backup" "to" "" $config | required "backupSecret is set, but config.backup.to is empty: set it to the backup destination" }}
   {{- $files := dict "key_file" "/run/backup/backup.key" }}
