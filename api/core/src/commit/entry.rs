@@ -86,9 +86,9 @@ impl Sender<'_> {
 pub enum CommitError {
     /// Some members could not decide the command.
     #[error(
-        "this operation requires feature level {needed}, but the cluster is at level {present} \
-         until all its members run a version that supports it; upgrade all members, and see \
-         `conclave cluster status`"
+        "this operation requires feature level {needed}, but the cluster is at level {present}; \
+         upgrade all members, and if the level is held, run `conclave cluster feature-level \
+         release`; `conclave cluster status` shows what prevents the increase"
     )]
     FeatureLevel {
         /// The level of the command.

@@ -63,9 +63,9 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             "cluster.feature_level_max",
             is_unset("cluster.feature_level_max"),
             format!(
-                "not set, so the feature level is raised to {} and older versions no longer \
-                 start; to allow a downgrade, run `conclave cluster feature-level hold`, or set it \
-                 to the level shown by `cluster status`",
+                "not set, so unless the feature level is held, this version raises it to {} and \
+                 older versions no longer start; to allow a downgrade, run `conclave cluster \
+                 feature-level hold` once, or set it to the level shown by `cluster status`",
                 feature_level::NEWEST
             ),
         ),
