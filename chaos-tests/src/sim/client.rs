@@ -165,6 +165,13 @@ impl SimulationState {
         Some(Arc::clone(name))
     }
 
+    /// Whether another write leaves enough room in the secrets for [`final_write_succeeds`].
+    fn has_spare_write(&self) -> bool {
+        let secrets = self.secrets.borrow();
+        let room = secrets.iter().map(|(_, writes)| WRITES_PER_SECRET.saturating_sub(*writes));
+        room.sum::<usize>() as u64 > MAX_FINAL_WRITE_ATTEMPTS
+    }
+
     /// A secret that has been written, and the maximum number of its versions.
     fn for_read(&self, rng: &mut Rng) -> Option<(Arc<str>, usize)> {
         let secrets = self.secrets.borrow();
@@ -423,7 +430,7 @@ pub async fn run(
         if *stop.borrow() {
             return;
         }
-        if rng.chance(450) {
+        if rng.chance(450) && simulation.has_spare_write() {
             simulation.write(&mut rng, number * 100_000 + turn, 0..machines).await;
         } else {
             let at = rng.index(machines);

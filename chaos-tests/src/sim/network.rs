@@ -29,6 +29,8 @@ use crate::rng::Rng;
 
 /// How long a pipe keeps frames for an unreachable peer before it breaks.
 const PIPE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// QUIC repeats a lost message or breaks the connection, so no loss makes a call wait for a deadline of minutes.
+const CALL_TIME_MAX: Duration = Duration::from_secs(30);
 /// Checks per thousand that find a refusal whether or not the peer runs.
 const FORGED_REFUSALS: u64 = 20;
 /// Pause between two transmissions of a frame.
@@ -357,8 +359,8 @@ impl Transport for SimTransport {
             }
         };
         Box::pin(async move {
-            let late = CallError::Timeout { peer, waited: within };
-            timeout(within, exchange).await.unwrap_or(Err(late))
+            let waited = within.min(CALL_TIME_MAX);
+            timeout(waited, exchange).await.unwrap_or(Err(CallError::Timeout { peer, waited }))
         })
     }
 

@@ -136,6 +136,11 @@ fn regression_seeds_have_no_violation() {
 }
 
 #[test]
+fn audit_segment_is_fetched_after_its_request_is_lost() {
+    run_without_violation(Workload::Jobs, 9_000_257, 1);
+}
+
+#[test]
 fn every_seeded_bug_is_found() {
     // The bugs of the other workloads have stricter tests of their own.
     let others = [&SITE_BUGS[..], &JOB_BUGS, &JOURNAL_BUGS, &STAGING_BUGS].concat();
