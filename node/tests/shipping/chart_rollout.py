@@ -73,6 +73,11 @@ def feature_level_is_limited_and_released() -> None:
     assert repr(limit_after("--set=config.cluster.feature_level_max=27")) == "27"
     assert repr(limit_after("--set=image.tag=other")) == "27"
     assert limit_after("--set=config.cluster.feature_level_max=null") is None
+    # Only a null that replaces nothing reaches the templates. It must not restart the pods.
+    template = get("statefulset", "level-voter")["spec"]["template"]
+    assert limit_after("--set=config.cluster.feature_level_max=null") is None
+    assert get("statefulset", "level-voter")["spec"]["template"] == template
+    assert limit_after("--set=config.connect.ca_config.LeafCertTTL=null") is None
 
 
 def pods_fit_a_quota_and_have_the_given_metadata() -> None:

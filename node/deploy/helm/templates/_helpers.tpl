@@ -20,6 +20,17 @@ app.kubernetes.io/component: {{ last . }}
 {{- concat $names (get $root.Values (print (last .) "s")).hostNames | join "," }}
 {{- end }}
 
+{{/* Takes a map, and changes it. Helm removes a null only if it replaces another value, and TOML has no null. */}}
+{{- define "conclave.removeNulls" -}}
+{{- range $key, $value := . }}
+  {{- if kindIs "invalid" $value }}
+    {{- $_ := unset $ $key }}
+  {{- else if kindIs "map" $value }}
+    {{- include "conclave.removeNulls" $value }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Takes a value. toToml would write the whole numbers of a values file as 64.0. */}}
 {{- define "conclave.tomlValue" -}}
 {{- $parts := list }}

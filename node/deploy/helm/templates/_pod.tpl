@@ -13,8 +13,10 @@
   {{- $_ := set $security $key $value }}
 {{- end }}
 {{- $unseal := include "conclave.unseal" $ | fromJson }}
+{{- $config := deepCopy $.Values.config }}
+{{- include "conclave.removeNulls" $config }}
 {{- /* Not for the values of `unseal`: a pod must keep running until `keys rewrap` has applied its new key or method. */}}
-{{- $restartsFor := list $.Values.config $.Values.voters.hostNames (not $.Values.ipv6) }}
+{{- $restartsFor := list $config $.Values.voters.hostNames (not $.Values.ipv6) }}
 {{- $annotations := dict "kubectl.kubernetes.io/default-container" "server" "checksum/config" (toJson $restartsFor | sha256sum) -}}
 metadata:
   {{- range $field, $own := dict "Labels" (fromYaml $labels) "Annotations" $annotations }}

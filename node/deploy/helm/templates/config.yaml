@@ -1,10 +1,5 @@
 {{- $config := deepCopy .Values.config }}
-{{- /* Helm removes a null only if it replaces a default, and TOML has no null. */}}
-{{- range $settings := $config }}
-  {{- range $key, $value := $settings }}
-    {{- if kindIs "invalid" $value }}{{ $_ := unset $settings $key }}{{ end }}
-  {{- end }}
-{{- end }}
+{{- include "conclave.removeNulls" $config }}
 {{- if .Values.backupSecret }}
   {{- $to := dig "backup" "to" "" $config | required "backupSecret is set, but config.backup.to is empty: set it to the backup destination" }}
   {{- $files := dict "key_file" "/run/backup/backup.key" }}
