@@ -87,3 +87,22 @@ fn held_level_stays_after_an_upgrade_until_it_is_released() {
         assert!(!node.path("data/hold-feature-level").exists());
     }
 }
+
+#[test]
+fn limit_that_keeps_the_level_down_is_reported() {
+    let mut node = SingleNode::new(MASTER_KEY_SETTING);
+    limit_level(&node, NEWEST - 1);
+    node.run_ok(&INIT);
+    node.start();
+    node.wait_until_healthy();
+    let status = ["cluster", "status", "--output", "json"];
+    assert!(node.run_ok(&status).contains("feature-level-limited"));
+    let released = node.run_ok(&["cluster", "feature-level", "release"]);
+    assert!(released.contains("cluster.feature_level_max"), "{released}");
+
+    node.kill();
+    node.configure(MASTER_KEY_SETTING);
+    node.start();
+    node.wait_until_healthy();
+    assert!(!node.run_ok(&status).contains("feature-level-limited"));
+}

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use clap::Subcommand;
-use conclave_admin::level_hold::{HOLD_FILE, HOLD_SETTING};
+use conclave_admin::level_hold::{HOLD_FILE, HOLD_SETTING, LIMIT_ADVICE};
 use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
@@ -65,10 +65,13 @@ pub(super) async fn run(command: FeatureLevelCommand, output: OutputFormat) -> R
         }
     }
     // The level may have risen just before the hold.
-    let level = connection.status().await?.level;
+    let AdminStatus { level, health, .. } = connection.status().await?;
+    let limit = health.into_iter().flat_map(|it| it.advice).find(|it| it.code == LIMIT_ADVICE);
     output.show(&json!({ "level": level, "held": is_hold }), || {
         Text::line(if is_hold {
             format!("The cluster stays at feature level {level} until you run `conclave cluster feature-level release`.")
+        } else if let Some(limit) = &limit {
+            format!("The cluster stays at feature level {level}. {} {}", limit.message, limit.remedy)
         } else {
             format!("The cluster is at feature level {level}, and moves to a higher one once all members support it.")
         })

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_admin::level_hold::LIMIT_ADVICE;
 use conclave_api::ldap_sync::has_held_ldap_records;
+use conclave_domain::model::feature_level::NEWEST;
 use conclave_domain::rules::lease::DatabaseIssuer;
 use conclave_domain::state::State;
 
@@ -75,7 +77,7 @@ fn production(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
     ]
 }
 
-fn risks(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
+fn risks(node: &RunningNode, status: &AdminStatus) -> [Row; 7] {
     [
         (
             status.rehearsal,
@@ -96,6 +98,13 @@ fn risks(node: &RunningNode, status: &AdminStatus) -> [Row; 6] {
             "feature-level-held",
             "The feature level is held, so the features of a newer version stay disabled.",
             "Run `conclave cluster feature-level release` once you no longer need to roll back.",
+        ),
+        (
+            status.level.max(status.level_max) < NEWEST,
+            LIMIT_ADVICE,
+            "This member's file limits the feature level, so the features of this version stay disabled.",
+            "Remove cluster.feature_level_max from each member's file and restart it, once you no longer need to \
+             roll back.",
         ),
         (
             status.issuers.iter().any(|one| !one.risks.is_empty()),
