@@ -75,7 +75,7 @@ impl Job for AuditRepair {
         if !missing(control).is_empty() {
             let inventories = inventories(control, false).await;
             members.extend(inventories.iter().map(|(id, inventory)| (*id, inventory.held())));
-            self.repair_some(control, &members).await?;
+            self.repair_some(control, &mut members).await?;
         }
         let missing = missing(control);
         gauge!(AUDIT_MISSING).set(u32::try_from(count_records(&missing)).unwrap_or(u32::MAX));
@@ -103,7 +103,7 @@ impl AuditRepair {
     async fn repair_some(
         &mut self,
         control: &Control,
-        members: &[(u64, RangeSet<u64>)],
+        members: &mut [(u64, RangeSet<u64>)],
     ) -> Result<(), Failure> {
         let mut waiting = missing(control);
         if let Some(position) = self.position.take() {
@@ -123,7 +123,7 @@ impl AuditRepair {
     async fn repair(
         &mut self,
         control: &Control,
-        members: &[(u64, RangeSet<u64>)],
+        members: &mut [(u64, RangeSet<u64>)],
         segment: SealedSegment,
         numbers: Range<u64>,
     ) -> Result<(), Failure> {
@@ -143,7 +143,8 @@ impl AuditRepair {
         }
         let mut may_succeed = false;
         for plan in plans {
-            let Some(packed) = fetch_all(control, &plan).await else {
+            let fetch = |member, numbers| fetch(control, member, numbers);
+            let Some(packed) = fetch_all(&plan, members, fetch).await else {
                 may_succeed = true;
                 continue;
             };
@@ -217,10 +218,19 @@ fn plans(members: &[(u64, RangeSet<u64>)], numbers: &Range<u64>) -> Vec<Plan> {
     plans
 }
 
-async fn fetch_all(control: &Control, plan: &Plan) -> Option<Vec<u8>> {
+/// Moves a member that fails to the end of `members`. If its disk hangs, each segment would otherwise wait for it first.
+async fn fetch_all<F: Future<Output = Option<Vec<u8>>>>(
+    plan: &Plan,
+    members: &mut [(u64, RangeSet<u64>)],
+    fetch: impl Fn(u64, Range<u64>) -> F,
+) -> Option<Vec<u8>> {
     let mut packed = Vec::new();
     for (member, numbers) in plan {
-        packed.extend(fetch(control, *member, numbers.clone()).await?);
+        let Some(part) = fetch(*member, numbers.clone()).await else {
+            members.sort_by_key(|(id, _)| id == member);
+            return None;
+        };
+        packed.extend(part);
     }
     Some(packed)
 }
@@ -272,6 +282,16 @@ mod tests {
         assert_eq!(plans(&members, &(11..21)), [joined.clone(), vec![(4, 11..21)]]);
         assert_eq!(plans(&members[..2], &(11..21)), [joined]);
         assert!(plans(&members[..1], &(11..21)).is_empty());
+    }
+
+    #[tokio::test]
+    async fn member_that_has_failed_is_asked_last_for_the_next_segment() {
+        let mut members = [2, 3, 4].map(|id| (id, set(1, 40)));
+        let fetch = |member, _| std::future::ready((member != 2).then(|| vec![1]));
+        let plans_before = plans(&members, &(21..31));
+        assert_eq!(fetch_all(&plans_before[0], &mut members, fetch).await, None);
+        assert_eq!(fetch_all(&plans_before[1], &mut members, fetch).await, Some(vec![1]));
+        assert_eq!(plans(&members, &(11..21)), [3, 4, 2].map(|id| vec![(id, 11..21)]));
     }
 
     #[test]
