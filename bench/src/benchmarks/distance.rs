@@ -13,7 +13,7 @@ use crate::metrics::calibrate::to_millis;
 use crate::metrics::histogram::Histogram;
 use crate::report::figures::Figure;
 use crate::servers::conclave::{ApiClient, start_cluster};
-use crate::servers::{BenchConfig, PasswordHash, Workload, distant, wait};
+use crate::servers::{BenchConfig, PasswordHash, RunningServer, Workload, distant, etcd, wait};
 use crate::util::scratch::ScratchDir;
 
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub async fn run(
         let admin = leader.log_in("admin", cluster.admin_key()).await?;
         let clients = leader.secret_clients(&admin, setting).await?;
         let _relays = distant::move_apart(&cluster, round_trip_ms).await?;
-        compare(&cluster, &clients, &etcd.clients, sizes, &say).await
+        compare(&cluster, &clients, &etcd, sizes, &say).await
     };
     let figures = Box::pin(figures).await;
     cluster.stop().await;
@@ -75,7 +75,7 @@ pub async fn run(
 async fn compare(
     cluster: &DevCluster,
     conclave_clients: &[Client],
-    etcd_clients: &[Client],
+    etcd_server: &RunningServer,
     sizes: Sizes,
     say: &impl Fn(String),
 ) -> Result<Vec<Figure>, BenchError> {
@@ -85,7 +85,7 @@ async fn compare(
         // The order alternates, so that a drift in speed favors neither.
         for is_etcd in [round % 2 == 1, round % 2 == 0] {
             let (name, clients, results) = if is_etcd {
-                ("etcd", etcd_clients.to_vec(), &mut etcd)
+                ("etcd", etcd::clients_of_leader(etcd_server).await?, &mut etcd)
             } else {
                 ("conclave", at_leader(cluster, conclave_clients).await?, &mut conclave)
             };

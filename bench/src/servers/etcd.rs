@@ -158,6 +158,22 @@ pub(super) async fn start_advertising(
     })
 }
 
+/// The clients, connected to the member that leads now.
+pub(crate) async fn clients_of_leader(server: &RunningServer) -> Result<Vec<Client>, BenchError> {
+    let members = server.fsync_counter.as_ref().map(|counter| counter.endpoints.as_slice());
+    let leader = find_leader(members.unwrap_or_default()).await;
+    let leader = leader.ok_or_else(|| BenchError::Server {
+        name: NAME.to_owned(),
+        what: "has no leader".to_owned(),
+        log: String::new(),
+    })?;
+    let mut clients = server.clients.clone();
+    for client in &mut clients {
+        client.endpoint.address = leader.address;
+    }
+    Ok(clients)
+}
+
 /// The member that leads, once all are healthy.
 async fn find_leader(endpoints: &[Endpoint]) -> Option<Endpoint> {
     let mut leader = None;

@@ -3,7 +3,7 @@
 pub(crate) mod conclave;
 pub(crate) mod distant;
 pub(crate) mod edge;
-mod etcd;
+pub(crate) mod etcd;
 pub(crate) mod fleet;
 mod jwt;
 pub(crate) mod ldap;
