@@ -106,6 +106,7 @@ fn no_team_of_a_company_fails_because_of_another_or_a_failover() {
         "company",
         &["--secrets", "2000", "--seconds", "8", "--faults", "kill", "--slow-elections"],
     );
+    assert!(report["acknowledged"].as_u64() > report["unknown"].as_u64(), "{report:#}");
     let results = report["company"].as_array().expect("the results of each kind of work");
     for work in [
         "policy load",

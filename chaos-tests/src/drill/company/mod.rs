@@ -101,6 +101,13 @@ async fn run_on(
     let (result, (), _) =
         tokio::join!(phases, Box::pin(company.work(&recorder, &at_edge)), join_all(watchers));
     report.company = recorder.into_results();
+    // Reads and the phases without faults would dilute the share of unknown outcomes.
+    for one in &report.company {
+        if one.phase == EVERYDAY && work::WRITES.contains(&one.work.as_str()) {
+            report.acknowledged += (one.requests - one.failures) as u64;
+            report.unknown += one.unknown as u64;
+        }
+    }
     report.add_violations(violations(&report.company, options));
     add_panics(edge.process.spec.panic_lines(), report);
     result?;

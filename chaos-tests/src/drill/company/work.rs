@@ -15,6 +15,15 @@ use crate::process::ldap_server::USER;
 pub(super) const REVOCATION: &str = "revocation";
 pub(super) const REVOKED_ON: &str = "revocation holds on";
 const LOAD: &str = "policy load";
+const WRITE: &str = "write";
+const KV_WRITE: &str = "KV write";
+const FOLDER_WRITE: &str = "folder write";
+const ENROLLMENT: &str = "enrollment";
+const DELETION: &str = "deletion";
+const LDAP_SYNC: &str = "LDAP Sync";
+/// The kinds of everyday work that change the state.
+pub(super) const WRITES: [&str; 8] =
+    [LOAD, REVOCATION, WRITE, KV_WRITE, FOLDER_WRITE, ENROLLMENT, DELETION, LDAP_SYNC];
 const FLOOD_VALUE_BYTES: usize = 1_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -37,7 +46,7 @@ impl Company {
                 .send("read", self.app.read_request("setting", None))
                 .await),
             recorder.repeat(200, async |number| recorder
-                .send("write", self.app.write_request("setting", number.to_string()))
+                .send(WRITE, self.app.write_request("setting", number.to_string()))
                 .await),
             recorder.repeat(500, async |_| recorder
                 .send("password login", password_login(&self.employee))
@@ -57,10 +66,10 @@ impl Company {
     /// The deletion gives the next run something to load.
     async fn synchronize(&self, recorder: &Recorder) {
         let run = Asked::new(Method::POST, format!("/ldap-sync/{ACCOUNT}/corp"), "");
-        recorder.send("LDAP Sync", self.admin.authorize(run)).await;
+        recorder.send(LDAP_SYNC, self.admin.authorize(run)).await;
         let deletion = format!("- !delete {{record: !user {USER}}}");
         recorder
-            .send("deletion", self.admin.load_request(Method::PATCH, "ldap-sync/corp", deletion))
+            .send(DELETION, self.admin.load_request(Method::PATCH, "ldap-sync/corp", deletion))
             .await;
     }
 
@@ -154,12 +163,12 @@ impl Team {
                     format!("/v1/{name}/data/kv/p{number}"),
                     r#"{"data":{"a":"1","b":"2"}}"#,
                 );
-                recorder.send("KV write", pipeline.with_vault_key(write)).await
+                recorder.send(KV_WRITE, pipeline.with_vault_key(write)).await
             }),
             recorder.repeat(2_000, async |number| {
                 recorder
                     .send(
-                        "folder write",
+                        FOLDER_WRITE,
                         pipeline.folder_request(&format!("{name}/env/f{number}"), 0..3),
                     )
                     .await
@@ -186,14 +195,14 @@ impl Team {
         );
         recorder
             .send(
-                "enrollment",
+                ENROLLMENT,
                 enrollment.with_authorization(format!("Token token=\"{}\"", self.factory_token)),
             )
             .await;
         if number.is_multiple_of(2) {
             let text = format!("- !delete {{record: !host h{number}}}");
             recorder
-                .send("deletion", self.pipeline.load_request(Method::PATCH, &self.name, text))
+                .send(DELETION, self.pipeline.load_request(Method::PATCH, &self.name, text))
                 .await;
         }
     }
