@@ -96,7 +96,7 @@ fn edge_serves_through_faults_and_holds_nothing_outside_its_part() {
 }
 
 #[test]
-fn upgrade_from_the_previous_release_keeps_all_data_and_fails_no_request() {
+fn upgrade_from_the_previous_release_and_its_rollback_keep_all_data_and_fail_no_request() {
     require_root();
     let previous = conclave_toolbox::installed("release/previous/conclave").unwrap();
     let previous = previous.to_str().unwrap();
@@ -105,13 +105,14 @@ fn upgrade_from_the_previous_release_keeps_all_data_and_fails_no_request() {
         &["--seed", "7", "--rate", "10", "--slow-elections", "--old-binary", previous],
     );
     assert_nothing_lost(&report);
-    assert_eq!((&report["trials"], &report["upgraded"]["nodes"]), (&4.into(), &4.into()));
+    assert_eq!((&report["trials"], &report["upgraded"]["nodes"]), (&12.into(), &4.into()));
     assert_eq!(report["upgraded"]["failed_after_retry"], 0, "{report:#}");
     assert_eq!(report["follower_read_failures"], 0, "{report:#}");
     let upgraded = &report["upgraded"];
     let versions = [&upgraded["version_before"], &upgraded["version_after"]];
     assert_ne!(versions[0], versions[1], "the previous release must have another version");
     assert_eq!(versions[1], env!("CARGO_PKG_VERSION"));
+    assert_eq!(upgraded["versions_after_rollback"], Value::from(vec![versions[0].clone(); 4]));
     let rounds = upgraded["mixed_rounds"].as_array().unwrap();
     for version in versions {
         let took_over = |round: &Value| round["leader"] == *version && round["elections"] == 1;

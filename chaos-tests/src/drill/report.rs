@@ -380,6 +380,10 @@ impl DrillReport {
                 upgraded.requests,
                 upgraded.failed_after_retry
             );
+            if !upgraded.versions_after_rollback.is_empty() {
+                let versions = upgraded.versions_after_rollback.join(", ");
+                text += &format!("rolled back to {versions}\n");
+            }
             for round in &upgraded.mixed_rounds {
                 let writers = round.written_through.join(", ");
                 text += &format!("mixed       {} led; writes through {writers}\n", round.leader);

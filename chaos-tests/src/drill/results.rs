@@ -177,6 +177,8 @@ pub struct UpgradeResult {
     pub version_before: String,
     /// The version that they reported afterward.
     pub version_after: String,
+    /// The version of each node after the rollback; empty if the cluster was too old to hold its level.
+    pub versions_after_rollback: Vec<String>,
     /// The leaderships during which both versions had voters.
     pub mixed_rounds: Vec<MixedRound>,
     /// Number of upgraded nodes.
@@ -185,7 +187,7 @@ pub struct UpgradeResult {
     pub level_before: u32,
     /// The feature level after the upgrade.
     pub level_after: u32,
-    /// The longest time without an acknowledged write, by node.
+    /// The longest time without an acknowledged write, by restart.
     pub gap_ms: Option<Percentiles>,
     /// Requests that were sent.
     pub requests: u64,

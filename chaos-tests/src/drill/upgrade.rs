@@ -1,5 +1,6 @@
 //! A rolling upgrade under load. Each node is drained, removed from HAProxy, stopped, and started with the new
-//! program; followers first, the leader last.
+//! program; followers first, the leader last. Before that, all nodes are upgraded and rolled back while the feature
+//! level is held.
 //!
 //! Clients connect through HAProxy and retry: no request may fail after retries. While voters are upgraded, no login
 //! or read on the follower may fail. The feature level must not rise before all nodes support it, and in the end all
@@ -25,7 +26,7 @@ use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify,
 use super::upgrade_data::{StoredData, check_audit_chain, read_audit_chain};
 use crate::checker::Violation;
 use crate::process::balancer::Balancer;
-use crate::process::cluster::{Cluster, ClusterConfig, HEALTH_TIMEOUT};
+use crate::process::cluster::{Cluster, ClusterConfig, HEALTH_TIMEOUT, run_conclave};
 use crate::process::command::HarnessError;
 use crate::process::node::Program;
 use crate::process::poll::poll_until;
@@ -54,10 +55,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 struct RolloutResult {
     version_before: String,
     version_after: String,
+    versions_after_rollback: Vec<String>,
     mixed_rounds: Vec<MixedRound>,
+    nodes: usize,
     level_before: u32,
     level_after: u32,
-    /// When the upgrade of each node started and ended.
+    /// When each replacement of a node's program started and ended.
     downtimes: Vec<(u64, u64)>,
 }
 
@@ -70,8 +73,8 @@ pub(super) async fn run(
         Some(path) => Program::conclave(path.clone()),
         None => Program::this()?,
     };
-    let from = old.path().to_owned();
-    let mut cluster = Cluster::create_with(options.adapt(ClusterConfig::default()), old).await?;
+    let config = options.adapt(ClusterConfig::default());
+    let mut cluster = Cluster::create_with(config, old.clone()).await?;
     let balancer = cluster.start_balancer().await?;
     let watch = TermMonitor::start(&mut cluster).await?;
     let pace = load_config(options);
@@ -84,13 +87,13 @@ pub(super) async fn run(
     let rng = Rng::new(options.seed).fork("load");
     let clients =
         RetryingLoad::start(&client, Arc::clone(&cluster.admin), secrets, pace, clock, rng);
-    let rolled = upgrade_all(&mut cluster, &balancer, &clients, clock, watched, report).await;
+    let rolled = upgrade_all(&mut cluster, &balancer, &old, &clients, clock, watched, report).await;
     let (history, records) = clients.stop().await;
     watch.stop(report).await;
     match rolled {
         Ok(rolled) => {
             report.trials = u32::try_from(rolled.downtimes.len()).unwrap_or(u32::MAX);
-            report_result(rolled, from, &records, report);
+            report_result(rolled, old.path().to_owned(), &records, report);
             verify(&mut cluster, &history, report).await?;
         }
         Err(error) => report.add_inconclusive(error.to_string()),
@@ -116,6 +119,7 @@ pub(super) fn load_config(options: &DrillOptions) -> RetryingLoadConfig {
 async fn upgrade_all(
     cluster: &mut Cluster,
     balancer: &Balancer,
+    old: &Program,
     clients: &RetryingLoad,
     clock: RunClock,
     watched: Arc<str>,
@@ -133,32 +137,40 @@ async fn upgrade_all(
     data.add_through_each_voter(cluster).await?;
     wait_for_requests(clients).await?;
 
-    let mut turns = Vec::new();
+    let (mut turns, mut versions_after_rollback) = (Vec::new(), Vec::new());
+    // An older cluster cannot store the hold.
+    if level_before >= feature_level::CLUSTER_SETTINGS {
+        run_level_command(cluster, "hold").await?;
+        for program in [&new, old] {
+            let chain = read_audit_chain(&cluster.nodes[0].spec).await?;
+            turns.extend(replace_all_programs(cluster, balancer, program, clients, clock).await?);
+            data.add_through_each_voter(cluster).await?;
+            data.check(cluster, report).await?;
+            check_audit_chain(cluster, &chain, report).await?;
+            check_level(cluster, level_before, "the level is held", report).await?;
+        }
+        versions_after_rollback
+            .extend(all_statuses(cluster).await?.into_iter().map(|it| it.version));
+        run_level_command(cluster, "release").await?;
+    }
+
     for position in cluster.followers() {
-        turns.push(upgrade_node(cluster, None, position, &new, clock).await?);
+        turns.push(replace_program(cluster, None, position, &new, clock).await?);
         wait_for_requests(clients).await?;
     }
     let probe = FollowerProbe::start(cluster, watched)?;
     let last = cluster.wait_leader(None).await?;
     let mut mixed_rounds = Vec::new();
     for position in cluster.voters().into_iter().filter(|position| *position != last) {
-        turns.push(upgrade_node(cluster, Some(balancer), position, &new, clock).await?);
+        turns.push(replace_program(cluster, Some(balancer), position, &new, clock).await?);
         for leader in [position, last] {
             mixed_rounds.push(run_mixed_round(cluster, leader, clients, &mut data).await?);
         }
         data.check(cluster, report).await?;
-        let reached = highest_level(&all_statuses(cluster).await?);
-        if reached > level_before {
-            let name = &cluster.nodes[last].spec.name;
-            let detail = format!("feature level {reached} while {name} runs the old program");
-            report.add_violations([Violation {
-                invariant: "nothing new before all know it",
-                detail,
-            }]);
-        }
+        check_level(cluster, level_before, "nothing new before all know it", report).await?;
     }
     let old_chain = read_audit_chain(&cluster.nodes[last].spec).await?;
-    turns.push(upgrade_node(cluster, Some(balancer), last, &new, clock).await?);
+    turns.push(replace_program(cluster, Some(balancer), last, &new, clock).await?);
     probe.report("", report).await;
     let level_after = wait_for_level(cluster).await;
     if level_after < feature_level::NEWEST {
@@ -173,19 +185,60 @@ async fn upgrade_all(
     Ok(RolloutResult {
         version_before,
         version_after,
+        versions_after_rollback,
         mixed_rounds,
+        nodes: cluster.nodes.len(),
         level_before,
         level_after,
         downtimes: turns,
     })
 }
 
-/// Upgrades one node. Returns the start and end time.
-async fn upgrade_node(
+/// Runs `cluster feature-level` with the new program on a voter, which has the old one.
+async fn run_level_command(cluster: &Cluster, command: &str) -> Result<(), HarnessError> {
+    let node = &cluster.nodes[cluster.wait_leader(None).await?].spec;
+    let config = node.config();
+    let arguments = ["cluster", "feature-level", command, "--config", &config.to_string_lossy()];
+    run_conclave(node, &Program::this()?, &arguments).await.map(drop)
+}
+
+async fn check_level(
+    cluster: &Cluster,
+    expected: u32,
+    invariant: &'static str,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    let reached = highest_level(&all_statuses(cluster).await?);
+    let detail = format!("the feature level has risen from {expected} to {reached}");
+    report.add_violations((reached > expected).then_some(Violation { invariant, detail }));
+    Ok(())
+}
+
+/// Restarts the followers, the standbys and then the leader with a program.
+async fn replace_all_programs(
+    cluster: &mut Cluster,
+    balancer: &Balancer,
+    program: &Program,
+    clients: &RetryingLoad,
+    clock: RunClock,
+) -> Result<Vec<(u64, u64)>, HarnessError> {
+    let (leader, mut voters) = (cluster.wait_leader(None).await?, cluster.voters());
+    voters.sort_by_key(|position| *position == leader);
+    let followers = cluster.followers().into_iter().map(|position| (position, None));
+    let mut turns = Vec::new();
+    for (position, balancer) in followers.chain(voters.into_iter().map(|at| (at, Some(balancer)))) {
+        turns.push(replace_program(cluster, balancer, position, program, clock).await?);
+        wait_for_requests(clients).await?;
+    }
+    Ok(turns)
+}
+
+/// Restarts one node with a program. Returns the start and end time.
+async fn replace_program(
     cluster: &mut Cluster,
     balancer: Option<&Balancer>,
     position: usize,
-    new: &Program,
+    program: &Program,
     clock: RunClock,
 ) -> Result<(u64, u64), HarnessError> {
     let began = clock.now();
@@ -204,7 +257,7 @@ async fn upgrade_node(
         }
     }
     cluster.nodes[position].stop().await?;
-    cluster.nodes[position].set_program(new.clone());
+    cluster.nodes[position].set_program(program.clone());
     cluster.nodes[position].start()?;
     wait_started(cluster, position).await?;
     cluster.wait_healthy_under_load().await?;
@@ -224,7 +277,7 @@ async fn wait_started(cluster: &mut Cluster, position: usize) -> Result<(), Harn
         if let Some(exit) = node.has_ended() {
             let log = std::fs::read_to_string(node.spec.log())?;
             let (name, reason) = (&node.spec.name, log.lines().last().unwrap_or_default());
-            return Err(HarnessError(format!("{name} ended after its upgrade ({exit}): {reason}")));
+            return Err(HarnessError(format!("{name} ended after its restart ({exit}): {reason}")));
         }
         sleep(cluster.poll_interval).await;
     }
@@ -327,8 +380,9 @@ fn report_result(
         from,
         version_before: rolled.version_before,
         version_after: rolled.version_after,
+        versions_after_rollback: rolled.versions_after_rollback,
         mixed_rounds: rolled.mixed_rounds,
-        nodes: rolled.downtimes.len(),
+        nodes: rolled.nodes,
         level_before: rolled.level_before,
         level_after: rolled.level_after,
         gap_ms: Percentiles::from_nanos(gaps.collect()),
