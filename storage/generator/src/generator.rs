@@ -13,6 +13,7 @@ use conclave_domain::types::id::{AccountName, ResourceKind};
 use conclave_domain::types::time::{LogIndex, Timestamp};
 
 use crate::context::{Change, Context, Proposal};
+use crate::features::cases::Case;
 use crate::features::{Feature, accounts, policy, stages};
 use crate::random::Random;
 use crate::script::Step;
@@ -87,6 +88,30 @@ impl Generator {
                 return Ok(Envelope { at: now, ..envelope });
             }
         }
+    }
+
+    /// The command at a position of a case, as its step proposes it. `None` if the state lacks what the step needs.
+    ///
+    /// # Errors
+    /// The journal cannot be read.
+    pub fn command_of<A: Archive>(
+        &mut self,
+        (case, position): (&Case, usize),
+        state: &State,
+        journal: &A,
+        applied: LogIndex,
+        now: Timestamp,
+    ) -> Result<Option<Envelope>, A::Error> {
+        self.read_journal(journal, applied)?;
+        let Self { changes, account, random, .. } = &*self;
+        let cx = Context { state, changes, applied, now, account, random, topic: 0 };
+        Ok(case.steps[position](&cx).map(|Proposal { actor, command, .. }| Envelope {
+            request_id: RequestId(cx.bytes()),
+            actor,
+            at: now,
+            client_ip: String::new(),
+            body: command,
+        }))
     }
 
     fn read_journal<A: Archive>(&mut self, journal: &A, applied: LogIndex) -> Result<(), A::Error> {

@@ -18,6 +18,7 @@ mod random;
 mod script;
 
 pub use features::Feature;
+pub use features::cases::{CASES, Case};
 pub use generator::Generator;
 pub use names::{command_name, command_names, wrapper_name};
 pub use random::Random;

@@ -33,7 +33,7 @@ fn append(cx: &Context<'_>) -> Option<Proposal> {
     })
 }
 
-fn checkpoint(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn checkpoint(cx: &Context<'_>) -> Option<Proposal> {
     let (head, key) = (cx.state.audit_head(), cx.recurring_bytes());
     by_node(Command::CheckpointAudit {
         checkpoint: AuditCheckpoint {

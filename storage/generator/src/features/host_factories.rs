@@ -24,9 +24,9 @@ pub(super) const WORKLOAD: Workload = Workload {
     ],
 };
 
-const FACTORY: &str = "host_factory:factory";
+pub(super) const FACTORY: &str = "host_factory:factory";
 
-fn declare(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn declare(cx: &Context<'_>) -> Option<Proposal> {
     cx.update("- !host-factory {id: factory, layers: [!layer apps], annotations: {host-factory/allowed-annotations: ca/*}}")
 }
 
@@ -44,7 +44,7 @@ fn create_tokens(cx: &Context<'_>) -> Option<Proposal> {
     })
 }
 
-fn token(cx: &Context<'_>) -> Option<Digest> {
+pub(super) fn token(cx: &Context<'_>) -> Option<Digest> {
     cx.pick(cx.state.host_factory_tokens(&cx.id(FACTORY))).map(|(digest, _)| *digest)
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 mod acme;
 mod audit;
+pub(crate) mod cases;
 mod certificates;
 mod cluster_ca;
 mod credentials;

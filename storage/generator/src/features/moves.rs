@@ -44,7 +44,7 @@ fn propose(cx: &Context<'_>, from: ResourceId, to: &str, values: MovedValues) ->
     cx.by(actor, Command::Journal(JournalCommand::Move(Box::new(command))))
 }
 
-fn rename(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn rename(cx: &Context<'_>) -> Option<Proposal> {
     let from = cx.id(&format!("variable:{}/a", folder(cx)));
     let values = values(cx, [&from].into_iter());
     propose(cx, from, &format!("variable:{}/{}", folder(cx), cx.word()), values)

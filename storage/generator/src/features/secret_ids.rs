@@ -29,7 +29,7 @@ fn host(cx: &Context<'_>) -> Id {
     cx.id(cx.same(["host:web", "host:db"]))
 }
 
-fn add(cx: &Context<'_>) -> Option<Proposal> {
+pub(super) fn add(cx: &Context<'_>) -> Option<Proposal> {
     let digests = vec![(Accessor(cx.bytes()), SecretIdDigest(cx.recurring_bytes()))];
     cx.by_admin(Command::AddSecretIds(NewSecretIds {
         host: host(cx),

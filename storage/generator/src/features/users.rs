@@ -50,7 +50,10 @@ pub(super) fn enable(cx: &Context<'_>) -> Option<Proposal> {
 }
 
 fn set_host_disabled(cx: &Context<'_>, disabled: bool) -> Option<Proposal> {
-    let user = cx.id(cx.same(["host:web", "host:db", "host:vm1", "host:vm2"]));
+    set_disabled(cx, cx.id(cx.same(["host:web", "host:db", "host:vm1", "host:vm2"])), disabled)
+}
+
+pub(super) fn set_disabled(cx: &Context<'_>, user: Id, disabled: bool) -> Option<Proposal> {
     cx.by_admin(Command::User(UserCommand { user, action: UserAction::SetDisabled(disabled) }))
 }
 

@@ -6,7 +6,9 @@ use std::fs;
 use bytes::Bytes;
 use conclave_domain::model::command::Command;
 use conclave_domain::model::feature_level::{LEADER_VALIDATES_COMMANDS, NEWEST};
-use conclave_generator::{Feature, Generator, released_levels};
+use conclave_domain::model::outcome;
+use conclave_domain::types::time::Timestamp;
+use conclave_generator::{CASES, Case, Feature, Generator, released_levels};
 use conclave_storage::EntryKind;
 
 use super::format::{self, Entry};
@@ -74,6 +76,32 @@ fn record(Plan { name, features, phases }: &Plan) -> Vec<Entry> {
     entries
 }
 
+fn record_case(case: &Case) -> Vec<Entry> {
+    let (mut generator, mut replica) = (Generator::new(0), Replica::new());
+    let record = |(position, second): (usize, i64)| {
+        let now = Timestamp(1_800_000_000_000 + 1000 * second);
+        let envelope = replica.store.read(|view| {
+            generator.command_of((case, position), view.state, &view.journal(), view.applied, now)
+        });
+        let Some(envelope) = envelope.unwrap() else {
+            panic!("step {position} of {} has no command", case.name)
+        };
+        let reply = replica.apply(&envelope);
+        let result = outcome::codec::decode(&reply).unwrap();
+        let is_last = position + 1 == case.command_count();
+        assert!(is_last || result.is_ok(), "step {position} of {}: {result:?}", case.name);
+        Entry { kind: entry_of(&envelope), digests: format::digests(&reply, &replica.writes()) }
+    };
+    (0..case.command_count()).zip(0..).map(record).collect()
+}
+
+#[test]
+fn every_case_reaches_its_last_command() {
+    for case in CASES {
+        replay(case.name, &record_case(case));
+    }
+}
+
 /// If `RECORD_RELEASE` names a version, this also saves that release's logs. It never replaces any.
 #[test]
 fn recording_is_reproducible_and_can_be_replayed() {
@@ -89,6 +117,10 @@ fn recording_is_reproducible_and_can_be_replayed() {
         for plan in plans(first_level) {
             fs::write(directory.join(format!("{}.zst", plan.name)), format::encode(&record(&plan)))
                 .unwrap();
+        }
+        for case in CASES.iter().filter(|case| case.level >= first_level) {
+            let file = directory.join(format!("{:02}-{}.zst", case.level, case.name));
+            fs::write(file, format::encode(&record_case(case))).unwrap();
         }
     }
 }
