@@ -20,7 +20,7 @@ pub const NEWEST: u32 = 28;
 
 /// The newest level of each release, oldest first. What an entry does at or below these levels never changes.
 pub const RELEASED: &[(u32, &str)] =
-    &[(3, "before 0.1.0"), (8, "before 0.1.0"), (14, "0.1.0"), (27, "0.2.0")];
+    &[(3, "before 0.1.0"), (8, "before 0.1.0"), (14, "0.1.0"), (27, "0.2.0"), (28, "0.3.0")];
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
