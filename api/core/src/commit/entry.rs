@@ -7,9 +7,9 @@ use conclave_domain::model::outcome::{self, Reply};
 use conclave_domain::stage::{self, TooLarge};
 use conclave_domain::types::time::{Clock, Timestamp};
 use conclave_storage::{Premise, StateStore};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::capacity::{Capacity, Client, Share};
+use crate::capacity::{Capacity, Client, Quota, Share};
 use crate::leaderless::Leaderless;
 use crate::outage::Outage;
 use crate::ports::{ProposeError, Proposer};
@@ -69,8 +69,7 @@ impl Sender<'_> {
             Err(client) => client,
         };
         drop(bytes);
-        let share = timeout_at(deadline, quota.acquire_many(client, size)).await.ok().flatten();
-        let share = share.ok_or(ProposeError::Overloaded)?;
+        let share = wait_for_turn(quota, client, size, deadline).await?;
         self.check_present()?;
         Ok((encode(), Some(share)))
     }
@@ -79,6 +78,19 @@ impl Sender<'_> {
     pub(super) fn time_of(self, envelope: &Envelope) -> Timestamp {
         if let Self::Client { clock, .. } = self { clock.now() } else { envelope.at }
     }
+}
+
+/// Leaves a third of the time for the commit. In a long queue, every turn would otherwise come just before its deadline.
+/// The command would then have an unknown outcome, and free its share while the log still works on it.
+async fn wait_for_turn(
+    quota: &Quota,
+    client: Client,
+    size: usize,
+    deadline: Instant,
+) -> Result<Share, ProposeError> {
+    let wait_max = deadline.saturating_duration_since(Instant::now()) * 2 / 3;
+    let share = timeout(wait_max, quota.acquire_many(client, size)).await;
+    share.ok().flatten().ok_or(ProposeError::Overloaded)
 }
 
 /// Why a command has no reply.
@@ -233,5 +245,28 @@ fn is_temporary(error: &ProposeError, sender: Sender<'_>) -> bool {
         | ProposeError::TooLarge
         | ProposeError::Unreadable(_)
         | ProposeError::Stopped => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result for a write with 30 seconds left, whose turn comes after `seconds`.
+    async fn turn_after(seconds: u64) -> Result<(), ProposeError> {
+        let (quota, client) = (Quota::new(1, 1), Client::new(None, [1; 4].into()));
+        let earlier = quota.try_acquire(client.clone(), 1).unwrap();
+        let release = async {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            drop(earlier);
+        };
+        let turn = wait_for_turn(&quota, client, 1, Instant::now() + Duration::from_secs(30));
+        tokio::join!(turn, release).0.map(drop)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn write_is_refused_if_its_turn_would_leave_no_time_for_the_commit() {
+        assert_eq!(turn_after(19).await, Ok(()));
+        assert_eq!(turn_after(29).await, Err(ProposeError::Overloaded));
     }
 }
