@@ -101,6 +101,8 @@ pub(crate) struct RaftNode {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) flusher: Flusher,
     pub(crate) quorum: Arc<QuorumTracker>,
+    /// The least time in which the other voters can acknowledge a commit.
+    pub(crate) majority_round_trip: Mutex<Duration>,
     pub(crate) election_floor: Arc<ElectionFloor>,
     /// Limits the bytes of proposals in flight.
     pub(crate) budget: Arc<Semaphore>,

@@ -8,7 +8,7 @@
 //! A proposal with a [`Premise`] carries its own read barrier. The leader checks the premise against everything that it has
 //! committed, and appends the command in the same term. The commit then proves that it was still the leader.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -76,9 +76,17 @@ pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<Pending
         node.throttle(commands.iter().map(|command| command.0.len()).sum()).await;
         // If the engine has stopped, dropping `waiting` reports the results as unknown.
         if let Ok(outcomes) = raft.client_write_many(commands, option).await {
-            tokio::spawn(deliver_outcomes(raft.clone(), outcomes, waiting, slot));
+            let round_trip =
+                *node.majority_round_trip.lock().unwrap_or_else(PoisonError::into_inner);
+            let slot_time = slot_time(round_trip);
+            tokio::spawn(deliver_outcomes(raft.clone(), outcomes, waiting, slot, slot_time));
         }
     }
+}
+
+/// How long a group holds back the next one. Waiting for its callers is useless if they cannot be back in time.
+fn slot_time(majority_round_trip: Duration) -> Duration {
+    if majority_round_trip < GROUP_SLOT_MAX { GROUP_SLOT_MAX } else { GROUP_INTERVAL }
 }
 
 /// The number of proposals in the next group: up to `entries_max` and the size of one append, but
@@ -100,10 +108,11 @@ async fn deliver_outcomes(
     mut outcomes: BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>,
     group: Vec<oneshot::Sender<ProposalOutcome>>,
     slot: OwnedSemaphorePermit,
+    slot_time: Duration,
 ) {
     let deposed = leadership_lost(&raft);
     tokio::pin!(deposed);
-    let slot_timeout = tokio::time::sleep(GROUP_SLOT_MAX);
+    let slot_timeout = tokio::time::sleep(slot_time);
     tokio::pin!(slot_timeout);
     let mut slot = Some(slot);
     let mut group = group.into_iter();

@@ -194,6 +194,7 @@ impl RaftHandle {
             transport: Arc::clone(&transport),
             flusher,
             quorum,
+            majority_round_trip: Mutex::default(),
             election_floor,
             backpressure: Backpressure::default(),
             catch_ups,

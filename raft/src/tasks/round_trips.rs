@@ -1,7 +1,8 @@
-//! Adjusts the engine's clock to the round trips between the voters; see [`crate::engine::clock`].
+//! Measures the round trips between the voters. They set the pace of the engine's clock (see [`crate::engine::clock`]),
+//! and of the groups of proposals.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Weak;
+use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use super::cadence::Cadence;
@@ -28,7 +29,20 @@ impl RoundTrips {
             known.truncate(MEASUREMENTS - 1);
             known.push_front(*round_trip);
         }
-        self.0.values().filter_map(|known| known.iter().min()).max().copied()
+        self.by_distance().last().copied()
+    }
+
+    /// The round trip to the last voter that a commit needs; zero if it needs none.
+    fn to_majority(&self) -> Duration {
+        let peers = self.by_distance();
+        peers[..peers.len().div_ceil(2)].last().copied().unwrap_or_default()
+    }
+
+    fn by_distance(&self) -> Vec<Duration> {
+        let mut peers: Vec<_> =
+            self.0.values().filter_map(|known| known.iter().min().copied()).collect();
+        peers.sort_unstable();
+        peers
     }
 }
 
@@ -48,6 +62,8 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
         {
             tracing::info!(node = me, ?round_trip, ?heartbeat, "raft.timings");
         }
+        *node.majority_round_trip.lock().unwrap_or_else(PoisonError::into_inner) =
+            distances.to_majority();
         drop(node);
         cadence.next_round(MEASURE_INTERVAL).await;
     }
@@ -77,5 +93,15 @@ mod tests {
             distances.record(&[2], &measured(&[(2, 130)])),
             Some(Duration::from_millis(120))
         );
+    }
+
+    #[test]
+    fn commit_needs_only_the_nearest_majority() {
+        let peers = [(2, 80), (3, 1), (4, 30), (5, 90)];
+        for (count, ms) in [(0, 0), (1, 80), (2, 1), (3, 30), (4, 30)] {
+            let mut distances = RoundTrips::default();
+            distances.record(&[2, 3, 4, 5], &measured(&peers[..count]));
+            assert_eq!(distances.to_majority(), Duration::from_millis(ms), "{count} peers");
+        }
     }
 }
