@@ -23,7 +23,7 @@ use super::probe::{FollowerProbe, TermMonitor};
 use super::report::DrillReport;
 use super::results::{MixedRound, Percentiles, UpgradeResult};
 use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify, write_secret};
-use super::upgrade_data::{StoredData, check_audit_chain, read_audit_chain};
+use super::upgrade_data::{StoredData, check_audit_chain, wait_for_audit_chain};
 use crate::checker::Violation;
 use crate::process::balancer::Balancer;
 use crate::process::cluster::{Cluster, ClusterConfig, HEALTH_TIMEOUT, run_conclave};
@@ -142,7 +142,7 @@ async fn upgrade_all(
     if level_before >= feature_level::CLUSTER_SETTINGS {
         run_level_command(cluster, "hold").await?;
         for program in [&new, old] {
-            let chain = read_audit_chain(&cluster.nodes[0].spec).await?;
+            let chain = wait_for_audit_chain(&cluster.nodes[0].spec).await?;
             turns.extend(replace_all_programs(cluster, balancer, program, clients, clock).await?);
             data.add_through_each_voter(cluster).await?;
             data.check(cluster, report).await?;
@@ -169,7 +169,7 @@ async fn upgrade_all(
         data.check(cluster, report).await?;
         check_level(cluster, level_before, "nothing new before all know it", report).await?;
     }
-    let old_chain = read_audit_chain(&cluster.nodes[last].spec).await?;
+    let old_chain = wait_for_audit_chain(&cluster.nodes[last].spec).await?;
     turns.push(replace_program(cluster, Some(balancer), last, &new, clock).await?);
     probe.report("", report).await;
     let level_after = wait_for_level(cluster).await;

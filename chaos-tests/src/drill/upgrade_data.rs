@@ -153,9 +153,20 @@ async fn expect(
     .await?
 }
 
-pub(super) async fn read_audit_chain(
+/// Reads a node's audit chain once it has a record of the stored data.
+pub(super) async fn wait_for_audit_chain(
     node: &NodeSpec,
 ) -> Result<Vec<(u64, AuditRecord)>, HarnessError> {
+    poll_until(RECOVERY_TIMEOUT, async || {
+        let chain = read_audit_chain(node).await?;
+        let has_record = chain.iter().any(|(_, record)| record.text.contains(BRANCH_PREFIX));
+        let missing = || HarnessError::new("the audit chain has no record of the stored data");
+        has_record.then_some(chain).ok_or_else(missing)
+    })
+    .await
+}
+
+async fn read_audit_chain(node: &NodeSpec) -> Result<Vec<(u64, AuditRecord)>, HarnessError> {
     let mut records: Vec<(u64, AuditRecord)> = Vec::new();
     loop {
         let from = records.last().map_or(1, |(number, _)| number + 1);
@@ -174,9 +185,6 @@ pub(super) async fn check_audit_chain(
     old_chain: &[(u64, AuditRecord)],
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    if !old_chain.iter().any(|(_, record)| record.text.contains(BRANCH_PREFIX)) {
-        report.add_inconclusive("the old audit chain has no record of the stored data".to_owned());
-    }
     for node in &cluster.nodes {
         let mut problems = Vec::new();
         if !read_audit_chain(&node.spec).await?.starts_with(old_chain) {
