@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use conclave_api_core::ports::ProposeError;
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -22,6 +23,24 @@ async fn write_with_a_lost_reply_is_retried_and_applied_once() {
     let document =
         server.send_as("demo/admin", &Method::GET, "/resources/demo/variable/x", "").await;
     assert_eq!(document.json()["secrets"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_retry_does_not_deny_a_write_whose_reply_was_lost() {
+    let server = TestServer::new();
+    server.load_policy("demo", POLICY).await;
+    let uri = "/secrets/demo/variable/x";
+    for refusal in [ProposeError::Overloaded, ProposeError::DiskFull, ProposeError::Stopped] {
+        for (lost_replies, reported) in [(0, &refusal), (1, &ProposeError::OutcomeUnknown)] {
+            server.consensus.lost_replies.store(lost_replies, Ordering::SeqCst);
+            *server.consensus.refusal.lock().unwrap() = Some(refusal.clone());
+            let value = format!("{refusal:?} {lost_replies}");
+            let reply = server.send_as("demo/admin", &Method::POST, uri, value.clone()).await;
+            assert!(reply.text().contains(&reported.to_string()), "{value}: {}", reply.text());
+            let stored = server.send_as("demo/admin", &Method::GET, uri, "").await;
+            assert_eq!(stored.text() == value, lost_replies == 1, "{value}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -169,11 +169,7 @@ pub(super) async fn commit_entry(
             Sender::Node => Leaderless::without_contact(proposer, state),
         };
         if let Some(leaderless) = leaderless {
-            return Err(if *is_in_doubt {
-                ProposeError::OutcomeUnknown.into()
-            } else {
-                CommitError::Leaderless(leaderless)
-            });
+            return Err(CommitError::Leaderless(leaderless));
         }
         let bytes = if share.is_some() {
             command::codec::encode_at(envelope, sender.time_of(envelope))
@@ -194,7 +190,7 @@ pub(super) async fn commit_entry(
             }
             None => proposer.propose(bytes),
         };
-        let mut error = match timeout_at(deadline, proposal).await {
+        let error = match timeout_at(deadline, proposal).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
@@ -213,13 +209,11 @@ pub(super) async fn commit_entry(
             // Others can use its share meanwhile.
             share = None;
         }
-        // Their texts say that the command was not applied, which an earlier attempt may have been.
-        if *is_in_doubt && matches!(error, ProposeError::WritesSuspended | ProposeError::Deferred) {
-            error = ProposeError::OutcomeUnknown;
-        }
         *is_in_doubt |= error == ProposeError::OutcomeUnknown;
+        // Only a later attempt can tell what became of one that is in doubt.
+        let is_worth_waiting = *is_in_doubt && error == ProposeError::WritesSuspended;
         let next = Instant::now() + pause;
-        if !is_temporary(&error, sender) || next >= deadline {
+        if !(is_temporary(&error, sender) || is_worth_waiting) || next >= deadline {
             return Err(error.into());
         }
         tokio::select! {

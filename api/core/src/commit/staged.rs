@@ -92,16 +92,8 @@ impl<'a> Staging<'a> {
         Self { proposer, state, envelope, sender, entry_time, ends_at, planned_in }
     }
 
-    pub(super) async fn commit(&self) -> Result<(u64, Reply), CommitError> {
-        let mut is_in_doubt = false;
-        let committed = self.stage_and_commit(&mut is_in_doubt).await;
-        // The other errors say that the change has no effect.
-        committed
-            .map_err(|error| if is_in_doubt { ProposeError::OutcomeUnknown.into() } else { error })
-    }
-
     /// `is_in_doubt` says whether a commit may be on its way.
-    async fn stage_and_commit(&self, is_in_doubt: &mut bool) -> Result<(u64, Reply), CommitError> {
+    pub(super) async fn commit(&self, is_in_doubt: &mut bool) -> Result<(u64, Reply), CommitError> {
         for _ in 0..ATTEMPTS_MAX {
             let at = self.sender.time_of(self.envelope);
             let stage = off_runtime(|| stage::split(self.envelope, at, PART_BYTES))?;

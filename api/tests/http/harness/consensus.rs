@@ -63,6 +63,8 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) deferred_retries: AtomicU32,
     /// This many of the next proposals are committed, but their replies are lost.
     pub(crate) lost_replies: AtomicU32,
+    /// All proposals after those fail with this error.
+    pub(crate) refusal: Mutex<Option<ProposeError>>,
     /// Commands that are committed just before the next proposals, one for each.
     pub(crate) commit_first: Mutex<Vec<Vec<u8>>>,
     /// Commands that this node applies only at the next read barrier, like one that lags.
@@ -94,6 +96,7 @@ impl SingleNodeConsensus {
             deferrals: AtomicU32::new(0),
             deferred_retries: AtomicU32::new(0),
             lost_replies: AtomicU32::new(0),
+            refusal: Mutex::default(),
             commit_first: Mutex::default(),
             commit_at_barrier: Mutex::default(),
             after_preparation: Mutex::default(),
@@ -151,6 +154,11 @@ impl Proposer for SingleNodeConsensus {
             }
             if *self.are_writes_suspended.lock().unwrap() {
                 return Err(ProposeError::WritesSuspended);
+            }
+            if let Some(refusal) = self.refusal.lock().unwrap().clone()
+                && self.lost_replies.load(Ordering::SeqCst) == 0
+            {
+                return Err(refusal);
             }
             let is_part = || {
                 let body = command::codec::decode(&command).unwrap().body;
