@@ -26,10 +26,14 @@ use conclave_domain::model::records::RequestId;
 use conclave_domain::types::id::Id;
 use conclave_domain::types::time::Timestamp;
 
+const FSYNC: Duration = Duration::from_millis(5);
+
 /// A simulated network with the same round trip between any two nodes.
 #[derive(Clone)]
 struct TestNetwork {
     round_trip: Duration,
+    /// How long each node takes to sync its log.
+    fsync: Duration,
     servers: Arc<Mutex<BTreeMap<u64, Arc<dyn PeerServer>>>>,
 }
 
@@ -158,8 +162,8 @@ async fn start(network: &TestNetwork, id: u64, known: Vec<KnownMember>) -> RaftH
         on_fatal_error: Arc::new(|text: &str| println!("fault: {text}")),
         check_command: Arc::new(conclave_domain::model::command::codec::validate),
     };
-    let fsync = Some(Duration::from_millis(5));
-    sim::start(parts, sim::Tweaks { fsync_delay: fsync, ..sim::Tweaks::default() }).await.unwrap()
+    let tweaks = sim::Tweaks { fsync_delay: Some(network.fsync), ..sim::Tweaks::default() };
+    sim::start(parts, tweaks).await.unwrap()
 }
 
 /// Waits until one of them is a confirmed leader.
@@ -192,8 +196,8 @@ fn encoded(number: u128, body: Command) -> Vec<u8> {
     })
 }
 
-async fn start_voters(count: u64, round_trip: Duration) -> Vec<RaftHandle> {
-    let network = TestNetwork { round_trip, servers: Arc::default() };
+async fn start_voters(count: u64, round_trip: Duration, fsync: Duration) -> Vec<RaftHandle> {
+    let network = TestNetwork { round_trip, fsync, servers: Arc::default() };
     let mut nodes = vec![start(&network, 1, Vec::new()).await];
     nodes[0].initialize(info(1)).await.unwrap();
     let raise = encoded(u128::MAX, Command::RaiseLevel { level: NEWEST });
@@ -212,7 +216,7 @@ async fn start_voters(count: u64, round_trip: Duration) -> Vec<RaftHandle> {
 /// new one after it stops. Returns how long there was no leader.
 async fn run_failover(round_trip_ms: u64) -> Duration {
     let round_trip = Duration::from_millis(round_trip_ms);
-    let mut nodes = start_voters(3, round_trip).await;
+    let mut nodes = start_voters(3, round_trip, FSYNC).await;
     let first = leader(&nodes).await;
     let leadership = first.leadership();
     for number in 0..15 {
@@ -270,7 +274,7 @@ async fn barriers_overlap_and_a_standby_of_three_voters_needs_one_round_trip() {
     sim::seed(Some(1));
     let round_trip = Duration::from_millis(30);
     for (voters, at_standby) in [(3, 1), (5, 2)] {
-        let nodes = start_voters(voters, round_trip).await;
+        let nodes = start_voters(voters, round_trip, FSYNC).await;
         sleep(Duration::from_secs(1)).await;
         for node in &nodes {
             let least = round_trip * if node.is_leader() { 1 } else { at_standby };
@@ -283,6 +287,28 @@ async fn barriers_overlap_and_a_standby_of_three_voters_needs_one_round_trip() {
         for node in nodes {
             node.shutdown().await;
         }
+    }
+    sim::seed(None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_between_distant_voters_waits_little_for_the_writes_before_it() {
+    sim::seed(Some(1));
+    // A slow disk would group the writes by itself.
+    let nodes = start_voters(3, Duration::from_millis(30), Duration::from_millis(1)).await;
+    sleep(Duration::from_secs(5)).await;
+    let leader = leader(&nodes).await;
+    let write = async |number: u16| {
+        sleep(Duration::from_millis(number.into())).await;
+        let started = Instant::now();
+        leader.propose(command(number.into())).await.unwrap();
+        started.elapsed()
+    };
+    let alone = write(0).await;
+    let slowest = futures::future::join_all((1..=200).map(write)).await.into_iter().max().unwrap();
+    assert!(slowest < alone + Duration::from_millis(5), "{slowest:?}, but {alone:?} alone");
+    for node in nodes {
+        node.shutdown().await;
     }
     sim::seed(None);
 }
