@@ -143,14 +143,7 @@ impl Control {
     }
 
     fn explain(&self, error: &CommitError) -> Failure {
-        match (error, Outage::of(self.raft())) {
-            (CommitError::Propose(ProposeError::NotAVoter), _) => {
-                Failure::new(Exit::Refused, conclave_raft::ProposeError::Forbidden)
-            }
-            (CommitError::UnreadableReply(_), _) => Failure::new(Exit::Fault, error),
-            (_, Some(outage)) => Failure::new(Exit::Unavailable, outage.reason()),
-            (_, None) => Failure::new(Exit::Unavailable, error),
-        }
+        to_failure(error, Outage::of(self.raft()))
     }
 
     /// Records what has no log entry. If that fails, client requests stop and `/health` says why.
@@ -202,5 +195,32 @@ impl Control {
     /// Starts the next round of the jobs with the selected names at once, even during a pause.
     pub fn wake(&self, is_selected: impl Fn(&str) -> bool) {
         self.shared.board.wake(|slot| is_selected(slot.name()));
+    }
+}
+
+fn to_failure(error: &CommitError, outage: Option<Outage>) -> Failure {
+    match (error, outage) {
+        (CommitError::Propose(ProposeError::NotAVoter), _) => {
+            Failure::new(Exit::Refused, conclave_raft::ProposeError::Forbidden)
+        }
+        (CommitError::UnreadableReply(_), _) => Failure::new(Exit::Fault, error),
+        (CommitError::Propose(ProposeError::OutcomeUnknown), Some(outage)) => {
+            Failure::new(Exit::Unavailable, format!("{error}: {}", outage.reason()))
+        }
+        (_, Some(outage)) => Failure::new(Exit::Unavailable, outage.reason()),
+        (_, None) => Failure::new(Exit::Unavailable, error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_does_not_hide_an_unknown_outcome() {
+        let error = CommitError::from(ProposeError::OutcomeUnknown);
+        let Failure { exit, message } = to_failure(&error, Some(Outage::Fenced));
+        assert_eq!(exit, Exit::Unavailable);
+        assert!(message.contains(&error.to_string()) && message.contains(Outage::Fenced.reason()));
     }
 }
