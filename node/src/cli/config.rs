@@ -90,11 +90,13 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             if output != OutputFormat::Text || changes.is_empty() {
                 return Ok(());
             }
-            let wants_notes =
-                if args.upgrade_notes { Some(true) } else { is_upgrade(&config.node.data).await };
-            match wants_notes {
-                Some(true) => changes.iter().map(Text::line).for_each(print_note),
-                Some(false) => {}
+            let level =
+                if args.upgrade_notes { Some(0) } else { reached_level(&config.node.data).await };
+            match level {
+                Some(level) => {
+                    let news = changes.iter().filter(|note| level < note.outdated_at_level);
+                    news.map(Text::line).for_each(print_note);
+                }
                 None => print_note(
                     "If you are upgrading this node, use --upgrade-notes to list changed defaults.",
                 ),
@@ -106,15 +108,15 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
     }
 }
 
-/// Whether `data` holds a node below the newest feature level; `None` if the node cannot be asked.
-async fn is_upgrade(data: &Path) -> Option<bool> {
+/// The feature level of the node in `data`, or the newest one if there is no node; `None` if the node cannot be asked.
+async fn reached_level(data: &Path) -> Option<u32> {
     if !NodeDir::new(data).is_set_up() {
         let is_hidden =
             data.read_dir().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-        return (!is_hidden).then_some(false);
+        return (!is_hidden).then_some(feature_level::NEWEST);
     }
     let status = tokio::time::timeout(STATUS_TIMEOUT, client::status(data)).await.ok()?.ok()?;
-    Some(status.level < feature_level::NEWEST)
+    Some(status.level)
 }
 
 async fn apply(args: &ApplyArgs, output: OutputFormat) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Tests of the feature level that a cluster begins with, and of how it rises.
 
-use conclave_domain::model::feature_level::NEWEST;
+use conclave_domain::model::feature_level::{NEWEST, RETENTION_TIME};
 
 use crate::node::{MASTER_KEY_SETTING, SingleNode};
 
@@ -105,4 +105,23 @@ fn limit_that_keeps_the_level_down_is_reported() {
     node.start();
     node.wait_until_healthy();
     assert!(!node.run_ok(&status).contains("feature-level-limited"));
+}
+
+#[test]
+fn config_check_lists_only_the_changes_that_the_cluster_has_not_been_through() {
+    for (level, lists_old_changes) in [(RETENTION_TIME - 1, true), (NEWEST - 1, false)] {
+        let mut node = SingleNode::new(MASTER_KEY_SETTING);
+        limit_level(&node, level);
+        node.run_ok(&INIT);
+        node.start();
+        node.wait_until_healthy();
+        node.configure(MASTER_KEY_SETTING);
+        let mut notes = String::new();
+        // The command does not wait for a node that is slow to answer.
+        node.wait_until("the notes", || {
+            notes = String::from_utf8(node.run(&["config", "check"]).stderr).unwrap();
+            notes.contains("cluster.feature_level_max")
+        });
+        assert_eq!(notes.contains("history.undo_days"), lists_old_changes, "{notes}");
+    }
 }

@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::checked::Config;
 use super::environment::LdapEnvironment;
 
+const LEVEL_MAX: &str = "cluster.feature_level_max";
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// A change that affects a configuration.
@@ -22,6 +23,9 @@ pub struct UpgradeNote {
     key: &'static str,
     /// What happens now, and what to do.
     message: String,
+    /// A cluster that has reached this feature level has already been through the change.
+    #[serde(skip)]
+    pub outdated_at_level: u32,
 }
 
 impl fmt::Display for UpgradeNote {
@@ -60,12 +64,12 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
                 .to_owned(),
         ),
         (
-            "cluster.feature_level_max",
-            is_unset("cluster.feature_level_max"),
+            LEVEL_MAX,
+            is_unset(LEVEL_MAX),
             format!(
                 "not set, so unless the feature level is held, this version raises it to {} and \
                  older versions no longer start; to allow a downgrade, run `conclave cluster \
-                 feature-level hold` once, or set it to the level shown by `cluster status`",
+                 feature-level hold`, or set it to the level shown by `cluster status`",
                 feature_level::NEWEST
             ),
         ),
@@ -110,5 +114,12 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
         ),
     ];
     let affecting = changes.into_iter().filter(|(_, applies, _)| *applies);
-    affecting.map(|(key, _, message)| UpgradeNote { since: "0.1.0", key, message }).collect()
+    let notes = affecting.map(|(key, _, message)| {
+        let (since, outdated_at_level) = match key {
+            LEVEL_MAX => (env!("CARGO_PKG_VERSION"), feature_level::NEWEST),
+            _ => ("0.1.0", feature_level::RETENTION_TIME),
+        };
+        UpgradeNote { since, key, message, outdated_at_level }
+    });
+    notes.collect()
 }
