@@ -140,7 +140,9 @@ async fn upgrade_all(
     let (mut turns, mut versions_after_rollback) = (Vec::new(), Vec::new());
     // An older cluster cannot store the hold.
     if level_before >= feature_level::CLUSTER_SETTINGS {
-        run_level_command(cluster, "hold").await?;
+        for voter in cluster.voters() {
+            run_level_command(cluster, voter, "hold").await?;
+        }
         for program in [&new, old] {
             let chain = wait_for_audit_chain(&cluster.nodes[0].spec).await?;
             turns.extend(replace_all_programs(cluster, balancer, program, clients, clock).await?);
@@ -151,7 +153,7 @@ async fn upgrade_all(
         }
         versions_after_rollback
             .extend(all_statuses(cluster).await?.into_iter().map(|it| it.version));
-        run_level_command(cluster, "release").await?;
+        run_level_command(cluster, cluster.voters()[0], "release").await?;
     }
 
     for position in cluster.followers() {
@@ -195,8 +197,13 @@ async fn upgrade_all(
 }
 
 /// Runs `cluster feature-level` with the new program on a voter, which has the old one.
-async fn run_level_command(cluster: &Cluster, command: &str) -> Result<(), HarnessError> {
-    let node = &cluster.nodes[cluster.wait_leader(None).await?].spec;
+async fn run_level_command(
+    cluster: &Cluster,
+    voter: usize,
+    command: &str,
+) -> Result<(), HarnessError> {
+    cluster.wait_leader(None).await?;
+    let node = &cluster.nodes[voter].spec;
     let config = node.config();
     let arguments = ["cluster", "feature-level", command, "--config", &config.to_string_lossy()];
     run_conclave(node, &Program::this()?, &arguments).await.map(drop)

@@ -12,6 +12,7 @@ mod destroy;
 mod everyday;
 mod exposure_marks;
 mod failover;
+mod feature_level;
 mod filters;
 mod fixture;
 mod followers;

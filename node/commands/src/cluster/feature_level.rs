@@ -8,8 +8,8 @@ use conclave_admin::level_hold::{HOLD_FILE, HOLD_SETTING, LIMIT_ADVICE};
 use conclave_client::terminal::output::OutputFormat;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::model::feature_level::CLUSTER_SETTINGS;
-use conclave_operations::results::AdminStatus;
+use conclave_domain::model::feature_level::{CLUSTER_SETTINGS, NEWEST};
+use conclave_operations::results::{AdminStatus, MemberReport};
 use conclave_operations::settings::SettingChanges;
 use conclave_operations::{ChangeSettings, ListSettings};
 use serde_json::json;
@@ -23,7 +23,7 @@ pub enum FeatureLevelCommand {
     /// Keep the cluster at its current feature level, so that an upgrade can be rolled back.
     ///
     /// Run this command before you restart the last member with the new version. If the node still runs a version
-    /// without this command, run the new binary on a voter, with its configuration file.
+    /// without this command, run the new binary on each voter, with its configuration file.
     Hold(ConfigArg),
     /// Let the cluster move to the newest feature level that all members support. The upgrade is then final.
     Release(ConfigArg),
@@ -46,7 +46,8 @@ pub(super) async fn run(command: FeatureLevelCommand, output: OutputFormat) -> R
     }
     let settings = connection.send(&ListSettings {}).await?.settings;
     let is_known = settings.iter().any(|setting| setting.key == HOLD_SETTING);
-    if is_hold && !is_known {
+    let is_pending = is_hold && !is_known;
+    if is_pending {
         request_hold(&connection, &status)?;
     } else {
         let mut changes = SettingChanges::default();
@@ -65,17 +66,53 @@ pub(super) async fn run(command: FeatureLevelCommand, output: OutputFormat) -> R
         }
     }
     // The level may have risen just before the hold.
-    let AdminStatus { level, health, .. } = connection.status().await?;
-    let limit = health.into_iter().flat_map(|it| it.advice).find(|it| it.code == LIMIT_ADVICE);
-    output.show(&json!({ "level": level, "held": is_hold }), || {
-        Text::line(if is_hold {
-            format!("The cluster stays at feature level {level} until you run `conclave cluster feature-level release`.")
-        } else if let Some(limit) = &limit {
-            format!("The cluster stays at feature level {level}. {} {}", limit.message, limit.remedy)
-        } else {
-            format!("The cluster is at feature level {level}, and moves to a higher one once all members support it.")
-        })
-    })
+    let status = connection.status().await?;
+    let text = if is_hold { describe_hold(&status, is_pending) } else { describe_release(&status) };
+    output.show(&json!({ "level": status.level, "held": is_hold }), || Text::line(&text))
+}
+
+fn describe_hold(status: &AdminStatus, is_pending: bool) -> String {
+    let AdminStatus { name, level, .. } = status;
+    let held = format!(
+        "The cluster stays at feature level {level} until you run `conclave cluster feature-level release`."
+    );
+    if !is_pending {
+        return held;
+    }
+    format!(
+        "{held} Until all members are upgraded, this hold is lost if {name} is replaced, so run this command on each \
+         voter before you restart it."
+    )
+}
+
+fn describe_release(status: &AdminStatus) -> String {
+    let level = status.level;
+    let mut advice = status.health.iter().flat_map(|health| &health.advice);
+    if let Some(limit) = advice.find(|it| it.code == LIMIT_ADVICE) {
+        return format!(
+            "The cluster stays at feature level {level}. {} {}",
+            limit.message, limit.remedy
+        );
+    }
+    // Such a member has a pending hold or a limit in its file, which only a command on that member can see.
+    let is_holding = |seen: &MemberReport| {
+        seen.version == env!("CARGO_PKG_VERSION") && seen.level.max(level) < NEWEST
+    };
+    let others = status.members.iter().filter(|member| member.id != status.node_id);
+    let holders: Vec<&str> = others
+        .filter(|member| member.seen.as_ref().is_some_and(is_holding))
+        .map(|member| member.name.as_str())
+        .collect();
+    if holders.is_empty() {
+        return format!(
+            "The cluster is at feature level {level}, and moves to a higher one once all members support it."
+        );
+    }
+    format!(
+        "The cluster stays at feature level {level}, because it is also held or limited on {}. Run this command \
+         there, with --config FILE.",
+        holders.join(", ")
+    )
 }
 
 fn request_hold(connection: &Connection, status: &AdminStatus) -> Result<(), Failure> {
