@@ -38,6 +38,9 @@ elif [ -n "$profile_data" ]; then
   install -D --compare --mode=644 "$profile_data" "$copy"
   RUSTFLAGS+=" -Cprofile-use=$copy"
 fi
+# A native build links with the toolchain that compiled its C++. An older linker can silently corrupt that code.
+cross=()
+[ "$machine" = "$(uname -m)" ] || cross=(--config "target.$target.linker='$machine-linux-gnu-gcc'")
 CXXFLAGS=$CFLAGS cargo build --locked --profile $profile --manifest-path $manifest --target "$target" \
-  --target-dir "$directory" --config "target.$target.linker='$machine-linux-gnu-gcc'"
+  --target-dir "$directory" "${cross[@]}"
 echo "$directory/$target/$profile/conclave"
