@@ -50,6 +50,10 @@ cp "$deploy/../../LICENSE" "$work"
 for path in "${binaries[@]}"; do
   select_binary "$path"
   name=$program-$version-$architecture
+  # The tests run another build, so they miss faults of the optimizer and the linker.
+  if [ "${TRIAL_RELEASE:-}" != 1 ] && [ "$program-$architecture" = "conclave-$(dpkg --print-architecture)" ]; then
+    (cd "$deploy" && cargo run --locked --release --package conclave-bench -- capacity --secrets 10000 --server "$binary")
+  fi
   python3 "$deploy/release/components.py" "$program" "$machine-unknown-linux-gnu" "$out/$name.cdx.json" "$work/section"
   binutils objcopy --strip-debug --add-section .dep-v0="$work/section" "$binary" "$work/conclave"
   archive --zstd -cf "$out/$name.tar.zst" -C "$work" conclave LICENSE
