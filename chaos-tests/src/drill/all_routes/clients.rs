@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
 use super::fixture::{CALLERS, Caller, Fixture};
@@ -114,7 +114,7 @@ impl Clients {
             rng.shuffle(&mut plan);
             stream::iter(plan.iter().take_while(|_| self.continues(pass)))
                 .for_each_concurrent(ORDINARY_CLIENTS, |&(request, turn, node)| {
-                    self.send(request, CALLERS[turn % CALLERS.len()], node)
+                    self.deliver(request, CALLERS[turn % CALLERS.len()], node)
                 })
                 .await;
             for (_, turn, _) in &mut plan {
@@ -130,7 +130,7 @@ impl Clients {
             rng.shuffle(&mut plan);
             stream::iter(plan.iter().take_while(|_| self.continues(pass)))
                 .for_each_concurrent(COSTLY_CLIENTS, |&(request, turn)| {
-                    self.send(request, Caller::Privileged, turn % self.nodes.len())
+                    self.send(request, Caller::Privileged, turn % self.nodes.len()).map(drop)
                 })
                 .await;
             for (_, turn) in &mut plan {
@@ -177,7 +177,15 @@ impl Clients {
         }
     }
 
-    async fn send(&self, request: &RouteRequest, caller: Caller, position: usize) {
+    /// Repeats a request once if its connection breaks, because the node may just have closed that pooled connection.
+    async fn deliver(&self, request: &RouteRequest, caller: Caller, position: usize) {
+        if self.send(request, caller, position).await {
+            self.send(request, caller, position).await;
+        }
+    }
+
+    /// Returns whether the connection broke.
+    async fn send(&self, request: &RouteRequest, caller: Caller, position: usize) -> bool {
         let (name, node) = &self.nodes[position];
         let asked = self.fixture.authorize(request, caller, node).await;
         let start = Instant::now();
@@ -188,6 +196,7 @@ impl Clients {
         }
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.add(request, &format!("{caller:?} at {name}"), &result, start.elapsed());
+        matches!(result, Err(RequestError::Unknown(_)))
     }
 }
 
