@@ -153,7 +153,10 @@ async fn upgrade_all(
         }
         versions_after_rollback
             .extend(all_statuses(cluster).await?.into_iter().map(|it| it.version));
-        run_level_command(cluster, cluster.voters()[0], "release").await?;
+        // A voter that was rolled back before it stored its hold still has it in a file.
+        for voter in cluster.voters() {
+            run_level_command(cluster, voter, "release").await?;
+        }
     }
 
     for position in cluster.followers() {

@@ -34,4 +34,7 @@ async fn release_names_another_member_that_keeps_the_level_down() {
         voter.cli(&release).await.assert_success().contains(&name)
     })
     .await;
+    let json = voter.cli(&[&release[..], &["--output", "json"]].concat()).await;
+    let json: serde_json::Value = serde_json::from_str(json.assert_success()).unwrap();
+    assert_eq!(json["held"], true);
 }

@@ -67,8 +67,20 @@ pub(super) async fn run(command: FeatureLevelCommand, output: OutputFormat) -> R
     }
     // The level may have risen just before the hold.
     let status = connection.status().await?;
-    let text = if is_hold { describe_hold(&status, is_pending) } else { describe_release(&status) };
-    output.show(&json!({ "level": status.level, "held": is_hold }), || Text::line(&text))
+    let level = status.level;
+    let is_local = matches!(connection, Connection::Socket(_));
+    let held = if is_hold {
+        Some(describe_hold(&status, is_pending))
+    } else {
+        other_hold(&status, is_local)
+    };
+    let result = json!({ "level": level, "held": held.is_some() });
+    let text = held.unwrap_or_else(|| {
+        format!(
+            "The cluster is at feature level {level}, and moves to a higher one once all members support it."
+        )
+    });
+    output.show(&result, || Text::line(&text))
 }
 
 fn describe_hold(status: &AdminStatus, is_pending: bool) -> String {
@@ -85,34 +97,36 @@ fn describe_hold(status: &AdminStatus, is_pending: bool) -> String {
     )
 }
 
-fn describe_release(status: &AdminStatus) -> String {
+/// Describes what still keeps the level down after a release. `is_local`: the node's pending hold was withdrawn.
+fn other_hold(status: &AdminStatus, is_local: bool) -> Option<String> {
     let level = status.level;
     let mut advice = status.health.iter().flat_map(|health| &health.advice);
     if let Some(limit) = advice.find(|it| it.code == LIMIT_ADVICE) {
-        return format!(
+        return Some(format!(
             "The cluster stays at feature level {level}. {} {}",
             limit.message, limit.remedy
-        );
+        ));
     }
-    // Such a member has a pending hold or a limit in its file, which only a command on that member can see.
-    let is_holding = |seen: &MemberReport| {
-        seen.version == env!("CARGO_PKG_VERSION") && seen.level.max(level) < NEWEST
-    };
-    let others = status.members.iter().filter(|member| member.id != status.node_id);
-    let holders: Vec<&str> = others
-        .filter(|member| member.seen.as_ref().is_some_and(is_holding))
+    let holders: Vec<&str> = (status.members.iter())
+        .filter(|member| !(is_local && member.id == status.node_id))
+        .filter(|member| member.seen.as_ref().is_some_and(|seen| is_holding(seen, level)))
         .map(|member| member.name.as_str())
         .collect();
-    if holders.is_empty() {
-        return format!(
-            "The cluster is at feature level {level}, and moves to a higher one once all members support it."
-        );
-    }
-    format!(
-        "The cluster stays at feature level {level}, because it is also held or limited on {}. Run this command \
-         there, with --config FILE.",
-        holders.join(", ")
-    )
+    (!holders.is_empty()).then(|| {
+        format!(
+            "The cluster stays at feature level {level}, because it is also held or limited on {}. Run this \
+             command there, with --config FILE.",
+            holders.join(", ")
+        )
+    })
+}
+
+/// Whether a member has a pending hold or a limit in its file, which only a command on that member can see.
+fn is_holding(seen: &MemberReport, cluster_level: u32) -> bool {
+    let has_reported = seen.level > 0;
+    has_reported
+        && seen.version == env!("CARGO_PKG_VERSION")
+        && seen.level.max(cluster_level) < NEWEST
 }
 
 fn request_hold(connection: &Connection, status: &AdminStatus) -> Result<(), Failure> {
@@ -143,4 +157,25 @@ fn withdraw_request(connection: &Connection) -> Result<(), Failure> {
 
 fn sync(directory: &Path) -> std::io::Result<()> {
     std::fs::File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_current_member_that_reports_a_lower_level_holds_it() {
+        let seen = |version: &str, level| MemberReport {
+            version: version.to_owned(),
+            level,
+            obstacle: None,
+            silent_ms: 0,
+        };
+        let (current, held) = (env!("CARGO_PKG_VERSION"), NEWEST - 1);
+        assert!(is_holding(&seen(current, held), held));
+        assert!(!is_holding(&seen(current, NEWEST), held));
+        assert!(!is_holding(&seen("0.2.0", held), held));
+        // A new leader knows the version of a member that is down, but not its level.
+        assert!(!is_holding(&seen(current, 0), held));
+    }
 }
