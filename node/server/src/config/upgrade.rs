@@ -11,7 +11,11 @@ use serde::Serialize;
 use super::checked::Config;
 use super::environment::LdapEnvironment;
 
-const LEVEL_MAX: &str = "cluster.feature_level_max";
+/// The version of a change, and a feature level that no earlier version reaches.
+type Since = (&'static str, u32);
+const IN_0_1_0: Since = ("0.1.0", feature_level::RETENTION_TIME);
+const IN_THIS_VERSION: Since = (env!("CARGO_PKG_VERSION"), feature_level::NEWEST);
+
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// A change that affects a configuration.
@@ -41,6 +45,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
     let is_trusted = |ip: &IpAddr| config.api.trusted_proxies.iter().any(|net| net.contains(ip));
     let changes = [
         (
+            IN_0_1_0,
             "node.disk_reserve_mb",
             is_unset("node.disk_reserve_mb"),
             format!(
@@ -50,6 +55,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            IN_0_1_0,
             "api.trusted_proxies",
             !LOOPBACK.iter().any(is_trusted),
             "127.0.0.1 and ::1 are not listed, so their X-Forwarded-For is ignored; add them only \
@@ -57,6 +63,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
                 .to_owned(),
         ),
         (
+            IN_0_1_0,
             "api.outbound_proxy",
             config.api.outbound_proxy.is_some()
                 && config.value_of("api.outbound_proxy").as_str() == Some(""),
@@ -64,8 +71,9 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
                 .to_owned(),
         ),
         (
-            LEVEL_MAX,
-            is_unset(LEVEL_MAX),
+            IN_THIS_VERSION,
+            "cluster.feature_level_max",
+            is_unset("cluster.feature_level_max"),
             format!(
                 "not set, so unless the feature level is held, this version raises it to {} and \
                  older versions no longer start; to allow a downgrade, run `conclave cluster \
@@ -74,6 +82,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            IN_0_1_0,
             "console.enabled",
             is_unset("console.enabled"),
             "not set, so this node serves a web console at /ui/; set it explicitly to enable or \
@@ -81,6 +90,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
                 .to_owned(),
         ),
         (
+            IN_0_1_0,
             "history.retention_days",
             is_unset("history.retention_days"),
             format!(
@@ -89,6 +99,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            IN_0_1_0,
             "history.entries_max",
             is_unset("history.entries_max"),
             format!(
@@ -97,6 +108,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            IN_0_1_0,
             "history.undo_days",
             is_unset("history.undo_days"),
             format!(
@@ -106,6 +118,7 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            IN_0_1_0,
             "LDAP_BINDPW",
             ldap.bind_password.is_some(),
             "not used for authn-ldap services whose policy specifies a server; set their \
@@ -113,13 +126,12 @@ pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
                 .to_owned(),
         ),
     ];
-    let affecting = changes.into_iter().filter(|(_, applies, _)| *applies);
-    let notes = affecting.map(|(key, _, message)| {
-        let (since, outdated_at_level) = match key {
-            LEVEL_MAX => (env!("CARGO_PKG_VERSION"), feature_level::NEWEST),
-            _ => ("0.1.0", feature_level::RETENTION_TIME),
-        };
-        UpgradeNote { since, key, message, outdated_at_level }
+    let affecting = changes.into_iter().filter(|(_, _, applies, _)| *applies);
+    let notes = affecting.map(|((since, outdated_at_level), key, _, message)| UpgradeNote {
+        since,
+        key,
+        message,
+        outdated_at_level,
     });
     notes.collect()
 }
