@@ -27,7 +27,8 @@ const REPORTS: [(&str, &str); 33] = [
     ("authn", "authn --hosts 16384 --seconds 3 --warm-up 1 --rounds 3"),
     ("jwt", "jwt --hosts 16384 --seconds 3 --warm-up 1 --rounds 3"),
     ("ldap-argon2", "ldap --hash argon2 --seconds 3 --warm-up 1 --rounds 3"),
-    ("ldap-ssha", "ldap --hash ssha --seconds 3 --warm-up 1 --rounds 3"),
+    // A user's first login stores its binding, so the warm-up must reach all users.
+    ("ldap-ssha", "ldap --hash ssha --seconds 3 --warm-up 12 --rounds 3"),
     ("ldap-sync", "ldap-sync"),
     ("stalls", "stalls"),
     ("events", "events"),
