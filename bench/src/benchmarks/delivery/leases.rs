@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave::dev::DevCluster;
+use conclave_operations::TakeSnapshot;
+use conclave_server::admin::client as admin;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -90,14 +92,15 @@ impl Trial<'_> {
         let status = self.cluster.status(leader).await.map_err(|error| server_error(&error))?;
         let preload = Preload::new(status.cluster_id, self.cluster.account(), count)
             .map_err(|error| server_error(&error))?;
+        // The preload reads the holder from the state on disk, which a killed node has only up to its last snapshot.
+        let data = self.cluster.data_dir(leader);
+        admin::send(&data, &TakeSnapshot {}).await.map_err(|error| server_error(&error))?;
         let [first, second] = self.standbys(leader);
         for node in [first, second, leader] {
             self.cluster.kill(node).await.map_err(|error| server_error(&error))?;
         }
         preload.create_users(database).await?;
-        preload
-            .append_to_log(&self.cluster.data_dir(leader))
-            .map_err(|error| server_error(&error))?;
+        preload.append_to_log(&data).map_err(|error| server_error(&error))?;
         self.leases = count;
         // Two standbys could elect one of themselves, and discard the new entries.
         self.launch(leader)?;
