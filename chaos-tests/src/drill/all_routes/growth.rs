@@ -39,6 +39,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("audit.entities", AUDIT_SEARCH),
     ("audit.resources", AUDIT_SEARCH),
     ("audit.roles", AUDIT_SEARCH),
+    ("audit.review", "it reads up to 50,000 records of the audit trail"),
     ("undo.trash", "it reads the caller's deletions, and up to 128 changes around each"),
     ("undo.create", "it must not restore what one of the changes since has revoked"),
 ];
